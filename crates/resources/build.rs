@@ -17,7 +17,8 @@ const VERSION: &str = "src/v1_36";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    println!("cargo::rerun-if-changed=../../Cargo.lock");
+    // Not the lock file: any new dependency of any crate would rebuild most of the workspace.
+    println!("cargo::rerun-if-changed=../../Cargo.toml");
     let mut files = Vec::new();
     list(&source()?.join(VERSION), &mut files)?;
     files.sort();
