@@ -221,6 +221,17 @@ pub(crate) async fn between(
     three_way_patch(kube, resource, (&before, &after, &before)).await
 }
 
+/// Whether a write left an object as it was. Compares content, because a dry run never
+/// advances the resourceVersion.
+pub(crate) fn is_unchanged(before: &Object, after: &Object) -> bool {
+    let content = |object: &Object| {
+        let mut object = object.clone();
+        object.remove_at(&["metadata", "managedFields"]);
+        object
+    };
+    content(before) == content(after)
+}
+
 /// Whether a patch changes nothing.
 pub(crate) fn is_empty(patch: &Patch) -> bool {
     let (Patch::Json(body) | Patch::Merge(body) | Patch::Strategic(body) | Patch::Apply(body)) = patch;

@@ -368,6 +368,9 @@ impl Kube {
         object: &Object,
         options: &WriteOptions,
     ) -> Result<Object, Error> {
+        // An exported object has a resourceVersion, which the server rejects on create.
+        let mut object = object.clone();
+        object.remove_at(&["metadata", "resourceVersion"]);
         let body = Bytes::from(object.to_vec());
         let asked = Asked::of("POST", &target);
         let answer = self.ask(&asked, self.client().await?.create_json(target, body, options)).await?;
@@ -400,7 +403,7 @@ impl Kube {
     pub(crate) async fn delete(&self, target: Target, options: &DeleteOptions) -> Result<Value, Error> {
         let asked = Asked::of("DELETE", &target);
         let answer = self.ask(&asked, self.client().await?.delete_json(target, options)).await?;
-        Ok(serde_json::from_slice(&answer.json)?)
+        Ok(api::nesting::decode(&answer.json)?)
     }
 }
 
@@ -486,7 +489,7 @@ fn add(first: &mut Kubeconfig, more: Kubeconfig) {
 
 fn finish(answer: &pb::Object) -> Result<Object, Error> {
     for warning in &answer.warnings {
-        eprintln!("Warning: {warning}");
+        eprintln!("Warning: {}", crate::output::escape(warning));
     }
     Ok(Object::from_slice(&answer.json)?)
 }

@@ -20,6 +20,7 @@ mod kustomize;
 mod output;
 mod plugin;
 mod pods;
+mod recreate;
 mod remote;
 mod request_log;
 mod resource_builder;
@@ -78,7 +79,7 @@ pub async fn run(args: impl IntoIterator<Item = OsString>) -> u8 {
         Err(error) => {
             let text = error.to_string();
             if !text.is_empty() {
-                eprintln!("{text}");
+                eprintln!("{}", output::escape(&text));
             }
             error.code()
         }
@@ -174,7 +175,9 @@ pub fn command() -> Command {
                 .global(true),
         );
     for entry in verbs::TABLE {
-        command = command.subcommand((entry.augment)(Command::new(entry.name).about(entry.about)));
+        // `augment` sets the description from the doc comments of the flag structs.
+        let verb = (entry.augment)(Command::new(entry.name));
+        command = command.subcommand(verb.about(entry.about).long_about(None));
     }
     with_values(command)
 }
@@ -215,5 +218,18 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         super::command().debug_assert();
+    }
+
+    #[test]
+    fn help_describes_commands_and_not_their_flag_structs() {
+        let root = super::command();
+        for entry in super::verbs::TABLE {
+            let verb = root.find_subcommand(entry.name).expect("a subcommand");
+            assert_eq!(verb.get_about().map(ToString::to_string).as_deref(), Some(entry.about));
+            for nested in verb.get_subcommands() {
+                let about = nested.get_about().map(ToString::to_string).unwrap_or_default();
+                assert!(about.starts_with(char::is_uppercase), "{} {nested}: {about}", entry.name);
+            }
+        }
     }
 }

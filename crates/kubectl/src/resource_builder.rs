@@ -300,13 +300,43 @@ impl<'a> Selection<'a> {
     pub(crate) fn select(self, selectors: &'a Selectors) -> Self {
         Self { labels: &selectors.selector, fields: &selectors.field_selector, ..self }
     }
+
+    /// Rejects combinations in which an argument would be ignored, widening the selection.
+    pub(crate) fn validate(&self) -> Result<(), Error> {
+        let has_selector = !self.labels.is_empty() || !self.fields.is_empty();
+        let conflict = if !self.files.is_empty() && !self.words.is_empty() {
+            "when paths, URLs, or stdin is provided as input, you may not specify resource arguments as well"
+        } else if !self.files.is_empty() && !self.fields.is_empty() {
+            "--field-selector cannot be used with -f or -k"
+        } else if has_selector && self.has_names() {
+            "name cannot be provided when a selector is specified"
+        } else {
+            return Ok(());
+        };
+        Err(Error::said(conflict))
+    }
+
+    /// Whether the arguments name objects, and not only resource types.
+    pub(crate) fn has_names(&self) -> bool {
+        self.words.len() > 1 || self.words.iter().any(|word| word.contains('/'))
+    }
+
+    /// Rejects `--all` beside a selector, for the verbs in which upstream does.
+    pub(crate) fn reject_all_with_selector(&self) -> Result<(), Error> {
+        let selectors = [("--selector", self.labels), ("--field-selector", self.fields)];
+        match selectors.into_iter().find(|(_, value)| self.all && !value.is_empty()) {
+            Some((flag, _)) => Err(Error::said(format!("cannot set --all and {flag} at the same time"))),
+            None => Ok(()),
+        }
+    }
 }
 
 /// The objects that are meant. Those found by a list come with their content,
 /// those from files with the file's; names are not looked up.
 pub(crate) async fn resolve(kube: &Kube, selection: &Selection<'_>) -> Result<Vec<Info>, Error> {
+    selection.validate()?;
     if !selection.files.is_empty() {
-        return from_files(kube, selection.files).await;
+        return labelled(from_files(kube, selection.files).await?, selection.labels);
     }
     let wanted = read_words(kube.discovery().await?, selection.words)?;
     if wanted.is_empty() {

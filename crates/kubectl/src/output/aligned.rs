@@ -7,6 +7,7 @@ const PADDING: usize = 2;
 /// Lays out the whole text. A column is a run of neighbouring lines that all
 /// have a cell there which a tab ends; the last cell of a line has no column.
 pub(crate) fn format(text: &str) -> String {
+    let text = &*super::escape(text);
     let (body, ends) = match text.strip_suffix('\n') {
         Some(body) => (body, true),
         None => (text, false),

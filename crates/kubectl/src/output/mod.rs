@@ -1,6 +1,7 @@
 //! What is printed: objects in the formats of `-o`, tables, YAML.
 
 pub(crate) mod aligned;
+mod escape;
 mod style;
 pub(crate) mod table;
 
@@ -14,6 +15,7 @@ use crate::gotemplate::GoTemplate;
 use crate::jsonpath::Template;
 use crate::yaml;
 
+pub(crate) use escape::escape;
 pub(crate) use style::Style;
 
 /// A format of `-o`.
@@ -212,9 +214,9 @@ pub(crate) fn error_bytes(bytes: &[u8]) -> Result<(), Error> {
     Ok(out.flush()?)
 }
 
-/// Writes one line to standard output.
+/// Writes one line to standard output, with control characters escaped.
 pub(crate) fn line(text: impl std::fmt::Display) -> Result<(), Error> {
-    write(&format!("{text}\n"))
+    write(&escape(&format!("{text}\n")))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ const MIN_WIDTH: usize = 6;
 
 impl Lines {
     pub(crate) fn push<S: Into<String>>(&mut self, cells: impl IntoIterator<Item = S>) {
-        self.rows.push(cells.into_iter().map(Into::into).collect());
+        self.rows.push(cells.into_iter().map(|cell| super::escape(&cell.into())).collect());
     }
 
     /// The text; widths grow over calls and are kept, so that the lines of a

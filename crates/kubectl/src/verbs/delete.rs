@@ -77,6 +77,10 @@ impl Verb for Delete {
             all_namespaces: self.all_namespaces,
             ..Selection::new(&self.words, &self.files).select(&self.selectors)
         };
+        selection.reject_all_with_selector()?;
+        if self.all && selection.has_names() {
+            return Err(Error::said("name cannot be provided when a selector is specified"));
+        }
         let infos = resource_builder::resolve(kube, &selection).await?;
         let lenient = self.ignore_not_found || self.all || !self.selectors.selector.is_empty();
         if self.force && options.grace_period_seconds == Some(0) {

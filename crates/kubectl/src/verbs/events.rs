@@ -142,7 +142,7 @@ impl Events {
                     // Events are deleted when they are old, which is no news.
                     _ => continue,
                 }
-                let event: Value = serde_json::from_slice(&event.json)?;
+                let event: Value = api::nesting::decode(&event.json)?;
                 if !self.is_wanted(&event) {
                     continue;
                 }

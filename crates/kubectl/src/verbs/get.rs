@@ -15,7 +15,7 @@ use crate::kube::Kube;
 use crate::output::table::{Lines, Show, add};
 use crate::output::{self, Format, Style};
 use crate::request_log::Asked;
-use crate::resource_builder::{self, Files, Selectors, Wanted};
+use crate::resource_builder::{self, Files, Selection, Selectors, Wanted};
 use crate::rest;
 
 #[derive(Args)]
@@ -123,8 +123,10 @@ impl Get {
     }
 
     async fn asks(&self, kube: &Kube) -> Result<Vec<Ask>, Error> {
+        let selection = Selection::new(&self.words, &self.files).select(&self.selectors);
+        selection.validate()?;
         if !self.files.is_empty() {
-            let infos = resource_builder::from_files(kube, &self.files).await?;
+            let infos = resource_builder::resolve(kube, &selection).await?;
             let ask = |info: crate::kube::Info| Ask {
                 resource: info.resource,
                 namespace: info.namespace,
@@ -173,7 +175,7 @@ impl Get {
             let asked = Asked::of("GET", &target);
             let request = pb::GetRequest { target: Some(target), form: form.into(), ..Default::default() };
             let answer = async { objects.get(request).await.map_err(|error| client::of_grpc(&error)) };
-            return Ok(vec![serde_json::from_slice(&kube.ask(&asked, answer).await?.into_inner().json)?]);
+            return Ok(vec![api::nesting::decode(&kube.ask(&asked, answer).await?.into_inner().json)?]);
         }
         let mut found = Vec::new();
         let mut next = String::new();
@@ -197,7 +199,7 @@ impl Get {
             let mut pages = kube.ask(&asked, list).await?.into_inner();
             while let Some(page) = pages.message().await? {
                 for item in &page.items {
-                    found.push(serde_json::from_slice(item)?);
+                    found.push(api::nesting::decode(item)?);
                 }
                 next = page.continue_token;
             }
@@ -347,7 +349,7 @@ impl Get {
                     pb::watch_event::Type::Bookmark | pb::watch_event::Type::Unspecified => {}
                     pb::watch_event::Type::Error => return Err(client::watch::failure(&event.json).into()),
                     kind => {
-                        let value = serde_json::from_slice(&event.json)?;
+                        let value = api::nesting::decode(&event.json)?;
                         let word = match kind {
                             pb::watch_event::Type::Deleted => "DELETED",
                             pb::watch_event::Type::Modified => "MODIFIED",

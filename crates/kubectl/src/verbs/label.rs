@@ -91,8 +91,12 @@ pub(super) async fn change(
         ..Selection::new(&words, &args.files).select(&args.selectors)
     };
     let mut errors = Vec::new();
+    selection.reject_all_with_selector()?;
     let infos = if args.local {
-        resource_builder::from_files_alone(&words, &args.files).await?
+        resource_builder::labelled(
+            resource_builder::from_files_alone(&words, &args.files).await?,
+            selection.labels,
+        )?
     } else {
         resource_builder::resolve(kube, &selection).await?
     };

@@ -80,7 +80,7 @@ pub(crate) async fn fetch(
     let mut found = Vec::new();
     while let Some(page) = pages.message().await? {
         for item in &page.items {
-            found.push(serde_json::from_slice::<Value>(item)?);
+            found.push(api::nesting::decode(item)?);
         }
     }
     let is_nothing = found.iter().all(|one| one["rows"].as_array().is_some_and(Vec::is_empty));

@@ -78,7 +78,10 @@ impl Verb for PatchVerb {
             let before = kube.get(info.target()).await?;
             let target = client::Target { subresource: self.subresource.clone(), ..info.target() };
             let after = kube.patch(target, &patch, &options).await?;
-            let same = before.resource_version() == after.resource_version() && dry_run == DryRun::None;
+            let same = match dry_run {
+                DryRun::None => before.resource_version() == after.resource_version(),
+                DryRun::Client | DryRun::Server => crate::changes::is_unchanged(&before, &after),
+            };
             self.how.report(&info.label(), after, if same { "patched (no change)" } else { "patched" })?;
         }
         Ok(())

@@ -10,6 +10,7 @@ use crate::changes::{self, DryRun, How};
 use crate::error::Error;
 use crate::kube::{Info, Kube, parse_duration};
 use crate::output;
+use crate::recreate;
 use crate::resource_builder::{self, Files};
 use crate::rest;
 
@@ -98,7 +99,8 @@ impl Replace {
         self.how.report(&info.label(), after, "replaced")
     }
 
-    /// Deletes all, waits until all are gone, creates all.
+    /// Validates all objects, deletes all, then creates all. After the first deletion no error,
+    /// not even a closed standard output, keeps the other objects from being created.
     async fn anew(&self, kube: &Kube, infos: &[Info]) -> Result<(), Error> {
         let policy = super::delete::propagation(&self.cascade)?;
         let options = DeleteOptions {
@@ -111,26 +113,45 @@ impl Replace {
             none if none.is_zero() => Duration::from_secs(300),
             limit => limit,
         };
+        self.how.style.format(&self.how.output)?;
+        let mut replacements = Vec::new();
         for info in infos {
+            let new = info.object.clone().unwrap_or_default();
+            recreate::validate(kube, &self.how, info, &new)
+                .await
+                .map_err(|error| info.blame("replacing", error))?;
+            replacements.push((info, new, kube.find(info.target()).await?));
+        }
+        let (mut errors, mut deleted) = (Vec::new(), Vec::new());
+        for (info, new, old) in replacements {
             match kube.delete(info.target(), &options).await {
                 Ok(_) if self.how.output.is_empty() => {
-                    output::line(super::delete::said(info, "deleted"))?;
+                    errors.extend(output::line(super::delete::said(info, "deleted")).err());
                 }
-                Ok(_) => {}
-                Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(info.blame("deleting", error)),
+                Err(error) if !error.is_not_found() => {
+                    errors.push(info.blame("deleting", error));
+                    continue;
+                }
+                _ => {}
+            }
+            deleted.push((info, new, old));
+        }
+        let mut gone = Vec::new();
+        for (info, new, old) in deleted {
+            let uid = old.as_ref().map_or("", api::Object::uid);
+            match tokio::time::timeout(limit, super::delete::until_gone(kube, info, uid)).await {
+                Ok(Ok(())) => gone.push((info, new, old)),
+                Ok(Err(error)) => errors.push(error),
+                Err(_) => errors
+                    .push(Error::said(format!("timed out waiting for the deletion of {}", info.label()))),
             }
         }
-        for info in infos {
-            match tokio::time::timeout(limit, super::delete::until_gone(kube, info, "")).await {
-                Ok(gone) => gone?,
-                Err(_) => return Err(Error::said("timed out waiting for the condition")),
+        for (info, new, old) in gone {
+            match recreate::create_or_restore(kube, &self.how, info, &new, old.as_ref()).await {
+                Ok(created) => errors.extend(self.how.report(&info.label(), created, "replaced").err()),
+                Err(error) => errors.push(info.blame("creating", error)),
             }
         }
-        for info in infos {
-            let made = self.how.create(kube, info).await.map_err(|error| info.blame("creating", error))?;
-            self.how.report(&info.label(), made, "replaced")?;
-        }
-        Ok(())
+        Error::of_all(errors)
     }
 }

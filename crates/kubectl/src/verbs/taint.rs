@@ -185,6 +185,7 @@ impl Verb for Taint {
         }
         let files = Files::default();
         let selection = Selection { labels: &self.selector, all: self.all, ..Selection::new(&words, &files) };
+        selection.reject_all_with_selector()?;
         let infos = resource_builder::resolve(kube, &selection).await?;
         changes::change_each(kube, &infos, &self.how, |node, _| {
             change(node, &added, &removed, self.overwrite)

@@ -18,6 +18,7 @@ use crate::changes::{self, DryRun, How, annotated};
 use crate::error::Error;
 use crate::kube::{Info, Kube, parse_duration};
 use crate::output;
+use crate::recreate;
 use crate::resource_builder::{self, Files};
 use crate::three_way::LAST_APPLIED;
 
@@ -235,7 +236,7 @@ impl Apply {
             match self.how.write(write).await {
                 Ok(patched) => {
                     warn_of_end(info, &patched);
-                    let same = patched.resource_version() == current.resource_version();
+                    let same = changes::is_unchanged(&current, &patched);
                     return Ok((patched, if same { "unchanged" } else { "configured" }));
                 }
                 Err(error) if error.is_conflict() && tries < TRIES => tries += 1,
@@ -258,27 +259,12 @@ impl Apply {
             none if none.is_zero() => Duration::from_secs(300),
             limit => limit,
         };
+        recreate::validate(kube, &self.how, info, new).await?;
         kube.delete(info.target(), &self.deletion()?).await?;
         tokio::time::timeout(limit, delete::until_gone(kube, info, old.uid()))
             .await
             .map_err(|_| Error::said("timed out waiting for the condition"))??;
-        match self.create(kube, info, new).await {
-            Ok(created) => Ok(created),
-            Err(error) => {
-                let mut old = old.clone();
-                for field in ["resourceVersion", "uid", "creationTimestamp", "generation", "managedFields"] {
-                    old.remove_at(&["metadata", field]);
-                }
-                match self.create(kube, info, &old).await {
-                    Ok(_) => Err(error),
-                    Err(worse) => Err(Error::said(format!(
-                        "An error occurred force-replacing the existing object with the newly provided \
-                         one:\n\n{error}.\n\nAdditionally, an error occurred attempting to restore the original \
-                         object:\n\n{worse}"
-                    ))),
-                }
-            }
-        }
+        recreate::create_or_restore(kube, &self.how, info, new, Some(old)).await
     }
 }
 

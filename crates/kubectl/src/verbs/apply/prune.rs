@@ -76,7 +76,15 @@ impl Prune {
                  --all flag. If you did not mean to prune all resources, specify a label selector",
             ));
         }
-        resource_builder::labelled(infos, &self.selector)
+        if self.all && !self.selector.is_empty() {
+            return Err(Error::said("cannot set --all and --selector at the same time"));
+        }
+        let selected = resource_builder::labelled(infos, &self.selector)?;
+        if selected.is_empty() {
+            // Pruning would delete every matching Namespace and PersistentVolume.
+            return Err(Error::said("no objects passed to apply"));
+        }
+        Ok(selected)
     }
 
     fn kinds(&self, discovery: &Discovery) -> Result<Vec<Arc<Resource>>, Error> {

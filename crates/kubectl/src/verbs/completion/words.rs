@@ -193,7 +193,7 @@ async fn names(kube: &Kube, resource: &Resource) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
     while let Some(page) = pages.message().await? {
         for item in &page.items {
-            let item: serde_json::Value = serde_json::from_slice(item)?;
+            let item: serde_json::Value = api::nesting::decode(item)?;
             names.extend(item["metadata"]["name"].as_str().map(str::to_owned));
         }
     }

@@ -331,7 +331,7 @@ impl Verb for Describe {
             let info = infos.remove(0);
             match self.one(kube, &info).await {
                 Ok(text) => {
-                    output::write(&format!("{}{text}", if first { "" } else { "\n\n" }))?;
+                    output::write(&format!("{}{}", if first { "" } else { "\n\n" }, output::escape(&text)))?;
                     first = false;
                 }
                 Err(error) if error.is_not_found() && self.is_one_word() => {

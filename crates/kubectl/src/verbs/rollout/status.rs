@@ -29,7 +29,7 @@ pub(super) async fn follow(kube: &Kube, info: &Info, revision: i64, watch: bool)
                     pb::watch_event::Type::Deleted => return Err(Error::said("object has been deleted")),
                     pb::watch_event::Type::Added | pb::watch_event::Type::Modified => {
                         newest = event.revision.to_string();
-                        if step(&serde_json::from_slice(&event.json)?, revision)? {
+                        if step(&api::nesting::decode(&event.json)?, revision)? {
                             return Ok(());
                         }
                     }

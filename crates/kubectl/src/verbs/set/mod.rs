@@ -65,7 +65,8 @@ impl Which {
 
     async fn infos(&self, kube: &Kube, words: &[String]) -> Result<Vec<Info>, Error> {
         if self.local {
-            return resource_builder::from_files_alone(words, &self.files).await;
+            let infos = resource_builder::from_files_alone(words, &self.files).await?;
+            return resource_builder::labelled(infos, &self.selector);
         }
         if words.is_empty() && self.files.is_empty() {
             return Err(Error::said(
@@ -74,6 +75,7 @@ impl Which {
         }
         let selection =
             Selection { labels: &self.selector, all: self.all, ..Selection::new(words, &self.files) };
+        selection.reject_all_with_selector()?;
         resource_builder::resolve(kube, &selection).await
     }
 }

@@ -97,7 +97,7 @@ impl Verb for Why {
         }
         if format.is_table() {
             let text: Vec<String> = causes.iter().map(Cause::text).collect();
-            return output::write(&text.join("\n"));
+            return output::write(&output::escape(&text.join("\n")));
         }
         let value = match causes.as_slice() {
             [one] => one.value(),
