@@ -1,6 +1,7 @@
 //! Wires the parts together: reads like the architecture diagram.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use crate::allocation::Allocations;
 use crate::allocation::admission::NodeFacts;
 use crate::api_server::ApiServer;
 use crate::cgroups::Cgroups;
+use crate::cgroups::driver::is_systemd_running;
 use crate::cluster::{Cluster, PodChange, Source};
 use crate::config::{Flags, SwapBehavior};
 use crate::devices::Devices;
@@ -62,14 +64,15 @@ const SWEEP: Duration = Duration::from_secs(100);
 /// # Errors
 /// When something that it cannot work without is missing.
 pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
+    if flags.tune_kernel {
+        crate::kernel::tune();
+    }
     let name = flags.node_name();
     let addresses = if flags.node_ip.is_empty() { facts::addresses() } else { flags.node_ip.clone() };
     let cluster = cluster(&flags, &name)?;
 
     let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
-    let pids = Some(flags.pod_max_pids).filter(|most| *most > 0);
-    let cgroups = Cgroups::detect("/sys/fs/cgroup".as_ref(), &flags.cgroup_root).with_pod_pids(pids);
-    cgroups.ensure_tree().context("make control groups")?;
+    let cgroups = cgroups(&flags)?;
     directories(&flags.root_dir)?;
     let images = containerd.image_directory(SNAPSHOTTER).await.unwrap_or_else(|| flags.root_dir.clone());
     let thresholds = thresholds(&flags, &images)?;
@@ -130,6 +133,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         let node = node::Reporter::new(identity, network, Arc::clone(&pods), signs);
         tasks.push(daemon::tasks::spawn("node", node.run()));
     } else {
+        let network = network.with_uplink(&pods.tools().addresses);
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
     let served = server::serve(&flags, figures, shell.clone()).await?;
@@ -142,6 +146,16 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         Some(served) => served.await.context("server"),
         None => Ok(()),
     }
+}
+
+/// Selects the cgroup driver and creates the cgroups of the QoS classes.
+fn cgroups(flags: &Flags) -> anyhow::Result<Cgroups> {
+    let cgroups = Cgroups::detect("/sys/fs/cgroup".as_ref(), &flags.cgroup_root)
+        .with_pod_pids(Some(flags.pod_max_pids).filter(|most| *most > 0))
+        .with_driver(flags.cgroup_driver, is_systemd_running())?;
+    tracing::info!(driver = cgroups.driver_name(), version = ?cgroups.version(), "using cgroups");
+    cgroups.ensure_tree().context("create the cgroups of pods")?;
+    Ok(cgroups)
 }
 
 /// Drivers of volumes and devices.
@@ -227,11 +241,14 @@ fn peers(flags: &Flags, name: &str, cluster: &Arc<dyn Cluster>) -> anyhow::Resul
     Ok(Some(Peers::new(Arc::clone(cluster), name, files, flags.share_images == "by-name")))
 }
 
-/// Makes the directories that drivers mount into their pods, and expect to be there.
+/// Makes the directories that drivers mount into their pods, and expect to be there. They hold tokens
+/// and Secrets, so other local users are kept out, also where an older kubelet made them.
 fn directories(root: &Path) -> anyhow::Result<()> {
     for name in ["pods", "plugins"] {
         let path = root.join(name);
-        std::fs::create_dir_all(&path).with_context(|| format!("make {}", path.display()))?;
+        std::fs::create_dir_all(&path)
+            .and_then(|()| std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o750)))
+            .with_context(|| format!("make {}", path.display()))?;
     }
     Ok(())
 }
@@ -499,7 +516,8 @@ fn registries(flags: &Flags) -> anyhow::Result<Registries> {
     Ok(registries)
 }
 
-/// Where the server listens.
-pub(crate) const fn listen_address(flags: &Flags) -> SocketAddr {
-    SocketAddr::new(flags.address, flags.port)
+/// Where the server listens. On a node with an IPv6 address, 0.0.0.0 stands for both families.
+pub(crate) fn listen_address(flags: &Flags, node_addresses: &[IpAddr]) -> SocketAddr {
+    let is_dual = flags.address.is_unspecified() && node_addresses.iter().any(IpAddr::is_ipv6);
+    SocketAddr::new(if is_dual { Ipv6Addr::UNSPECIFIED.into() } else { flags.address }, flags.port)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Parser;
 use daemon::shell::CommonFlags;
 
+use crate::cgroups::driver::Driver;
 use crate::eviction::thresholds::{Amounts, Periods};
 use crate::node::capacity::Reserved;
 use crate::placement::memory::Reservation;
@@ -71,6 +72,12 @@ pub struct Flags {
     /// The control group under which all of this kubelet lives.
     #[arg(long, default_value = "/")]
     pub cgroup_root: String,
+    /// The cgroup driver. A node with running pods keeps their driver until it starts without any.
+    #[arg(long, value_enum, default_value = "cgroupfs")]
+    pub cgroup_driver: Driver,
+    /// Load kernel modules and set host-wide sysctls (conntrack size, overcommit, panic) at start.
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    pub tune_kernel: bool,
     /// How many pods the node takes.
     #[arg(long, default_value_t = 110)]
     pub max_pods: u32,
@@ -92,7 +99,7 @@ pub struct Flags {
     /// Name of the pod network's bridge, where we configure it.
     #[arg(long, default_value = "cni0")]
     pub cni_bridge: String,
-    /// Largest packet on the pod network; 0: the plugin's own.
+    /// MTU of the pod network; 0: that of the interface with the node's address.
     #[arg(long, default_value_t = 0)]
     pub network_plugin_mtu: u32,
     /// Address to serve on.
@@ -275,7 +282,7 @@ impl Flags {
             "authorization": {"mode": "Webhook"},
             "clusterDomain": self.cluster_domain, "clusterDNS": self.cluster_dns,
             "maxPods": self.max_pods, "podPidsLimit": self.pod_max_pids, "resolvConf": self.resolv_conf,
-            "cgroupRoot": self.cgroup_root, "cgroupDriver": "cgroupfs",
+            "cgroupRoot": self.cgroup_root, "cgroupDriver": format!("{:?}", self.cgroup_driver).to_lowercase(),
             "cpuManagerPolicy": self.cpu_manager_policy, "reservedSystemCPUs": self.reserved_cpus,
             "memoryManagerPolicy": self.memory_manager_policy,
             "memorySwap": {"swapBehavior": format!("{:?}", self.memory_swap_behavior)},

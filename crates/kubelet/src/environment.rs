@@ -15,7 +15,7 @@ use api::types::core::v1::{Container, EnvVarSource, Pod, ResourceFieldSelector, 
 use crate::cluster::{Cluster, ClusterError, secret_texts};
 use crate::pod;
 use crate::pod::resources::Amounts;
-use crate::runtime::spec::expand;
+use crate::runtime::expansion::Budget;
 use crate::volumes::Ready;
 
 /// An environment that cannot be made; the container waits with
@@ -68,20 +68,27 @@ pub async fn of(
             set(&mut variables, &name, value);
         }
     }
+    let mut budget = Budget::default();
     for source in container.env_from.iter().flatten() {
         let prefix = source.prefix.as_deref().unwrap_or_default();
         for (key, value) in from(source, &namespace, cluster).await? {
+            budget.charge(prefix.len() + key.len() + value.len()).map_err(EnvironmentError::Unfit)?;
             set(&mut variables, &format!("{prefix}{key}"), value);
         }
     }
     for variable in container.env.iter().flatten() {
         let value = match (&variable.value, &variable.value_from) {
             (Some(text), _) if !text.is_empty() => {
-                let known: BTreeMap<&str, &str> =
-                    variables.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-                Some(expand(text, |name| known.get(name).map(|value| (*value).to_owned())))
+                let known = |name: &str| {
+                    variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone())
+                };
+                Some(budget.expand(text, known).map_err(EnvironmentError::Unfit)?)
             }
-            (_, Some(source)) => reference(pod, container, source, around, &namespace, cluster).await?,
+            (_, Some(source)) => {
+                let value = reference(pod, container, source, around, &namespace, cluster).await?;
+                budget.charge(value.as_ref().map_or(0, String::len)).map_err(EnvironmentError::Unfit)?;
+                value
+            }
             _ => Some(String::new()),
         };
         if let Some(value) = value {

@@ -1,7 +1,11 @@
 //! The kubelet; with the word `hold-namespaces`, a process that makes what one with
-//! threads cannot.
+//! threads cannot; with `import-images SOCKET ARCHIVE`, the importer of `kubeadm dev load`.
+
+use std::path::Path;
 
 use kubelet::config::Flags;
+use kubelet::images::{archive, store::Store};
+use kubelet::runtime::containerd::Containerd;
 use kubelet::runtime::namespaces;
 
 /// The C library's heap, which keeps more than it needs.
@@ -43,12 +47,24 @@ mod heap {
 
 fn main() -> anyhow::Result<()> {
     heap::share();
-    let mut arguments = std::env::args().skip(1);
-    if arguments.next().as_deref() == Some(namespaces::HOLD) {
-        return Ok(namespaces::hold(&arguments.next().unwrap_or_default())?);
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+        [namespaces::HOLD, rest @ ..] => return Ok(namespaces::hold(rest.first().unwrap_or(&""))?),
+        ["import-images", socket, archive] => return import_images(socket.as_ref(), archive.as_ref()),
+        _ => {}
     }
     let flags: Flags = daemon::config::parse()?;
     let common = flags.common.clone();
     heap::give_back();
     daemon::shell::run(&common, |shell| kubelet::build::run(flags, shell))
+}
+
+#[expect(clippy::print_stdout, reason = "the names of the images are its output")]
+#[tokio::main(flavor = "current_thread")]
+async fn import_images(socket: &Path, path: &Path) -> anyhow::Result<()> {
+    let store = Store::new(Containerd::connect(socket, "k8s.io").await?);
+    let images = archive::import_pinned(&store, path).await?;
+    anyhow::ensure!(!images.is_empty(), "{} holds no tagged image", path.display());
+    images.iter().for_each(|image| println!("{}", image.name));
+    Ok(())
 }

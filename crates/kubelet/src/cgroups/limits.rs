@@ -12,6 +12,8 @@ use crate::pod::{self, QosClass, Role};
 pub const PERIOD: i64 = 100_000;
 /// The smallest quota that the kernel takes.
 const SMALLEST_QUOTA: i64 = 1_000;
+/// The largest quota that the kernel takes.
+const LARGEST_QUOTA: i64 = (1 << 44) - 1;
 
 /// One file's new content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +29,7 @@ pub struct Setting {
 /// CPU shares for a request in thousandths of a core.
 #[must_use]
 pub fn shares(millis: i64) -> i64 {
-    (millis * 1024 / 1000).clamp(2, 262_144)
+    (millis.saturating_mul(1024) / 1000).clamp(2, 262_144)
 }
 
 /// Version 2's weight for version 1's shares (the OCI runtimes' formula).
@@ -39,7 +41,7 @@ pub fn weight(shares: i64) -> i64 {
 /// Quota per [`PERIOD`] for a limit in thousandths of a core.
 #[must_use]
 pub fn quota(millis: i64) -> i64 {
-    (millis * PERIOD / 1000).max(SMALLEST_QUOTA)
+    millis.saturating_mul(PERIOD / 1000).clamp(SMALLEST_QUOTA, LARGEST_QUOTA)
 }
 
 fn cpu_share(shares: i64, version: Version) -> Setting {
@@ -247,7 +249,7 @@ pub fn oom_score_adj(pod: &Pod, container: &Container, memory_capacity: u64) -> 
     let request = |of: &Container| pod::request(of.resources.as_ref(), "memory").map_or(0, Quantity::units);
     let is_sidecar = pod::container(pod, &container.name).is_some_and(|(role, _)| role == Role::Sidecar);
     let served = pod::spec(pod).containers.iter().map(request).min().filter(|_| is_sidecar);
-    let own = request(container).max(served.unwrap_or(0)) + unassigned_memory(pod);
+    let own = request(container).max(served.unwrap_or(0)).saturating_add(unassigned_memory(pod));
     let capacity = i128::from(memory_capacity.max(1));
     let score = 1000 - i64::try_from(i128::from(own) * 1000 / capacity).unwrap_or(1000);
     score.clamp(3, 999)
@@ -259,5 +261,5 @@ fn unassigned_memory(pod: &Pod) -> i64 {
     let Some(whole) = amounts(whole).get("memory").map(|whole| whole.units()) else { return 0 };
     let assigned = at_once(pod, resources::of_container).get("memory").map_or(0, |assigned| assigned.units());
     let count = i64::try_from(pod::containers(pod).count()).unwrap_or(i64::MAX).max(1);
-    (whole - assigned) / count
+    whole.saturating_sub(assigned) / count
 }

@@ -4,9 +4,11 @@
 //!
 //! Containers' own groups are made by runc; this module knows their parents,
 //! and reads usage. What to write is computed as values by [`limits`]; the
-//! files under the mount point are the only IO.
+//! selected [`driver`] writes it to the cgroup files or hands it to systemd.
 
+pub mod driver;
 pub mod limits;
+pub(crate) mod systemd;
 #[cfg(test)]
 mod tests;
 pub mod usage;
@@ -38,6 +40,7 @@ pub struct Cgroups {
     root: String,
     /// Processes that a pod may have; `None`: as many as the machine.
     pod_pids: Option<u64>,
+    uses_systemd: bool,
 }
 
 impl Cgroups {
@@ -47,7 +50,7 @@ impl Cgroups {
     pub fn detect(mount: &Path, root: &str) -> Self {
         let version = if mount.join("cgroup.controllers").exists() { Version::V2 } else { Version::V1 };
         let root = root.trim_matches('/');
-        Self { mount: mount.to_owned(), version, root: root.to_owned(), pod_pids: None }
+        Self { mount: mount.to_owned(), version, root: root.to_owned(), pod_pids: None, uses_systemd: false }
     }
 
     /// The same groups, where a pod may have this many processes.
@@ -83,7 +86,28 @@ impl Cgroups {
 
     /// The path of a group relative to the hierarchy, with a leading slash.
     fn path(&self, below: &str) -> String {
-        if self.root.is_empty() { format!("/{below}") } else { format!("/{}/{below}", self.root) }
+        let path = if self.root.is_empty() { format!("/{below}") } else { format!("/{}/{below}", self.root) };
+        if self.uses_systemd { systemd::slice_path(&path) } else { path }
+    }
+
+    /// The cgroup of a container below `parent`.
+    #[must_use]
+    pub fn of_container(&self, parent: &str, id: &str) -> String {
+        if self.uses_systemd {
+            format!("{parent}/{}-{id}.scope", systemd::SCOPE_PREFIX)
+        } else {
+            format!("{parent}/{id}")
+        }
+    }
+
+    /// The OCI `cgroupsPath` that puts a container into [`Cgroups::of_container`].
+    #[must_use]
+    pub fn oci_path(&self, parent: &str, id: &str) -> String {
+        if self.uses_systemd {
+            format!("{}:{}:{id}", systemd::unit(parent), systemd::SCOPE_PREFIX)
+        } else {
+            self.of_container(parent, id)
+        }
     }
 
     /// The group of all pods.
@@ -195,6 +219,10 @@ impl Cgroups {
     }
 
     fn create(&self, group: &str) -> io::Result<()> {
+        if self.uses_systemd {
+            let is_active = self.directories(group).iter().all(|directory| directory.is_dir());
+            return if is_active { Ok(()) } else { systemd::start(group) };
+        }
         if self.version == Version::V2 {
             return self.create_v2(group);
         }
@@ -230,6 +258,13 @@ impl Cgroups {
     }
 
     fn set(&self, group: &str, settings: &[Setting]) -> io::Result<()> {
+        if self.uses_systemd {
+            let is_set = |setting: &Setting| {
+                std::fs::read_to_string(self.file(group, setting))
+                    .is_ok_and(|old| old.trim() == setting.value)
+            };
+            return systemd::set(group, settings.iter().filter(|setting| !is_set(setting)));
+        }
         for setting in settings {
             let file = self.file(group, setting);
             if file.exists() {
@@ -239,6 +274,8 @@ impl Cgroups {
                         format!("write {} to {}: {error}", setting.value, file.display()),
                     )
                 })?;
+            } else {
+                tracing::warn!(file = %file.display(), "limit not enforced: the cgroup controller is not enabled");
             }
         }
         Ok(())
@@ -250,11 +287,21 @@ impl Cgroups {
     /// When processes are still in it.
     pub fn remove_pod(&self, uid: &str) -> io::Result<()> {
         for qos in [QosClass::Guaranteed, QosClass::Burstable, QosClass::BestEffort] {
-            for directory in self.directories(&self.of_pod(uid, qos)) {
-                remove_tree(&directory)?;
-            }
+            self.remove(&self.of_pod(uid, qos))?;
         }
         Ok(())
+    }
+
+    fn remove(&self, group: &str) -> io::Result<()> {
+        let directories = self.directories(group);
+        if self.uses_systemd && directories.iter().any(|directory| directory.is_dir()) {
+            // Stopping the slice would kill them without a grace period.
+            if self.is_populated(group) {
+                return Err(io::Error::other(format!("cgroup {group} still has processes")));
+            }
+            systemd::stop(group)?;
+        }
+        directories.iter().try_for_each(|directory| remove_tree(directory))
     }
 
     /// Removes the whole tree of this kubelet, for tests and for the end of a
@@ -263,11 +310,12 @@ impl Cgroups {
     /// # Errors
     /// When processes are still in it.
     pub fn remove_all(&self) -> io::Result<()> {
-        let top = if self.root.is_empty() { self.all_pods() } else { format!("/{}", self.root) };
-        for directory in self.directories(&top) {
-            remove_tree(&directory)?;
-        }
-        Ok(())
+        let top = if self.root.is_empty() || self.uses_systemd {
+            self.all_pods()
+        } else {
+            format!("/{}", self.root)
+        };
+        self.remove(&top)
     }
 
     /// The uids of pods that have a group.
@@ -277,9 +325,12 @@ impl Cgroups {
         for group in ["kubepods", "kubepods/burstable", "kubepods/besteffort"] {
             for directory in self.directories(&self.path(group)) {
                 for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-                    if let Some(uid) = entry.file_name().to_str().and_then(|name| name.strip_prefix("pod")) {
-                        uids.push(uid.to_owned());
-                    }
+                    let name = entry.file_name().to_string_lossy().into_owned();
+                    uids.extend(if self.uses_systemd {
+                        systemd::pod_uid(&name)
+                    } else {
+                        name.strip_prefix("pod").map(str::to_owned)
+                    });
                 }
             }
         }

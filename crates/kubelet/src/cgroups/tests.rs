@@ -195,3 +195,12 @@ fn swap_is_for_pods_that_may_use_more_than_they_ask_for() {
     assert_eq!(swap(serde_json::json!({"requests": {"memory": "4Gi"}}), Some(0)).as_deref(), Some("0"));
     assert_eq!(swap(serde_json::json!({}), None), None, "the kernel cannot");
 }
+
+#[test]
+fn node_memory_on_cgroup_v2_comes_from_memory_stat() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    fill_v2(dir.path());
+    std::fs::remove_file(dir.path().join("memory.current")).expect("remove");
+    let usage = Cgroups::detect(dir.path(), "").root_usage();
+    assert_eq!((usage.memory, usage.working_set), (5_000_000, 3_500_000));
+}

@@ -163,8 +163,12 @@ fn v1(cpu: &Path, memory: &Path, pids: &Path) -> Usage {
 }
 
 fn v2(group: &Path) -> Usage {
-    let charged = number(group, "memory.current");
     let (time, stat) = (Fields::read(group, "cpu.stat"), Fields::read(group, "memory.stat"));
+    // The root cgroup has no memory.current.
+    let charged = match number(group, "memory.current") {
+        0 => stat.of("anon") + stat.of("file"),
+        charged => charged,
+    };
     Usage {
         cpu_nanoseconds: time.of("usage_usec") * 1000,
         throttling: [time.of("nr_periods"), time.of("nr_throttled"), time.of("throttled_usec") * 1000],

@@ -138,3 +138,15 @@ fn services() {
     assert!(has("MY_DB_SERVICE_HOST", "10.0.0.1") && has("MY_DB_SERVICE_PORT_SQL", "5432"));
     assert!(has("MY_DB_PORT_5432_TCP", "tcp://10.0.0.1:5432"), "{variables:?}");
 }
+
+#[tokio::test]
+async fn variables_that_double_each_other_are_bounded() {
+    let double = |n: usize| json!({"name": format!("V{n}"), "value": format!("$(V{0})$(V{0})", n - 1)});
+    let around = Surroundings { pod: &[], host: &[], allocatable: &Amounts::new(), volumes: &HashMap::new() };
+    for (count, fits) in [(10, true), (40, false)] {
+        let container = json!({"name": "c", "env": (1..count).map(double).collect::<Vec<_>>()});
+        let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [container]}})).expect("a pod");
+        let environment = of(&pod, &pod::spec(&pod).containers[0], around, &Objects::default()).await;
+        assert_eq!(environment.is_ok(), fits, "{count} variables");
+    }
+}

@@ -61,6 +61,18 @@ pub async fn import(store: &Store, path: &Path) -> Result<Vec<Arc<Image>>, Archi
     archive.import(&store.leased().await?).await
 }
 
+/// [`import`], and pins the images against garbage collection: no registry may have them.
+///
+/// # Errors
+/// As [`import`].
+pub async fn import_pinned(store: &Store, path: &Path) -> Result<Vec<Arc<Image>>, ArchiveError> {
+    let images = import(store, path).await?;
+    for image in &images {
+        store.pin(&image.name).await?;
+    }
+    Ok(images)
+}
+
 /// Imports every `*.tar` of a directory, in the order of names. An archive that
 /// fails is reported and does not stop the others.
 pub async fn import_directory(store: &Store, directory: &Path) {
@@ -73,14 +85,10 @@ pub async fn import_directory(store: &Store, directory: &Path) {
         .collect();
     paths.sort();
     for path in paths {
-        match import(store, &path).await {
+        match import_pinned(store, &path).await {
             Ok(images) => {
                 for image in images {
                     tracing::info!(image = %image.name, archive = %path.display(), "imported");
-                    // There may be nowhere to pull it from, once it is gone.
-                    if let Err(error) = store.pin(&image.name).await {
-                        tracing::warn!(image = %image.name, %error, "image not pinned");
-                    }
                 }
             }
             Err(error) => tracing::error!(error = %super::chain(&error), "image archive not imported"),

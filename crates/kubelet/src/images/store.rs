@@ -18,6 +18,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::access::Access;
+use crate::durable;
 use crate::pod::hex;
 use crate::runtime::containerd::{Containerd, RuntimeError, failed, gone_is_fine};
 use crate::runtime::spec::ImageConfig;
@@ -136,8 +137,8 @@ impl Store {
         let Some((target, access)) = self.named(name).await? else { return Ok(None) };
         let known = self.known.lock().get(&target.digest).cloned();
         let image = match known {
-            Some(image) => image,
-            None => {
+            Some(image) if self.is_unpacked(&image.chain).await => image,
+            _ => {
                 let image = self.leased().await?.unpack(name, &target.digest).await?;
                 self.known.lock().insert(target.digest.clone(), image.clone());
                 image
@@ -145,6 +146,12 @@ impl Store {
         };
         let id = identity(name, &target.digest);
         Ok(Some(Arc::new(Image { name: name.to_owned(), id, access, ..image })))
+    }
+
+    /// Whether a snapshot exists. containerd collects it once its image is removed.
+    async fn is_unpacked(&self, chain: &str) -> bool {
+        let stat = snaps::StatSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key: chain.to_owned() };
+        chain.is_empty() || self.containerd.snapshots().stat(self.containerd.request(stat)).await.is_ok()
     }
 
     /// What a name stands for, and who may use it.
@@ -168,8 +175,13 @@ impl Store {
 
     /// Keeps an image from being collected, as containerd marks it.
     pub(crate) async fn pin(&self, name: &str) -> Result<(), RuntimeError> {
+        // containerd 1.7 and 2.x crash on an update without a target, whatever the field mask says.
+        let Some((target, _)) = self.named(name).await? else {
+            return Err(RuntimeError::Unfit(format!("pin image {name}: not found")));
+        };
         let image = services::Image {
             name: name.to_owned(),
+            target: Some(target),
             labels: [(PINNED.to_owned(), "pinned".to_owned())].into(),
             ..services::Image::default()
         };
@@ -249,6 +261,8 @@ impl Store {
         let blob =
             Blob { media_type: media_type.to_owned(), digest: digest(manifest), size: manifest.len() as u64 };
         self.write_document(&blob, manifest).await?;
+        // After a removal the new blobs lack the label that keeps the snapshot; unpacking sets it.
+        self.known.lock().remove(&blob.digest);
         let mut images = Vec::new();
         for name in names {
             self.tag(name, &blob, holder).await?;
@@ -350,8 +364,7 @@ impl Store {
         parent: &str,
         chain: &str,
     ) -> Result<(), RuntimeError> {
-        let stat = snaps::StatSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key: chain.to_owned() };
-        if self.containerd.snapshots().stat(self.containerd.request(stat)).await.is_ok() {
+        if self.is_unpacked(chain).await {
             return Ok(());
         }
         let key = format!("extract-{} {chain}", uuid::Uuid::new_v4());
@@ -390,6 +403,7 @@ impl Store {
         key: &str,
         mounts: Vec<containerd_client::types::Mount>,
     ) -> Result<(), RuntimeError> {
+        let directory = mounts.first().map(writable_directory);
         let apply = services::ApplyRequest { diff: Some(layer.descriptor()), mounts, ..Default::default() };
         let applied = self
             .containerd
@@ -404,6 +418,12 @@ impl Store {
                 layer.digest
             )));
         }
+        // containerd syncs its metadata but not the files: a power cut would leave them empty for good.
+        if let Some(directory) = directory {
+            durable::sync_file_system(directory)
+                .await
+                .map_err(RuntimeError::io(format!("sync layer {}", layer.digest)))?;
+        }
         let commit = snaps::CommitSnapshotRequest {
             snapshotter: SNAPSHOTTER.to_owned(),
             name: chain.to_owned(),
@@ -413,6 +433,11 @@ impl Store {
         let committed = self.containerd.snapshots().commit(self.containerd.request(commit)).await;
         committed.map(drop).map_err(failed(format!("commit layer {}", layer.digest)))
     }
+}
+
+/// The directory that receives writes to a snapshot's overlay or bind mount.
+fn writable_directory(mount: &containerd_client::types::Mount) -> std::path::PathBuf {
+    mount.options.iter().find_map(|option| option.strip_prefix("upperdir=")).unwrap_or(&mount.source).into()
 }
 
 fn parse(digest: &str, bytes: &[u8]) -> Result<Value, RuntimeError> {

@@ -134,6 +134,11 @@ impl Bridge {
         }
     }
 
+    /// Sets the sysctls that this network needs.
+    pub(super) fn prepare_kernel(&self) -> Result<(), String> {
+        crate::kernel::prepare_bridge(&self.ranges)
+    }
+
     /// The network's own end: made when the first pod comes.
     fn ensure(&self, kernel: &Netlink) -> io::Result<u32> {
         let index = match kernel.index(&self.name) {
@@ -151,10 +156,7 @@ impl Bridge {
         };
         let index = tried(&format!("find bridge {}", self.name), index)?;
         for range in &self.ranges {
-            if range.addr().is_ipv4() {
-                switch("ipv4/ip_forward", "1")?;
-            } else {
-                switch("ipv6/conf/all/forwarding", "1")?;
+            if range.addr().is_ipv6() {
                 switch(&format!("ipv6/conf/{}/disable_ipv6", self.name), "0")?;
                 switch(&format!("ipv6/conf/{}/accept_ra", self.name), "0")?;
             }
@@ -168,6 +170,7 @@ impl Bridge {
     }
 
     fn connect(&self, version: &str, attachment: &Attachment) -> io::Result<Value> {
+        self.prepare_kernel().map_err(io::Error::other)?;
         let own = Leases::new(&self.data).obtain(&owner(attachment), &self.ranges)?;
         let port = port_of(&attachment.container_id);
         let hardware = own.first().map(|address| hardware(address.addr()));

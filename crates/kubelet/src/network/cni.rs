@@ -39,9 +39,11 @@ pub async fn add(network: &NetworkList, attachment: &Attachment) -> Result<Value
 /// # Errors
 /// When a plugin fails.
 pub async fn delete(attachment: &Attachment) -> Result<(), CniError> {
-    let Some((network, kept, result)) = recall(attachment) else { return Ok(()) };
-    for plugin in network.plugins.iter().rev() {
-        call(&network, plugin, "DEL", &kept, &result).await?;
+    // A result that a power cut tore is only removed.
+    if let Some((network, kept, result)) = recall(attachment) {
+        for plugin in network.plugins.iter().rev() {
+            call(&network, plugin, "DEL", &kept, &result).await?;
+        }
     }
     let file = attachment.cache_file();
     match std::fs::remove_file(&file) {

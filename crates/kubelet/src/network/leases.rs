@@ -18,7 +18,7 @@ pub(super) struct Leases {
 
 /// The gateway of a range: the address after the range's own.
 pub(super) fn gateway(range: IpNet) -> IpAddr {
-    address(number(range.network()) + 1, range.addr())
+    address(number(range.network()).saturating_add(1), range.addr())
 }
 
 const fn number(address: IpAddr) -> u128 {
@@ -38,9 +38,9 @@ fn address(number: u128, like: IpAddr) -> IpAddr {
 /// The next free address after the last that was given, round and round: one that was
 /// given back is the last to be used again.
 fn next_free(range: IpNet, last: Option<IpAddr>, taken: &HashSet<IpAddr>) -> Option<IpAddr> {
-    let first = number(gateway(range)) + 1;
+    let first = number(gateway(range)).saturating_add(1);
     // The last address of an IPv4 range is for all.
-    let end = number(range.broadcast()) + u128::from(!range.addr().is_ipv4());
+    let end = number(range.broadcast()).saturating_add(u128::from(!range.addr().is_ipv4()));
     let begin = last
         .filter(|last| range.contains(last))
         .map_or(first, |last| number(last) + 1)
@@ -100,9 +100,14 @@ impl Leases {
     /// # Errors
     /// When files cannot be read or removed.
     pub(super) fn release(&self, owner: &str) -> io::Result<()> {
+        self.retain(|holder| holder != owner)
+    }
+
+    /// Releases every address whose owner is not to be kept. After a power cut the owner may be garbage.
+    pub(super) fn retain(&self, keep: impl Fn(&str) -> bool) -> io::Result<()> {
         let _locked = self.lock()?;
         for (_, path) in self.given()? {
-            if std::fs::read_to_string(&path)?.trim() == owner {
+            if !keep(String::from_utf8_lossy(&std::fs::read(&path)?).trim()) {
                 std::fs::remove_file(path)?;
             }
         }

@@ -10,6 +10,7 @@ pub mod cni;
 pub mod configuration;
 mod leases;
 pub(crate) mod netlink;
+pub(crate) mod uplink;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -55,6 +56,41 @@ impl Network {
         Self { settings }
     }
 
+    /// The same network with the MTU of the node's interface, unless an MTU is configured.
+    #[must_use]
+    pub fn with_uplink(&self, node_addresses: &[IpAddr]) -> Self {
+        let mut settings = self.settings.clone();
+        if settings.mtu == 0 {
+            settings.mtu =
+                node_addresses.iter().filter_map(|address| uplink::mtu(*address)).min().unwrap_or(0);
+        }
+        Self { settings }
+    }
+
+    /// Checks that pods can be attached, and restores the sysctls of the built-in network.
+    ///
+    /// # Errors
+    /// What is wrong, with the remedy.
+    pub fn ensure_usable(&self) -> Result<(), String> {
+        let network = self.configuration().map_err(|error| format!("{error}; correct or remove the file"))?;
+        let Some(main) = network.plugins.first() else { return Ok(()) };
+        if let Some(bridge) = bridge::Bridge::of(&network, main) {
+            return bridge.prepare_kernel();
+        }
+        let (name, directories) = (main["type"].as_str().unwrap_or_default(), &self.settings.bin_dirs);
+        if directories.iter().any(|directory| directory.join(name).is_file()) {
+            return Ok(());
+        }
+        Err(format!("CNI plugin {name} is not in {directories:?}; install it, or set --cni-bin-dir"))
+    }
+
+    /// Releases the addresses of all sandboxes but the live ones. After a power cut the files that
+    /// tie an address to its sandbox may be empty.
+    pub(crate) fn release_stale_addresses(&self, live: &[&str]) -> std::io::Result<()> {
+        let leases = leases::Leases::new(&self.settings.cache_dir.join("networks").join(OWN_NAME));
+        leases.retain(|owner| owner.lines().next().is_some_and(|sandbox| live.contains(&sandbox)))
+    }
+
     /// The configuration in force.
     ///
     /// # Errors
@@ -92,9 +128,7 @@ impl Network {
         }
         let write = |source| CniError::Io { path: own.clone(), source };
         std::fs::create_dir_all(&self.settings.conf_dir).map_err(write)?;
-        let partial = self.settings.conf_dir.join(format!(".{OWN_CONFIGURATION}.partial"));
-        std::fs::write(&partial, text).map_err(write)?;
-        std::fs::rename(&partial, &own).map_err(write)?;
+        crate::durable::write(&own, text.as_bytes()).map_err(write)?;
         tracing::info!(file = %own.display(), "wrote the pod network's configuration");
         Ok(true)
     }
@@ -259,5 +293,23 @@ mod tests {
             mappings,
             [json!({"hostPort": 8080, "containerPort": 80, "protocol": "tcp", "hostIP": ""})]
         );
+    }
+
+    #[test]
+    fn torn_and_stale_leases_are_released() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let leases = dir.path().join("cache/networks/corten");
+        std::fs::create_dir_all(&leases).expect("mkdir");
+        let files: [(&str, &[u8]); 4] = [
+            ("10.0.0.2", b"live\r\neth0"),
+            ("10.0.0.3", b"dead\r\neth0"),
+            ("10.0.0.4", b""),
+            ("10.0.0.5", b"\xff\0"),
+        ];
+        for (address, owner) in files {
+            std::fs::write(leases.join(address), owner).expect("write");
+        }
+        network(dir.path()).release_stale_addresses(&["live"]).expect("released");
+        assert_eq!(files.map(|(address, _)| leases.join(address).exists()), [true, false, false, false]);
     }
 }

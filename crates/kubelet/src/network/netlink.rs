@@ -144,6 +144,22 @@ impl Netlink {
         index.map(|index| u32::from_ne_bytes(*index)).ok_or(Errno::EBADMSG)
     }
 
+    /// The MTU of a device. sysfs may show the devices of another network namespace.
+    pub(crate) fn mtu(&self, name: &str) -> Option<u32> {
+        let header = device(0, false);
+        let body =
+            self.ask(Message::new(libc::RTM_GETLINK, 0, &header).with_text(libc::IFLA_IFNAME, name)).ok()?;
+        let mut attributes = body.get(header.len()..)?;
+        loop {
+            let ([l0, l1, k0, k1], value) = attributes.split_first_chunk()?;
+            if u16::from_ne_bytes([*k0, *k1]) == libc::IFLA_MTU {
+                return value.first_chunk().copied().map(u32::from_ne_bytes);
+            }
+            let length = usize::from(u16::from_ne_bytes([*l0, *l1]));
+            attributes = attributes.get(length.max(4).next_multiple_of(4)..)?;
+        }
+    }
+
     /// Makes a bridge, which is up.
     pub(crate) fn add_bridge(&self, bridge: Device<'_>) -> nix::Result<()> {
         let flags = libc::NLM_F_CREATE | libc::NLM_F_EXCL;

@@ -67,19 +67,7 @@ pub fn machine(cgroups: &Cgroups, root: &Path) -> Machine {
 /// The machine's own addresses: that of the default route.
 #[must_use]
 pub fn addresses() -> Vec<std::net::IpAddr> {
-    // Connecting a datagram socket sends nothing; it only chooses a route.
-    let local = |from: &str, to: &str| {
-        let socket = std::net::UdpSocket::bind(from).ok()?;
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    let of_routes = local("0.0.0.0:0", "192.0.2.1:9").or_else(|| local("[::]:0", "[2001:db8::1]:9"));
-    let found = of_routes.or_else(|| {
-        let own = nix::ifaddrs::getifaddrs().ok()?;
-        own.filter_map(|interface| Some(std::net::IpAddr::V4(interface.address?.as_sockaddr_in()?.ip())))
-            .find(|address| !address.is_loopback())
-    });
-    found.into_iter().collect()
+    crate::network::uplink::detect(None).into_iter().collect()
 }
 
 /// How many processes the machine may have.

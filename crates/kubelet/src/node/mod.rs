@@ -24,7 +24,7 @@ use wire::objects::Target;
 use crate::cluster::{Cluster, ClusterError, Happening, node_as_owner};
 use crate::config::Flags;
 use crate::eviction::thresholds::{Condition, Threshold};
-use crate::network::Network;
+use crate::network::{Network, uplink};
 use crate::pod::resources::Amounts;
 use crate::stats::disk::file_system;
 use crate::worker::pods::Pods;
@@ -40,6 +40,7 @@ const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(300);
 const ATTACHED_FOR: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 /// A runtime that does not answer for this long is down (upstream's).
 const SILENCE: Duration = Duration::from_secs(30);
+const NO_POD_CIDR: &str = "no CNI configuration, and the node has no pod CIDR yet";
 /// Labels that a kubelet keeps as they are to be; all others it gives to a new node only, for
 /// they may have been changed (upstream's).
 const OWN_LABELS: [&str; 12] = [
@@ -63,7 +64,8 @@ pub struct Identity {
     name: String,
     labels: BTreeMap<String, String>,
     taints: Vec<Taint>,
-    addresses: Vec<IpAddr>,
+    /// The addresses given with `--node-ip`; without them the address is detected.
+    fixed_addresses: Option<Vec<IpAddr>>,
     port: u16,
     max_pods: u32,
     containerd: String,
@@ -104,7 +106,7 @@ impl Identity {
             name: name.to_owned(),
             labels,
             taints,
-            addresses: addresses.to_vec(),
+            fixed_addresses: (!flags.node_ip.is_empty()).then(|| addresses.to_vec()),
             port: flags.port,
             max_pods: flags.max_pods,
             containerd,
@@ -343,11 +345,16 @@ impl Reporter {
                 self.cluster.tell_node(&self.identity.name, status::is_now(&self.identity.name, state));
                 was_closed = is_closed;
             }
-            let is_network_ready = self.configure_network(&node);
-            let status = status::status(&node, &self.look(&node, is_network_ready).await);
-            let is_due = last.as_ref().is_none_or(|(old, at)| {
-                essence(old) != essence(&status) || at.elapsed() >= STATUS_AT_LEAST_EVERY
-            });
+            let addresses = self.current_addresses();
+            let network = self.configure_network(&node, &addresses);
+            let awaits_cidr = network.as_ref().is_err_and(|why| why == NO_POD_CIDR);
+            let status = status::status(&node, &self.look(&node, addresses, network).await);
+            // The node controller overwrites the conditions of a node that it did not hear from.
+            let is_overwritten = !status::news(&node, &status).is_empty();
+            let is_due = is_overwritten
+                || last.as_ref().is_none_or(|(old, at)| {
+                    essence(old) != essence(&status) || at.elapsed() >= STATUS_AT_LEAST_EVERY
+                });
             if is_due {
                 match write(self.cluster.as_ref(), &node, &status).await {
                     Ok(()) => {
@@ -362,28 +369,42 @@ impl Reporter {
                     }
                 }
             }
-            if !is_network_ready {
+            if awaits_cidr {
                 // The pod range comes from a controller, and soon.
                 ticks.reset_after(Duration::from_millis(500));
             }
         }
     }
 
+    /// The node's addresses. A detected one is detected again, as DHCP may have changed it.
+    fn current_addresses(&self) -> Vec<IpAddr> {
+        if let Some(fixed) = &self.identity.fixed_addresses {
+            return fixed.clone();
+        }
+        let known = self.pods.tools().node_addresses().first().copied();
+        if let Some(address) = uplink::detect(known).filter(|address| Some(*address) != known) {
+            tracing::info!(node = self.identity.name, %address, "node address changed");
+            self.pods.change_node_address(address);
+        }
+        self.pods.tools().node_addresses()
+    }
+
     /// Configures the pod network as soon as the node has a range.
-    fn configure_network(&self, node: &Node) -> bool {
+    fn configure_network(&self, node: &Node, addresses: &[IpAddr]) -> Result<(), String> {
         let spec = node.spec.clone().unwrap_or_default();
         let ranges =
             spec.pod_cidrs.filter(|ranges| !ranges.is_empty()).or_else(|| Some(vec![spec.pod_cidr?]));
         let ranges: Vec<ipnet::IpNet> =
             ranges.into_iter().flatten().filter_map(|range| range.parse().ok()).collect();
-        self.network.ensure_configuration(&ranges).unwrap_or_else(|error| {
-            tracing::error!(error = %error, "pod network not configured");
-            false
-        })
+        match self.network.with_uplink(addresses).ensure_configuration(&ranges) {
+            Ok(true) => self.network.ensure_usable(),
+            Ok(false) => Err(NO_POD_CIDR.to_owned()),
+            Err(error) => Err(crate::images::chain(&error)),
+        }
     }
 
     /// Looks at the machine, and tells those who admit pods what it found.
-    async fn look(&self, node: &Node, is_network_ready: bool) -> Inputs {
+    async fn look(&self, node: &Node, addresses: Vec<IpAddr>, network: Result<(), String>) -> Inputs {
         let identity = &self.identity;
         let tools = self.pods.tools();
         let settings = tools.runtime.settings();
@@ -399,18 +420,17 @@ impl Reporter {
             *self.answered.lock() = crate::time::monotonic();
         }
         let is_down = self.answered.lock().elapsed() >= SILENCE;
+        let network = network.err().map(|why| format!("container runtime network not ready: {why}"));
         let troubles = [
             (is_down, "container runtime is down"),
-            (
-                !is_network_ready,
-                "container runtime network not ready: no CNI configuration, and the node has no pod range yet",
-            ),
+            (network.is_some(), network.as_deref().unwrap_or_default()),
+            (addresses.is_empty(), "the node has no IP address; add a default route, or set --node-ip"),
             (*self.signs.shutdown.borrow(), "node is shutting down"),
         ];
         let pressure = self.signs.pressure.borrow().clone();
         Inputs {
             name: identity.name.clone(),
-            addresses: identity.addresses.clone(),
+            addresses,
             port: identity.port,
             capacity: all,
             allocatable: free,

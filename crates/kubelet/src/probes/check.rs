@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use super::http_get::{self, dial};
 use super::target::{Target, Verdict};
 use crate::runtime::Runtime;
-use crate::runtime::spec::expand;
+use crate::runtime::expansion::Budget;
 use crate::time::go_duration;
 
 /// The most that is told of what a command wrote, in bytes.
@@ -23,8 +23,10 @@ const LONGEST_OUTPUT: usize = 10 << 10;
 /// Checks once.
 pub async fn check(runtime: &Runtime, probe: &Probe, target: &Target<'_>, limit: Duration) -> Verdict {
     let found = if let Some(exec) = &probe.exec {
-        let command = expanded(exec.command.as_deref().unwrap_or_default(), target.specification);
-        run_command(runtime, target.container, &command, limit).await
+        match expanded(exec.command.as_deref().unwrap_or_default(), target.specification) {
+            Ok(command) => run_command(runtime, target.container, &command, limit).await,
+            Err(why) => Err(why),
+        }
     } else if let Some(http) = &probe.http_get {
         http_get::check(http, target, limit).await
     } else if let Some(tcp) = &probe.tcp_socket {
@@ -39,12 +41,13 @@ pub async fn check(runtime: &Runtime, probe: &Probe, target: &Target<'_>, limit:
 
 /// A command with the values of the container's variables that are written in its
 /// specification; no others are known here.
-fn expanded(command: &[String], container: &Container) -> Vec<String> {
+fn expanded(command: &[String], container: &Container) -> Result<Vec<String>, String> {
     let value = |name: &str| {
         let mut all = container.env.iter().flatten().rev();
         all.find(|one| one.name == name).map(|one| one.value.clone().unwrap_or_default())
     };
-    command.iter().map(|word| expand(word, value)).collect()
+    let mut budget = Budget::default();
+    command.iter().map(|word| budget.expand(word, value)).collect()
 }
 
 async fn run_command(
@@ -109,7 +112,7 @@ async fn ask_health(stream: TcpStream, address: &str, service: &str) -> Result<(
         hyper::client::conn::http2::handshake(hyper_util::rt::TokioExecutor::new(), TokioIo::new(stream))
             .await
             .map_err(|error| broken(&error))?;
-    let driver = daemon::tasks::spawn("grpc-probe", async move {
+    let driver = daemon::tasks::spawn_contained("grpc-probe", async move {
         // The call reports what went wrong.
         let _ignored = connection.await;
     });
@@ -178,7 +181,7 @@ mod tests {
             "env": [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}, {"name": "B", "valueFrom": {}}]}))
         .expect("a container");
         let command = ["cat", "$(A)", "x$(B)", "$(C)", "$$(A)"].map(str::to_owned);
-        assert_eq!(expanded(&command, &container), ["cat", "2", "x", "$(C)", "$(A)"]);
+        assert_eq!(expanded(&command, &container).expect("small"), ["cat", "2", "x", "$(C)", "$(A)"]);
         let target = Target { container: "id", specification: &container, host: None };
         for (port, expected) in [
             (json!("web"), Ok(8080)),

@@ -96,7 +96,7 @@ pub struct Prober {
     results: Arc<Mutex<ProbeResults>>,
     counts: Arc<Mutex<Counts>>,
     changed: Arc<tokio::sync::Notify>,
-    tasks: HashMap<String, Vec<(Kind, JoinHandle<()>)>>,
+    tasks: HashMap<String, Vec<(Kind, JoinHandle<Result<(), daemon::panics::Panicked>>)>>,
 }
 
 impl Drop for Prober {
@@ -202,7 +202,12 @@ struct Subject {
 
 impl Subject {
     /// Starts the probes of a container that may have been started or ready before.
-    fn start(self, role: Role, was_started: bool, was_ready: bool) -> Vec<(Kind, JoinHandle<()>)> {
+    fn start(
+        self,
+        role: Role,
+        was_started: bool,
+        was_ready: bool,
+    ) -> Vec<(Kind, JoinHandle<Result<(), daemon::panics::Panicked>>)> {
         if matches!(role, Role::Init | Role::Ephemeral) {
             return Vec::new();
         }
@@ -222,7 +227,7 @@ impl Subject {
         let mut tasks = Vec::new();
         for (kind, probe) in probes {
             if let Some(probe) = probe {
-                tasks.push((kind, daemon::tasks::spawn("probe", self.clone().run(kind, probe))));
+                tasks.push((kind, daemon::tasks::spawn_contained("probe", self.clone().run(kind, probe))));
             }
         }
         tasks

@@ -2,7 +2,7 @@
 //! where the kernel has them.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use api::types::core::v1::{Container, Pod, SELinuxOptions, SecurityContext};
 use serde_json::Value;
@@ -13,7 +13,8 @@ use crate::pod;
 /// The name under which the profile that `RuntimeDefault` stands for is loaded.
 pub const DEFAULT_PROFILE: &str = "corten-default";
 /// Its text: a container may do what its capabilities allow, but not touch the
-/// kernel's settings, mount, or look into processes outside.
+/// kernel's settings, mount, or look into processes outside. AppArmor 4 runs runc and crun
+/// under profiles of their own, and they deliver the signals that stop a container.
 const DEFAULT_RULES: &str = "
 abi <abi/3.0>,
 #include <tunables/global>
@@ -24,6 +25,8 @@ profile corten-default flags=(attach_disconnected,mediate_deleted) {
   file,
   umount,
   signal (receive) peer=unconfined,
+  signal (receive) peer=runc,
+  signal (receive) peer=crun,
   signal (send,receive) peer=corten-default,
   deny mount,
   deny @{PROC}/{sys,irq,bus,fs}/** w,
@@ -36,7 +39,7 @@ profile corten-default flags=(attach_disconnected,mediate_deleted) {
 /// What the kernel can confine processes with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Confinement {
-    /// AppArmor is on.
+    /// AppArmor is on, and `apparmor_parser` is installed to load profiles.
     pub apparmor: bool,
     /// SELinux is on.
     pub selinux: bool,
@@ -48,7 +51,7 @@ impl Confinement {
     pub fn detect() -> Self {
         let apparmor = std::fs::read_to_string("/sys/module/apparmor/parameters/enabled");
         Self {
-            apparmor: apparmor.is_ok_and(|text| text.starts_with('Y')),
+            apparmor: apparmor.is_ok_and(|text| text.starts_with('Y')) && apparmor_parser().is_some(),
             selinux: Path::new("/sys/fs/selinux/enforce").exists(),
         }
     }
@@ -60,11 +63,9 @@ impl Confinement {
     pub fn load_default_profile(self) -> std::io::Result<()> {
         use std::io::Write as _;
         use std::process::{Command, Stdio};
-        if !self.apparmor {
-            return Ok(());
-        }
+        let Some(parser) = apparmor_parser().filter(|_| self.apparmor) else { return Ok(()) };
         let mut parser =
-            Command::new("apparmor_parser").arg("-Kr").stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
+            Command::new(parser).arg("-Kr").stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
         if let Some(mut stdin) = parser.stdin.take() {
             stdin.write_all(DEFAULT_RULES.as_bytes())?;
         }
@@ -75,6 +76,12 @@ impl Confinement {
             Err(std::io::Error::other(format!("apparmor_parser: {status}")))
         }
     }
+}
+
+fn apparmor_parser() -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let directories = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    directories.map(|directory| directory.join("apparmor_parser")).find(|parser| parser.is_file())
 }
 
 /// Puts the labels that a pod asks for into a container's specification.

@@ -173,7 +173,7 @@ impl Runtime {
         self.label_files(new, &mounts).await?;
         let mut extras = new.extras.clone();
         let mut namespaces = self.namespaces(new.pod, new.sandbox).await?;
-        let mut handler = self.settings.handlers.get(new.handler)?.clone();
+        let mut handler = self.handler(new.handler)?;
         let mut views = None;
         if let Some(users) = &namespaces.users {
             let what = || RuntimeError::io("show files to the pod's own users");
@@ -192,7 +192,7 @@ impl Runtime {
             namespaces.process = ProcessNamespace::Shared(format!("/proc/{pid}/ns/pid").into());
         }
         let group = self.cgroups.of_pod(&pod_id.uid, pod::qos_class(new.pod));
-        let spec = oci_spec(&Blueprint {
+        let mut spec = oci_spec(&Blueprint {
             pod: new.pod,
             container: new.container,
             image: &new.image.config,
@@ -202,10 +202,11 @@ impl Runtime {
             namespaces: &namespaces,
             sandbox_id: new.sandbox,
             shim: shim_of(id, new),
-            cgroup: format!("{group}/{id}"),
+            cgroup: self.cgroups.oci_path(&group, id),
             extras: &extras,
             machine: &self.machine,
         })?;
+        self.set_stop_timeout(&mut spec, pod::grace_seconds(new.pod));
         let container = Container {
             id: id.to_owned(),
             labels: self.labels_of(id, new, &termination, &user),
@@ -268,6 +269,7 @@ impl Runtime {
         ] {
             labels.insert(key.to_owned(), value);
         }
+        labels.extend(self.oom_baseline(new.pod));
         let plan = self.logger_plan(id, new);
         if plan.pipes.is_some() {
             labels.insert(labels::LOGGER.to_owned(), serde_json::to_string(&plan).unwrap_or_default());
@@ -406,10 +408,15 @@ impl Runtime {
     /// When containerd fails.
     pub async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         let signal = self.stop_signal(id).await;
-        self.kill(id, signal).await?;
+        if let Err(error) = self.kill(id, signal).await {
+            // While containerd is away the caller retries, so that the container still gets its signal.
+            self.process(id).await?;
+            tracing::warn!(container = id, %error, "stop signal refused; killing after the grace period");
+        }
         if let Ok(waited) = tokio::time::timeout(grace, self.wait(id)).await {
             return waited;
         }
+        self.clear_oom_baseline(id).await;
         self.end(id).await
     }
 

@@ -40,9 +40,21 @@ impl Handler {
     /// The same, for a container whose root is another user of the node: its output is for
     /// that one to open.
     pub(super) fn with_root(self, user: u32) -> Self {
+        self.with_runc_options(|known| RuncOptions { io_uid: user, io_gid: user, ..known })
+    }
+
+    /// Makes runc create the container's cgroup through systemd. Other shims have their own setting.
+    pub(super) fn with_systemd_cgroup(self) -> Self {
+        if self.runtime != RUNC {
+            return self;
+        }
+        self.with_runc_options(|known| RuncOptions { systemd_cgroup: true, ..known })
+    }
+
+    fn with_runc_options(self, change: impl FnOnce(RuncOptions) -> RuncOptions) -> Self {
         let known = self.options.as_ref().map(|options| RuncOptions::decode(options.value.as_slice()));
         let known = known.and_then(Result::ok).unwrap_or_default();
-        Self { options: Some(runc_options(&RuncOptions { io_uid: user, io_gid: user, ..known })), ..self }
+        Self { options: Some(runc_options(&change(known))), ..self }
     }
 }
 
@@ -61,6 +73,8 @@ struct RuncOptions {
     binary_name: String,
     #[prost(string, tag = "7")]
     root: String,
+    #[prost(bool, tag = "9")]
+    systemd_cgroup: bool,
 }
 
 /// Options of other shims (`runtimeoptions.v1.Options`).

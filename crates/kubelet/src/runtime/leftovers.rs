@@ -20,10 +20,15 @@ impl Runtime {
     /// When containerd fails.
     pub async fn remove_leftovers(&self) -> Result<(), RuntimeError> {
         let ours = self.ours().await?;
+        let live: Vec<&str> =
+            ours.iter().filter(|one| self.sandbox_exists(one)).map(|one| one.id.as_str()).collect();
+        self.network.release_stale_addresses(&live).map_err(RuntimeError::io("release stale pod IPs"))?;
         for container in ours.iter().filter(|one| labels::recorded_exit(one).is_none()) {
             // In case it died with the kubelet that started it.
-            if let Some(plan) = stdio::logger_of(&container.labels) {
-                self.start_logger(&plan)?;
+            if let Some(plan) = stdio::logger_of(&container.labels)
+                && let Err(error) = self.start_logger(&plan)
+            {
+                tracing::warn!(container = container.id, %error, "logger not restarted");
             }
         }
         let recorded: HashSet<String> = ours.into_iter().map(|container| container.id).collect();

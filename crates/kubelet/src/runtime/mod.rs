@@ -7,10 +7,12 @@
 //! ([`pause`]). All state is in containerd's records, under the labels of
 //! [`labels`]; this module remembers nothing but their names ([`index`]).
 
+mod cgroup;
 pub mod confinement;
 pub mod containerd;
 pub mod containers;
 pub mod exec;
+pub(crate) mod expansion;
 pub mod files;
 pub mod handlers;
 pub mod host_mount;
@@ -111,6 +113,8 @@ pub struct Runtime {
     pub(crate) machine: Machine,
     pub(crate) network: Network,
     pub(crate) cgroups: Cgroups,
+    /// The node's address, once it differs from the one at start.
+    pub(crate) changed_address: Arc<parking_lot::Mutex<Option<std::net::IpAddr>>>,
     index: Arc<Index>,
     operations: Operations,
     /// Containers are started a few at a time: all at once, each would be as late as the last.
@@ -136,10 +140,10 @@ impl Runtime {
         network: Network,
         cgroups: Cgroups,
     ) -> Self {
-        let (index, operations) = (Arc::default(), Operations::default());
+        let (changed_address, index, operations) = (Arc::default(), Arc::default(), Operations::default());
         let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let turns = Arc::new(Semaphore::new(processors * STARTS));
-        Self { containerd, settings, machine, network, cgroups, index, operations, turns }
+        Self { containerd, settings, machine, network, cgroups, changed_address, index, operations, turns }
     }
 
     /// The settings.
@@ -347,10 +351,7 @@ impl Runtime {
         at: jiff::Timestamp,
     ) -> Result<Exit, RuntimeError> {
         let code = i32::try_from(status).unwrap_or(255);
-        let oom = self
-            .cgroup_of(container)
-            .and_then(|group| self.cgroups.usage(&group))
-            .is_some_and(|usage| usage.oom_kills > 0);
+        let oom = self.was_oom_killed(container, code);
         let reason = match (oom, code) {
             (true, 1..) => "OOMKilled",
             (_, 0) => "Completed",
@@ -371,11 +372,6 @@ impl Runtime {
         let message = self.termination_message(container, exit.code);
         self.label(&container.id, labels::exit_message(&message)).await?;
         Ok(Exit { message: Some(message).filter(|message| !message.is_empty()), ..exit })
-    }
-
-    fn cgroup_of(&self, container: &Container) -> Option<String> {
-        let spec: serde_json::Value = serde_json::from_slice(&container.spec.as_ref()?.value).ok()?;
-        spec["linux"]["cgroupsPath"].as_str().map(str::to_owned)
     }
 
     /// What the container left in its termination file, or at the end of its log.
@@ -400,7 +396,7 @@ impl Runtime {
         share: &Share,
         cpu_limit: CpuLimit,
     ) -> Result<(), RuntimeError> {
-        let group = format!("{}/{id}", self.cgroups.group_of(pod));
+        let group = self.cgroups.of_container(&self.cgroups.group_of(pod), id);
         let resized = self.cgroups.resize(&group, share, cpu_limit);
         resized.map_err(RuntimeError::io(format!("resize container {id}")))?;
         self.label(id, vec![(labels::SHARE.to_owned(), share.to_string())]).await

@@ -106,7 +106,7 @@ impl Runtime {
         let addresses = self.operations.timed("set_up_network", connected).await?;
         self.write_pod_files(pod, &addresses)?;
         if pod::spec(pod).share_process_namespace == Some(true) {
-            self.start_pause(&id, &sandbox_id, &directory, handler).await?;
+            self.start_pause(pod, &sandbox_id, &directory, handler).await?;
         }
         let text = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let ready = vec![(labels::READY.to_owned(), "true".to_owned()), (labels::ADDRESSES.to_owned(), text)];
@@ -235,7 +235,7 @@ impl Runtime {
 
     async fn start_pause(
         &self,
-        id: &PodId,
+        pod: &Pod,
         sandbox: &str,
         directory: &Path,
         handler: &str,
@@ -260,18 +260,19 @@ impl Runtime {
                 {"destination": "/dev", "type": "tmpfs", "source": "tmpfs", "options": ["nosuid", "mode=755", "size=64k"]},
             ],
             "linux": {"namespaces": [{"type": "pid"}, {"type": "mount"}],
-                "cgroupsPath": format!("{}/{}", self.cgroups.all_pods(), pause_id(sandbox))},
+                "cgroupsPath": self.cgroups.oci_path(&self.cgroups.all_pods(), &pause_id(sandbox))},
             "annotations": {"io.kubernetes.cri.sandbox-id": sandbox, SHIM_GROUP: sandbox},
         });
         if let Some(users) = self.users(sandbox) {
             join_users(&mut spec["linux"], &users);
         }
-        let mut labels = labels::of_pod(id, "pause", &self.root_label());
+        self.set_stop_timeout(&mut spec, pod::grace_seconds(pod));
+        let mut labels = labels::of_pod(&pod::id(pod), "pause", &self.root_label());
         labels.insert(labels::SANDBOX.to_owned(), sandbox.to_owned());
         let container = Container {
             id: pause_id(sandbox),
             labels,
-            runtime: Some(self.settings.handlers.get(handler)?.clone().into()),
+            runtime: Some(self.handler(handler)?.into()),
             spec: Some(Any { type_url: SPEC_TYPE.to_owned(), value: spec.to_string().into_bytes() }),
             ..Container::default()
         };
@@ -391,7 +392,10 @@ fn pause_id(sandbox: &str) -> String {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, RuntimeError> + Send + 'static,
 ) -> Result<T, RuntimeError> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .unwrap_or_else(|error| Err(RuntimeError::Unfit(format!("blocking work failed: {error}"))))
+    tokio::task::spawn_blocking(|| {
+        daemon::panics::contain("pod-worker", work)
+            .unwrap_or_else(|panicked| Err(RuntimeError::Unfit(panicked.to_string())))
+    })
+    .await
+    .unwrap_or_else(|error| Err(RuntimeError::Unfit(format!("blocking work failed: {error}"))))
 }

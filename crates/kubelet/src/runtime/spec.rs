@@ -16,6 +16,8 @@ use serde_json::{Value, json};
 
 use super::confinement::{self, Confinement};
 use super::containerd::RuntimeError;
+use super::expansion::Budget;
+pub use super::expansion::expand;
 use super::host_mount::HostMount;
 use super::mapping::{LENGTH, Users};
 use super::seccomp;
@@ -313,7 +315,7 @@ pub(super) fn join_users(linux: &mut Value, users: &Users) {
 
 fn process(blueprint: &Blueprint<'_>, security: &SecurityContext) -> Result<Value, RuntimeError> {
     let image = blueprint.image;
-    let args = arguments(blueprint);
+    let args = arguments(blueprint).map_err(RuntimeError::Unfit)?;
     if args.is_empty() {
         return Err(RuntimeError::Unfit(format!(
             "no command specified for container {} and its image has none",
@@ -372,52 +374,22 @@ fn environment(blueprint: &Blueprint<'_>) -> Vec<String> {
 }
 
 /// Command and arguments: a pod's command discards the image's arguments.
-fn arguments(blueprint: &Blueprint<'_>) -> Vec<String> {
+fn arguments(blueprint: &Blueprint<'_>) -> Result<Vec<String>, String> {
     let lookup: BTreeMap<&str, &str> =
         blueprint.environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    let expand = |list: &Vec<String>| -> Vec<String> {
-        list.iter()
-            .map(|text| expand(text, |name| lookup.get(name).map(|value| (*value).to_owned())))
-            .collect()
+    let mut budget = Budget::default();
+    let mut given = |list: &Option<Vec<String>>| {
+        let value = |name: &str| lookup.get(name).map(|value| (*value).to_owned());
+        let words = list.iter().flatten().map(|text| budget.expand(text, value));
+        words.collect::<Result<Vec<_>, _>>().map(|words| Some(words).filter(|words| !words.is_empty()))
     };
-    let given = |list: &Option<Vec<String>>| list.as_ref().filter(|list| !list.is_empty()).map(expand);
-    let command = given(&blueprint.container.command);
-    let args = given(&blueprint.container.args);
-    match (command, args) {
+    let command = given(&blueprint.container.command)?;
+    let args = given(&blueprint.container.args)?;
+    Ok(match (command, args) {
         (Some(command), args) => command.into_iter().chain(args.unwrap_or_default()).collect(),
         (None, Some(args)) => blueprint.image.entrypoint.iter().cloned().chain(args).collect(),
         (None, None) => blueprint.image.entrypoint.iter().chain(&blueprint.image.command).cloned().collect(),
-    }
-}
-
-/// Replaces `$(NAME)` by its value where there is one; `$$` is a dollar sign.
-/// What cannot be replaced stays as it is.
-#[must_use]
-pub fn expand(text: &str, lookup: impl Fn(&str) -> Option<String>) -> String {
-    let mut result = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find('$') {
-        result.push_str(&rest[..at]);
-        rest = &rest[at + 1..];
-        if let Some(tail) = rest.strip_prefix('$') {
-            result.push('$');
-            rest = tail;
-        } else if let Some((name, tail)) = rest.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
-            match lookup(name) {
-                Some(value) => result.push_str(&value),
-                None => {
-                    result.push_str("$(");
-                    result.push_str(name);
-                    result.push(')');
-                }
-            }
-            rest = tail;
-        } else {
-            result.push('$');
-        }
-    }
-    result.push_str(rest);
-    result
+    })
 }
 
 /// The capabilities that a container gets of those that we can give.

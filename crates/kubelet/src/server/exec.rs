@@ -71,7 +71,7 @@ pub(super) async fn exec(
     let (sender, receiver) = mpsc::channel(64);
     match runtime.exec(container, &command).await {
         Ok(process) => {
-            daemon::tasks::spawn("exec", connect(process, input, sender));
+            daemon::tasks::spawn_contained("exec", connect(process, input, sender));
         }
         Err(error) => {
             let status = failure(&crate::images::chain(&error)).to_string().into();
@@ -186,12 +186,12 @@ pub(super) fn attach(
         left: CancellationToken::new(),
     };
     let left = stdin.left.clone();
-    let feeding = daemon::tasks::spawn("attach-input", stdin.feed(input)).abort_handle();
+    let feeding = daemon::tasks::spawn_contained("attach-input", stdin.feed(input)).abort_handle();
     let id = pod::id(pod);
     let path = crate::logs::path(&runtime.settings().logs, &id, &record.name, record.attempt);
     let (pods, container) = (Arc::clone(pods), record.id.clone());
     let (wants_stdout, wants_stderr) = (start.stdout, start.stderr && !start.tty);
-    daemon::tasks::spawn("attach-output", async move {
+    daemon::tasks::spawn_contained("attach-output", async move {
         let follow = async |wanted: bool, stream: &'static str, wrap: fn(Bytes) -> Output| {
             let over = async {
                 tokio::select! {

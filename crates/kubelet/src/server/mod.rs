@@ -64,15 +64,17 @@ pub async fn serve(
     else {
         return Ok(None);
     };
-    let address = crate::build::listen_address(flags);
+    let address = crate::build::listen_address(flags, &figures.pods().tools().addresses);
     let listener =
         tokio::net::TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
     let client_ca = flags.client_ca_file.clone();
     let tls = ServerTls::load(ServerFiles { certificate, key, client_ca, front_proxy_ca: None })?;
     tls.watch(shell.shutdown.clone());
+    let mut configuration = flags.configuration();
+    configuration["cgroupDriver"] = figures.pods().tools().runtime.cgroups().driver_name().into();
     let endpoints = Endpoints {
         node: flags.node_name(),
-        configuration: flags.configuration(),
+        configuration,
         logs: PathBuf::from("/var/log"),
         has_journal: flags.enable_system_log_query,
         figures: Arc::clone(&figures),
@@ -284,7 +286,7 @@ fn without_log(shown: &Shown, container: &str, pod: &str, previous: bool) -> Str
 fn log_options(request: &pb::LogsRequest) -> Result<logs::read::Options, Status> {
     let mut since = None;
     if let Some(seconds) = request.since_seconds {
-        since = Some(crate::time::now() - jiff::SignedDuration::from_secs(seconds));
+        since = Some(api::time::add_seconds(crate::time::now(), seconds.saturating_neg()));
     } else if !request.since_time.is_empty() {
         since = Some(request.since_time.parse().map_err(|error| bad_request(format!("sinceTime: {error}")))?);
     }
@@ -335,7 +337,7 @@ impl Node for NodeService {
         let path = logs::path(root, &id, &found.container, record.attempt);
         let over = self.pods.end_of(&id, &record.id);
         let (sender, receiver) = mpsc::channel::<Bytes>(64);
-        daemon::tasks::spawn("logs", async move {
+        daemon::tasks::spawn_contained("logs", async move {
             if let Err(error) = logs::read::stream(&path, &options, over, &sender).await {
                 tracing::warn!(path = %path.display(), error = %error, "log not read");
             }

@@ -35,7 +35,7 @@ pub(super) async fn forward(
     let connection = runtime.dial(sandbox, port).await.map_err(|error| bad_request(error.to_string()))?;
     let (reader, writer) = connection.into_split();
     let (sender, receiver) = mpsc::channel(64);
-    daemon::tasks::spawn("port-forward", async move {
+    daemon::tasks::spawn_contained("port-forward", async move {
         let both = async { tokio::try_join!(inward(input, writer), outward(reader, &sender)) };
         tokio::select! {
             passed = both => if let Err(error) = passed {

@@ -170,7 +170,7 @@ pub fn cadvisor(figures: &Figures) -> String {
             container: &container.name,
             image: &container.image,
             name: &container.id,
-            ..row(format!("{group}/{}", container.id), container.usage)
+            ..row(groups.of_container(&group, &container.id), container.usage)
         }));
     }
     let mut text = Text::default();

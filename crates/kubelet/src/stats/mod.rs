@@ -120,7 +120,7 @@ impl Figures {
         for (pod, shown) in self.pods.list() {
             let group = groups.group_of(&pod);
             for record in shown.observed.running() {
-                self.rates.take(&record.id, groups.cpu_time(&format!("{group}/{}", record.id)));
+                self.rates.take(&record.id, groups.cpu_time(&groups.of_container(&group, &record.id)));
             }
             self.rates.take(&pod::id(&pod).uid, groups.cpu_time(&group));
         }
@@ -163,7 +163,7 @@ impl Figures {
         let group = groups.group_of(&pod);
         let usage = groups.usage(&group).unwrap_or_default();
         let container = |record: &Record| {
-            let usage = groups.usage(&format!("{group}/{}", record.id)).unwrap_or_default();
+            let usage = groups.usage(&groups.of_container(&group, &record.id)).unwrap_or_default();
             ContainerFigures {
                 name: record.name.clone(),
                 id: record.id.clone(),

@@ -29,7 +29,8 @@ pub fn write(directory: &Path, files: BTreeMap<String, Payload>, group: Option<u
     std::fs::create_dir_all(directory)?;
     let link = directory.join("..data");
     if std::fs::read_link(&link).is_ok() && is_same(&link, files) {
-        return Ok(());
+        // A crash may have come between the data and its links.
+        return link_names(directory, files);
     }
     let name = format!("..{}", uuid::Uuid::new_v4().simple());
     let filled = fill(&directory.join(&name), files, group).and_then(|()| {

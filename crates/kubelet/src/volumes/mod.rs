@@ -12,6 +12,7 @@ pub mod csi;
 mod disks;
 mod host;
 mod kernel;
+pub(crate) mod local_path;
 pub(crate) mod mounts;
 mod nested;
 pub mod ownership;
@@ -35,8 +36,9 @@ use parking_lot::Mutex;
 use crate::allocation::Allocations;
 use crate::cluster::{Cluster, ClusterError, Happening};
 use crate::pod;
+use crate::runtime::expansion::Budget;
 use crate::runtime::host_mount::{Access, HostMount};
-use crate::runtime::spec::{Device, expand};
+use crate::runtime::spec::Device;
 use csi::Csi;
 use csi::plan::Wanted;
 use disks::Disks;
@@ -450,7 +452,7 @@ fn sub_path(wanted: &VolumeMount, environment: &[(String, String)]) -> Result<Op
                     None
                 })
             };
-            let path = expand(&expression, find);
+            let path = Budget::default().expand(&expression, find)?;
             if let Some(name) = missing.borrow().first() {
                 return Err(format!("missing value for {name:?}"));
             }

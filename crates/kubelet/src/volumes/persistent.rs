@@ -10,7 +10,9 @@ use nix::mount::{MsFlags, mount};
 
 use super::claims::Claimed;
 use super::csi::plan::Wanted;
-use super::{Ready, VolumeError, Volumes, disks, give, host, kernel, mounts, ownership, unsupported};
+use super::{
+    Ready, VolumeError, Volumes, disks, give, host, kernel, local_path, mounts, ownership, unsupported,
+};
 use crate::cluster::{self, Happening};
 use crate::pod;
 use crate::runtime::confinement;
@@ -39,7 +41,11 @@ impl Volumes {
             return Ok(Ready::persistent(path, wanted.is_read_only));
         }
         if let Some(source) = &spec.host_path {
-            return Ok(Ready::shared(host::prepare(source).map_err(io)?, is_read_only));
+            let path = host::prepare(source).map_err(io)?;
+            if local_path::is_provisioned(&claimed.volume) {
+                local_path::set_permissions(&path, pod).map_err(io)?;
+            }
+            return Ok(Ready::shared(path, is_read_only));
         }
         if let Some(source) = &spec.local {
             return self.local(pod, claimed, source).await.map_err(io);

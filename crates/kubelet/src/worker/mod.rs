@@ -2,6 +2,7 @@
 //!
 //! The diagram of a pod's stages is in [`stage`].
 
+mod cleanup;
 mod halt;
 pub mod hooks;
 pub mod plan;

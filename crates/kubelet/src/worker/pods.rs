@@ -193,7 +193,9 @@ impl Pods {
     /// Starts a pod's worker, which may have nothing to do but to say that the node
     /// does not take the pod on.
     fn begin(&self, state: &mut State, pod: Arc<Pod>) {
-        let eviction = self.refusal(state, &pod);
+        let eviction = daemon::panics::contain("pod-admission", || self.refusal(state, &pod)).unwrap_or_else(
+            |panicked| Some(Verdict::refused("UnexpectedAdmissionError", panicked.to_string())),
+        );
         if let Some(verdict) = &eviction {
             let (reason, message) = (verdict.reason.clone(), verdict.message.clone());
             tracing::info!(pod = %pod::id(&pod), reason, message, "pod refused");
@@ -402,6 +404,12 @@ impl Pods {
         }
     }
 
+    /// Records the node's new address, and has every pod's status follow it.
+    pub(crate) fn change_node_address(&self, address: std::net::IpAddr) {
+        *self.tools.runtime.changed_address.lock() = Some(address);
+        self.nudge(&RuntimeEvent::Resynchronize);
+    }
+
     fn nudge(&self, event: &RuntimeEvent) {
         let state = self.state.lock();
         for (uid, entry) in &state.entries {
@@ -444,7 +452,7 @@ impl Pods {
                 let has_own =
                     |name: &str| own.iter().any(|one| one.container == name && !one.cpus.is_empty());
                 for record in shown.observed.running().filter(|record| !has_own(&record.name)) {
-                    if let Err(error) = groups.place(&format!("{group}/{}", record.id), &cpus) {
+                    if let Err(error) = groups.place(&groups.of_container(&group, &record.id), &cpus) {
                         tracing::warn!(container = record.id, %error, "container not moved to other processors");
                     }
                 }

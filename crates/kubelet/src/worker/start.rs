@@ -145,7 +145,7 @@ impl Worker {
         let group = runtime.cgroups().group_of(pod);
         let usage = |group: &str| runtime.cgroups().usage(group).map_or(0, |usage| usage.memory);
         let errors = too_small(pod, resizes, |id| match id {
-            Some(id) => usage(&format!("{group}/{id}")),
+            Some(id) => usage(&runtime.cgroups().of_container(&group, id)),
             None => usage(&group),
         });
         if !errors.is_empty() {
@@ -271,7 +271,7 @@ impl Worker {
         let ready = self.volumes.clone().unwrap_or_default();
         let around = Surroundings {
             pod: &pod_addresses,
-            host: &self.tools.addresses,
+            host: &self.tools.node_addresses(),
             allocatable: &allocatable,
             volumes: &ready,
         };

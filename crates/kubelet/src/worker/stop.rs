@@ -129,7 +129,15 @@ impl Worker {
         // Out of time is out of turn.
         let _in_turn = tokio::time::timeout(grace.saturating_sub(begun.elapsed()), turn).await;
         let left = grace.saturating_sub(begun.elapsed()).max(LEAST_GRACE);
-        self.tools.runtime.stop_container(id, left).await?;
+        self.tools.runtime.stop_container(id, left).await.inspect_err(|error| {
+            self.tell(
+                pod,
+                true,
+                "FailedKillPod",
+                format!("error killing container {name}: {error}"),
+                Some(name),
+            );
+        })?;
         Ok(())
     }
 

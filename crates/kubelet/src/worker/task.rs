@@ -60,10 +60,18 @@ pub struct Tools {
     pub claims: Arc<Claims>,
     /// What containers have alone of the machine.
     pub placement: Placement,
-    /// The node's addresses.
+    /// The node's addresses at start; see [`Tools::node_addresses`].
     pub addresses: Vec<IpAddr>,
     /// What was done, for monitoring.
     pub metrics: Metrics,
+}
+
+impl Tools {
+    /// The node's current addresses, the primary one first.
+    #[must_use]
+    pub fn node_addresses(&self) -> Vec<IpAddr> {
+        self.runtime.changed_address.lock().map_or_else(|| self.addresses.clone(), |address| vec![address])
+    }
 }
 
 /// What a worker is told.
@@ -194,7 +202,14 @@ impl Worker {
         let mut is_first = true;
         loop {
             let begun = monotonic();
-            let done = self.step().boxed().await;
+            // Each step starts from what containerd reports, so one that panicked can be retried.
+            let done = daemon::panics::contain_future("pod-worker", self.step().boxed())
+                .await
+                .unwrap_or_else(|panicked| {
+                    let pod = Arc::clone(&self.desired.borrow().pod);
+                    self.tell(&pod, true, "FailedSync", panicked.to_string(), None);
+                    Err(panicked.into())
+                });
             self.tools.metrics.step(std::mem::take(&mut is_first), begun.elapsed());
             let next = match done {
                 Ok(next) => {
@@ -239,6 +254,9 @@ impl Worker {
     async fn step(&mut self) -> Result<Next, Trouble> {
         let desired = self.desired.borrow_and_update().clone();
         let observed = self.tools.runtime.observe(&self.id.uid).await?;
+        if !desired.is_gone && observed.containers.is_empty() && self.delete_local_path(&desired.pod).await {
+            return Ok(Next::Wait(REFRESH));
+        }
         let pod = self.settle(&desired.pod, &observed).await?;
         self.follow_probes(&pod, &observed);
         let probes = self.prober.results();
@@ -351,7 +369,7 @@ impl Worker {
             observed,
             probes,
             waiting: &self.waiting,
-            host_addresses: &self.tools.addresses,
+            host_addresses: &self.tools.node_addresses(),
             pending: self.pending.as_ref(),
             resize_error: self.resize_error.as_deref(),
         };
@@ -454,10 +472,10 @@ impl Worker {
     /// The pod's addresses, as its containers and probes see them.
     pub(super) fn addresses(&self, pod: &Pod, observed: &Observed) -> Vec<IpAddr> {
         if pod::uses_host_network(pod) {
-            return self.tools.addresses.clone();
+            return self.tools.node_addresses();
         }
         let own = observed.sandbox().map(|sandbox| sandbox.addresses.as_slice()).unwrap_or_default();
-        pod::shown_addresses(own, &self.tools.addresses)
+        pod::shown_addresses(own, &self.tools.node_addresses())
     }
 
     /// Waits until the pod is to go down: deleted, gone, or evicted.

@@ -36,6 +36,8 @@ pub struct Fake {
     pub nodes: Mutex<Vec<Value>>,
     /// Nobody answers.
     pub is_away: AtomicBool,
+    /// Reading a ConfigMap panics.
+    pub panics: AtomicBool,
     watchers: Mutex<Vec<mpsc::UnboundedSender<PodChange>>>,
 }
 
@@ -151,6 +153,7 @@ impl Cluster for Fake {
         if self.is_away() {
             return away();
         }
+        assert!(!self.panics.load(Ordering::SeqCst), "injected fault");
         if self.missing_maps.lock().iter().any(|missing| missing == name) {
             return none(&format!("configmap \"{name}\""));
         }

@@ -232,3 +232,42 @@ fn containerd_and_api_server_go_and_come_back() {
 fn what_containers_do() {
     run(async |machine| ways_of_containers(machine).await);
 }
+
+#[test]
+fn a_panic_fails_one_step_of_one_pod() {
+    run(async |machine| {
+        let cluster = Arc::new(Fake::default());
+        cluster.panics.store(true, Ordering::SeqCst);
+        let kubelet = Kubelet::start(&machine.tools(&cluster).await);
+        kubelet.synced().await;
+        let mut faulty = a_pod("faulty", "true");
+        faulty["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "map"}}]);
+        kubelet.send(PodChange::Set(pod(faulty))).await;
+        until("an Event", async || cluster.has_told("injected fault").then_some(())).await;
+        assert!(daemon::panics::contained() > 0);
+        kubelet.send(PodChange::Set(pod(a_pod("other", "true")))).await;
+        phase(&cluster, "other", "Succeeded").await;
+        cluster.panics.store(false, Ordering::SeqCst);
+        phase(&cluster, "faulty", "Succeeded").await;
+        gone(&kubelet, &["faulty", "other"]).await;
+    });
+}
+
+#[test]
+fn a_collected_image_runs_again() {
+    run(async |machine| {
+        let cluster = Arc::new(Fake::default());
+        let tools = machine.tools(&cluster).await;
+        machine.ctr(&["images", "remove", "--sync", IMAGE]);
+        let is_collected = async || (!machine.ctr(&["snapshots", "list"]).contains("sha256")).then_some(());
+        until("the snapshot's removal", is_collected).await;
+        kubelet::images::archive::import(tools.images.store(), &machine.path("busybox.tar"))
+            .await
+            .expect("import");
+        let kubelet = Kubelet::start(&tools);
+        kubelet.synced().await;
+        kubelet.send(PodChange::Set(pod(a_pod("again", "true")))).await;
+        phase(&cluster, "again", "Succeeded").await;
+        gone(&kubelet, &["again"]).await;
+    });
+}

@@ -132,7 +132,7 @@ impl Claims {
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         let text = serde_json::to_vec(all).map_err(std::io::Error::other);
         made.and(text)
-            .and_then(|text| std::fs::write(&path, text))
+            .and_then(|text| crate::durable::write(&path, &text))
             .map_err(|error| format!("write {}: {error}", path.display()))
     }
 

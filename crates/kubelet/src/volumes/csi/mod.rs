@@ -105,7 +105,7 @@ impl Csi {
         std::fs::create_dir_all(directory).map_err(io)?;
         let note =
             serde_json::to_vec(&Note::of(wanted, &self.node)).map_err(|error| unfit(error.to_string()))?;
-        std::fs::write(directory.join(NOTE), note).map_err(io)?;
+        crate::durable::write(&directory.join(NOTE), &note).map_err(io)?;
         let attached = self.attachment(wanted, settings.as_ref()).await?;
         let group = ownership::group_of(pod);
         let staged = self.stage(wanted, &driver, &attached, group.map(|(group, _)| group)).await?;
@@ -180,7 +180,7 @@ impl Csi {
         std::fs::create_dir_all(&path).map_err(io)?;
         let note =
             serde_json::to_vec(&Note::of(wanted, &self.node)).map_err(std::io::Error::other).map_err(io)?;
-        std::fs::write(directory.join(NOTE), note).map_err(io)?;
+        crate::durable::write(&directory.join(NOTE), &note).map_err(io)?;
         let secrets = self.secret(wanted.stage_secret.as_ref()).await;
         let request = pb::NodeStageVolumeRequest {
             volume_id: wanted.handle.clone(),

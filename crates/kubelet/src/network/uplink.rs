@@ -1,0 +1,76 @@
+//! The node's own address, and the MTU of its interface.
+
+use std::net::{IpAddr, UdpSocket};
+
+use super::netlink::Netlink;
+
+/// Name prefixes of interfaces whose addresses no other host reaches.
+const HOST_ONLY: [&str; 6] = ["lo", "cni", "docker", "veth", "virbr", "br-"];
+
+/// The node's address: the source of the default route. While there is no such route the
+/// `current` address stays as long as it is assigned, or nothing else is.
+pub(crate) fn detect(current: Option<IpAddr>) -> Option<IpAddr> {
+    // Connecting a datagram socket sends nothing; it only chooses a route.
+    let source = |from: &str, to: &str| {
+        let socket = UdpSocket::bind(from).ok()?;
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    let routed = [source("0.0.0.0:0", "192.0.2.1:9"), source("[::]:0", "[2001:db8::1]:9")];
+    choose(current, routed, &assigned())
+}
+
+/// The MTU of the interface that has an address.
+pub(super) fn mtu(address: IpAddr) -> Option<u32> {
+    let (name, _) = assigned().into_iter().find(|(name, own)| *own == address && name != "lo")?;
+    // `eth0:1` is a label of `eth0`.
+    Netlink::open().ok()?.mtu(name.split(':').next()?)
+}
+
+fn choose(
+    current: Option<IpAddr>,
+    [ipv4, ipv6]: [Option<IpAddr>; 2],
+    assigned: &[(String, IpAddr)],
+) -> Option<IpAddr> {
+    let kept = current.filter(|current| assigned.iter().any(|(_, address)| address == current));
+    // Between two DHCP leases an IPv4 node must not turn into an IPv6 node.
+    let ipv6 = ipv6.filter(|_| current.is_none_or(|current| current.is_ipv6()));
+    let any = assigned.iter().find(|(name, address)| {
+        address.is_ipv4() && !HOST_ONLY.iter().any(|prefix| name.starts_with(prefix))
+    });
+    ipv4.or(kept).or(ipv6).or(any.map(|(_, address)| *address)).or(current)
+}
+
+/// All addresses, each with the name of its interface.
+fn assigned() -> Vec<(String, IpAddr)> {
+    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    interfaces
+        .filter_map(|interface| {
+            let address = interface.address?;
+            let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+            Some((interface.interface_name, ipv4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))?))
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_follows_the_default_route_and_outlasts_its_absence() {
+        let ip = |text: &str| text.parse::<IpAddr>().ok();
+        for (current, routed, eth0, expected) in [
+            ("10.0.0.1", ["10.0.0.2", ""], "10.0.0.2", "10.0.0.2"),
+            ("10.0.0.1", ["", "fd00::1"], "", "10.0.0.1"),
+            ("10.0.0.1", ["", ""], "10.0.0.2", "10.0.0.2"),
+            ("", ["", "fd00::1"], "", "fd00::1"),
+            ("", ["", ""], "", ""),
+        ] {
+            let assigned = [("lo", "127.0.0.1"), ("cni0", "10.244.0.1"), ("eth0", eth0)];
+            let assigned: Vec<_> =
+                assigned.iter().filter_map(|(name, text)| Some(((*name).to_owned(), ip(text)?))).collect();
+            assert_eq!(choose(ip(current), routed.map(ip), &assigned), ip(expected), "{current} {routed:?}");
+        }
+    }
+}
