@@ -14,13 +14,15 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use crate::base::TABLE;
 use crate::config::Flags;
+use crate::forward;
 use crate::health;
 use crate::kernel::Nft;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::programmer::Programmer;
-use crate::routes::Routes;
+use crate::routes::{Routes, Table};
 use crate::rules::Place;
 use crate::run::{BY_SERVICE, Caches, Loop, Parts, service_terms};
 use crate::service::Spot;
@@ -33,9 +35,15 @@ const WITH_ADDRESS: &str = "!service.kubernetes.io/headless";
 /// # Errors
 /// A kubeconfig that cannot be used, or a kernel that does not forward.
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
+    if flags.cleanup {
+        return cleanup().await;
+    }
     let session = Session::from_file(&flags.kubeconfig)?;
     let client = Client::new(&session, "kube-proxy").context("connect to the API server")?;
     forward_packets(&flags.cluster_cidr)?;
+    if !flags.no_forward_rules {
+        daemon::tasks::spawn("forward-rules", forward::maintain(flags.cluster_cidr.clone()));
+    }
     let slices = Scope { labels: WITH_ADDRESS.to_owned(), ..Scope::default() };
     let caches = Caches {
         services: Cache::start(&client, Scope::default()),
@@ -58,6 +66,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
     let programmer = Programmer::new(Nft::default());
     let work =
         Loop::new(caches, Parts { place, programmer, routes, metrics, clock: Arc::clone(&shell.clock) });
+    let work = if flags.no_egress_masquerade { work } else { work.with_egress_masquerade() };
     let programmed = work.programmed();
     let check = Arc::clone(&programmed);
     shell.health.ready("programmed", move || {
@@ -75,6 +84,15 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
     shell.ready();
     work.run(shell.shutdown.clone()).await;
     Ok(())
+}
+
+/// Removes everything that kube-proxy programs. A failed step does not skip the others.
+async fn cleanup() -> anyhow::Result<()> {
+    let table = Nft::default().send(&format!("add table {TABLE}\ndelete table {TABLE}\n")).await;
+    let chain = forward::remove().await;
+    Routes::open()?.apply(&Table::new()).await.context("remove the routes to other nodes")?;
+    table.context("remove the nftables table")?;
+    chain.context("remove the iptables chain")
 }
 
 /// Serves what load balancers ask of a node, and the mode, as upstream's kube-proxy does.

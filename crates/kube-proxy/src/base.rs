@@ -24,6 +24,7 @@ pub const BASE: &str = "
   map ingress6 { type ipv6_addr : verdict; }
   map egress4 { type ipv4_addr : verdict; }
   map egress6 { type ipv6_addr : verdict; }
+  map pod-snat { type nf_proto : verdict; }
 
   chain mark-masquerade {
     meta mark set meta mark or 0x4000
@@ -54,6 +55,7 @@ pub const BASE: &str = "
   }
   chain nat-postrouting {
     type nat hook postrouting priority 100; policy accept;
+    meta mark and 0x4000 == 0 meta nfproto vmap @pod-snat
     meta mark and 0x4000 == 0 return
     meta mark set meta mark xor 0x4000
     masquerade fully-random

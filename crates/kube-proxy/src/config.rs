@@ -15,7 +15,8 @@ pub struct Flags {
     #[command(flatten)]
     pub common: CommonFlags,
     /// How to reach the API server.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", required = false, required_unless_present = "cleanup")]
+    #[arg(default_value_if("cleanup", "true", "/dev/null"))]
     pub kubeconfig: PathBuf,
     /// The node's name; by default the machine's host name.
     #[arg(long, value_name = "NAME")]
@@ -35,6 +36,15 @@ pub struct Flags {
     /// Do not set routes to other nodes' pods; somebody else does.
     #[arg(long)]
     pub no_routes: bool,
+    /// Do not masquerade traffic from pods to addresses outside --cluster-cidr.
+    #[arg(long)]
+    pub no_egress_masquerade: bool,
+    /// Do not add accept rules for --cluster-cidr to iptables' FORWARD and INPUT chains.
+    #[arg(long)]
+    pub no_forward_rules: bool,
+    /// Remove kube-proxy's nftables table, iptables chains and routes, then exit.
+    #[arg(long)]
+    pub cleanup: bool,
 }
 
 impl Flags {
@@ -58,5 +68,7 @@ mod tests {
             parse(&["--cluster-cidr=10.244.0.0/16,fd00::/56", "--hostname-override=N1"]).expect("parses");
         assert_eq!((flags.cluster_cidr.len(), flags.node_name().as_str()), (2, "n1"));
         assert!(parse(&["--cluster-cidr=10.244.0.0"]).is_err());
+        assert!(Flags::try_parse_from(["kube-proxy", "--cleanup"]).is_ok());
+        assert!(Flags::try_parse_from(["kube-proxy"]).is_err());
     }
 }

@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 use crate::base::TABLE;
-use crate::rules::{Rules, Slot, version};
+use crate::rules::{Rules, Slot, rebuild, version};
 
 /// Why the kernel could not be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +66,18 @@ impl Nft {
     /// `nft` cannot be run, or refuses.
     pub async fn send(&self, script: &str) -> Result<(), KernelError> {
         self.run(&["-f", "-"], script).await.map(drop)
+    }
+
+    /// Whether the kernel would accept a table with these rules. Changes nothing.
+    ///
+    /// # Errors
+    /// `nft` cannot be run.
+    pub async fn accepts(&self, rules: &Rules) -> Result<bool, KernelError> {
+        match self.run(&["--check", "-f", "-"], &rebuild(rules)).await {
+            Ok(_) => Ok(true),
+            Err(KernelError::Refused(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads our table; `None`: there is none, or one with another static part.

@@ -7,18 +7,23 @@
 //! is in the kernel can be compared with what should be there by name alone.
 //! [`routes`] does the same for routes. Start reading in [`run`].
 //!
-//! It does not know who makes endpoints, and leaves every table but its own alone.
+//! It does not know who makes endpoints, and changes no table but its own, apart from two
+//! chains in iptables ([`forward`]).
 
 pub mod assemble;
 pub mod base;
+mod cidr;
 pub mod config;
 pub mod conntrack;
+pub mod forward;
 pub mod health;
 pub mod kernel;
+pub mod masquerade;
 pub mod metrics;
 pub mod policies;
 pub mod policy;
 pub mod programmer;
+mod quarantine;
 pub mod routes;
 pub mod rules;
 pub mod run;

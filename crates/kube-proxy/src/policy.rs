@@ -12,9 +12,11 @@ use api::types::networking::v1::{
     IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };
 use api::{IntOrString, LabelSelector};
+use ipnet::IpNet;
 
+use crate::cidr;
 use crate::rules::{Rules, hash};
-use crate::service::Protocol;
+use crate::service::{Protocol, is_port};
 
 type Labels = Option<BTreeMap<String, String>>;
 
@@ -43,7 +45,7 @@ impl Member {
             several.chain(&status.pod_ip).filter_map(|text| text.parse().ok()).collect();
         let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
         let ports = containers.flat_map(|container| container.ports.iter().flatten());
-        let ports = ports.filter_map(|port| {
+        let ports = ports.filter(|port| is_port(port.container_port)).filter_map(|port| {
             Some((port.name.clone()?, (Protocol::parse(port.protocol.as_deref())?, port.container_port)))
         });
         (!addresses.is_empty()).then(|| Self {
@@ -215,11 +217,13 @@ impl Side<'_> {
     }
 
     fn block(&self, block: &IPBlock) -> Option<String> {
-        if block.cidr.contains(':') != self.ipv6 {
-            return None;
-        }
-        let except = block.except.as_deref().unwrap_or_default().join(", ");
-        let start = format!("{} {} ", self.other(), block.cidr);
+        let is_of_family = |cidr: &IpNet| cidr.addr().is_ipv6() == self.ipv6;
+        let allowed = cidr::parse(&block.cidr).filter(is_of_family)?;
+        // Fail closed: a block with an exception that cannot be parsed allows nothing.
+        let except = block.except.iter().flatten().map(|text| cidr::parse(text).filter(is_of_family));
+        let except = IpNet::aggregate(&except.collect::<Option<Vec<_>>>()?);
+        let except = except.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let start = format!("{} {allowed} ", self.other());
         Some(if except.is_empty() { start } else { format!("{start}{} != {{ {except} }} ", self.other()) })
     }
 
@@ -239,8 +243,9 @@ impl Side<'_> {
             let name = protocol.name();
             match &port.port {
                 None => lines.push(format!("{start}meta l4proto {name} return")),
+                Some(IntOrString::Int(first)) if !is_port(*first) => {}
                 Some(IntOrString::Int(first)) => {
-                    let last = port.end_port.filter(|last| last > first);
+                    let last = port.end_port.filter(|last| last > first && is_port(*last));
                     let range = last.map_or_else(|| first.to_string(), |last| format!("{first}-{last}"));
                     lines.push(format!("{start}{name} dport {range} return"));
                 }

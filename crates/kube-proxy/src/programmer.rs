@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use api::ObjectKey;
 
 use crate::kernel::{KernelError, Nft};
+use crate::quarantine;
 use crate::rules::{Rules, Slot, difference, rebuild};
 
 /// The rules of all services, and what of them is in the kernel.
@@ -16,21 +17,45 @@ pub struct Programmer {
     owners: HashMap<Slot, ObjectKey>,
     /// Whether the kernel is known to hold `services`.
     in_step: bool,
+    /// Rules that nft rejected and their substitutes, kept until the object changes.
+    quarantined: HashMap<ObjectKey, (Rules, Rules)>,
 }
 
 impl Programmer {
     /// One that knows nothing of the kernel yet.
     #[must_use]
     pub fn new(nft: Nft) -> Self {
-        Self { nft, services: BTreeMap::new(), owners: HashMap::new(), in_step: false }
+        Self {
+            nft,
+            services: BTreeMap::new(),
+            owners: HashMap::new(),
+            in_step: false,
+            quarantined: HashMap::new(),
+        }
     }
 
     /// Takes the rules of services that changed and sends the difference.
-    /// Returns what was sent.
+    /// Returns what was sent. An object whose rules nft rejects is logged and left out.
     ///
     /// # Errors
     /// The kernel refuses; the next call then makes everything anew.
     pub async fn update(&mut self, changed: BTreeMap<ObjectKey, Rules>) -> Result<String, KernelError> {
+        let error = match self.apply(changed).await {
+            Err(error @ KernelError::Refused(_)) => error,
+            outcome => return outcome,
+        };
+        let mut retried = BTreeMap::new();
+        for key in quarantine::find_rejected(&self.nft, &self.services).await? {
+            tracing::error!(namespace = %key.namespace, name = %key.name, %error, "skipping rules that nft rejects");
+            let rejected = self.services[&key].clone();
+            let substitute = quarantine::substitute(&self.nft, &rejected).await?;
+            self.quarantined.insert(key.clone(), (rejected.clone(), substitute));
+            retried.insert(key, rejected);
+        }
+        self.apply(retried).await
+    }
+
+    async fn apply(&mut self, changed: BTreeMap<ObjectKey, Rules>) -> Result<String, KernelError> {
         let (mut old, mut new) = (Rules::default(), Rules::default());
         for key in changed.keys() {
             if let Some(rules) = self.services.remove(key) {
@@ -41,6 +66,10 @@ impl Programmer {
             }
         }
         for (key, mut rules) in changed {
+            match self.quarantined.get(&key) {
+                Some((rejected, substitute)) if *rejected == rules => rules = substitute.clone(),
+                _ => drop(self.quarantined.remove(&key)),
+            }
             self.claim(&key, &mut rules);
             new.extend(rules.clone());
             if !rules.is_empty() {

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::base::{BASE, MASQUERADE, REFUSE, TABLE};
 use crate::service::{
-    Endpoint, Protocol, Spot, balancer_addresses, cluster_addresses, endpoints, external_addresses,
+    Endpoint, Protocol, Spot, balancer_addresses, cluster_addresses, endpoints, external_addresses, is_port,
     is_served, usable,
 };
 
@@ -47,7 +47,9 @@ pub fn compute(key: &ObjectKey, service: &Service, slices: &[&EndpointSlice], pl
         return rules;
     }
     let families: BTreeSet<bool> = cluster_addresses(service).iter().map(IpAddr::is_ipv6).collect();
-    for port in service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()) {
+    for port in
+        service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()).filter(|port| is_port(port.port))
+    {
         let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else { continue };
         for &ipv6 in &families {
             let found =
@@ -80,7 +82,7 @@ impl Front<'_> {
         }
         let external = self.family(external_addresses(self.service));
         let balancer = self.family(balancer_addresses(self.service));
-        let node_port = self.port.node_port.filter(|port| *port > 0);
+        let node_port = self.port.node_port.filter(|port| is_port(*port));
         if external.is_empty() && balancer.is_empty() && node_port.is_none() {
             return;
         }
@@ -160,7 +162,7 @@ impl Front<'_> {
         if ranges.is_empty() {
             return outside.clone();
         }
-        let ranges = ranges.iter().filter_map(|range| range.trim().parse::<IpNet>().ok());
+        let ranges = ranges.iter().filter_map(|range| crate::cidr::parse(range));
         let ranges: BTreeSet<String> = ranges
             .filter(|range| matches!(range, IpNet::V6(_)) == self.ipv6)
             .map(|range| range.trunc().to_string())
@@ -222,7 +224,10 @@ impl Front<'_> {
         let spec = self.service.spec.as_ref()?;
         (spec.session_affinity.as_deref() == Some("ClientIP")).then(|| {
             let config = spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
-            config.and_then(|config| config.timeout_seconds).filter(|seconds| *seconds > 0).unwrap_or(10_800)
+            config
+                .and_then(|config| config.timeout_seconds)
+                .filter(|seconds| (1..=86_400).contains(seconds))
+                .unwrap_or(10_800)
         })
     }
 

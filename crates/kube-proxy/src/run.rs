@@ -19,7 +19,7 @@ use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::programmer::Programmer;
 use crate::routes::{Routes, wanted};
-use crate::rules::{Place, compute};
+use crate::rules::{Place, Rules, compute};
 
 /// How often the kernel is compared with what should be there.
 const VERIFY: Duration = Duration::from_secs(30);
@@ -64,6 +64,11 @@ fn policies_key() -> ObjectKey {
     ObjectKey::new("", "<policies>")
 }
 
+/// The key of the egress masquerading rules.
+fn masquerade_key() -> ObjectKey {
+    ObjectKey::new("", "<masquerade>")
+}
+
 enum News {
     Service(ObjectKey),
     Nodes,
@@ -93,6 +98,7 @@ pub struct Loop {
     programmed: Arc<AtomicBool>,
     /// Wants the rules of policies computed anew.
     wake_policies: Arc<dyn Fn() + Send + Sync>,
+    masquerade: Rules,
 }
 
 impl Loop {
@@ -135,7 +141,15 @@ impl Loop {
             news,
             programmed: Arc::default(),
             wake_policies,
+            masquerade: Rules::default(),
         }
+    }
+
+    /// Also masquerades traffic that leaves the pod CIDR.
+    #[must_use]
+    pub fn with_egress_masquerade(mut self) -> Self {
+        self.masquerade = crate::masquerade::compute(&self.parts.place.cluster_cidr);
+        self
     }
 
     /// Set as long as the kernel holds what it should.
@@ -188,9 +202,9 @@ impl Loop {
 
     async fn program(&mut self, changed: BTreeSet<ObjectKey>, verify: bool) {
         let began = self.parts.clock.monotonic();
-        let mut rules = BTreeMap::new();
+        let mut rules = BTreeMap::from([(masquerade_key(), self.masquerade.clone())]);
         let mut stale = BTreeSet::new();
-        for key in changed {
+        for key in changed.into_iter().filter(|key| *key != masquerade_key()) {
             if key == policies_key() {
                 let node = &self.parts.place.spot.node;
                 let policies = self.caches.policies.as_ref();

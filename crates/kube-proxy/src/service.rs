@@ -40,6 +40,11 @@ impl Protocol {
     }
 }
 
+/// Whether a number is a valid port.
+pub(crate) fn is_port(number: i32) -> bool {
+    (1..=65_535).contains(&number)
+}
+
 /// An endpoint of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
@@ -138,7 +143,10 @@ pub fn endpoints<'a>(
             let zones = hints.for_zones.unwrap_or_default();
             let for_node = (!nodes.is_empty()).then(|| nodes.iter().any(|one| one.name == spot.node));
             let for_zone = (!zones.is_empty()).then(|| zones.iter().any(|one| one.name == spot.zone));
-            for address in endpoint.addresses.iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
+            let addresses = endpoint.addresses.iter().filter_map(|text| text.parse::<IpAddr>().ok());
+            for address in
+                addresses.map(|address| address.to_canonical()).filter(|address| address.is_ipv6() == ipv6)
+            {
                 for number in &numbers {
                     let address = SocketAddr::new(address, *number);
                     found.insert(Endpoint { address, local, ready, leaving, for_node, for_zone });

@@ -1,0 +1,54 @@
+//! Finds the objects whose rules nft rejects, so that they do not block all other updates.
+
+use std::collections::BTreeMap;
+
+use api::ObjectKey;
+
+use crate::kernel::{KernelError, Nft};
+use crate::rules::Rules;
+
+/// Bisects for the objects with rejected rules. Returns none if nft rejects even an empty table.
+pub(crate) async fn find_rejected(
+    nft: &Nft,
+    objects: &BTreeMap<ObjectKey, Rules>,
+) -> Result<Vec<ObjectKey>, KernelError> {
+    let mut rejected = Vec::new();
+    if objects.is_empty() || !nft.accepts(&Rules::default()).await? {
+        return Ok(rejected);
+    }
+    let objects: Vec<_> = objects.iter().collect();
+    let mut suspects = vec![objects.as_slice()];
+    while let Some(group) = suspects.pop() {
+        let mut together = Rules::default();
+        for (_, rules) in group {
+            together.extend(Rules::clone(rules));
+        }
+        if nft.accepts(&together).await? {
+            continue;
+        }
+        match group {
+            [(key, _)] => rejected.push(ObjectKey::clone(key)),
+            _ => suspects.extend(group.chunks(group.len().div_ceil(2))),
+        }
+    }
+    Ok(rejected)
+}
+
+/// What to program instead of rejected rules: nothing for a Service. NetworkPolicy fails closed:
+/// pods whose chain is rejected are isolated, and the others keep their rules.
+pub(crate) async fn substitute(nft: &Nft, rejected: &Rules) -> Result<Rules, KernelError> {
+    let mut kept = Rules::default();
+    for (slot, verdict) in &rejected.elements {
+        // Only policies jump, and their chains refer to no others.
+        let chain = verdict.strip_prefix("jump ").and_then(|name| rejected.chains.get_key_value(name));
+        let Some((name, lines)) = chain else { continue };
+        let alone = Rules { chains: [(name.clone(), lines.clone())].into(), ..Rules::default() };
+        if kept.chains.contains_key(name) || nft.accepts(&alone).await? {
+            kept.extend(alone);
+            kept.elements.insert(slot.clone(), verdict.clone());
+        } else {
+            kept.elements.insert(slot.clone(), "drop".to_owned());
+        }
+    }
+    Ok(kept)
+}
