@@ -31,7 +31,7 @@ pub(crate) fn ensure() -> anyhow::Result<PathBuf> {
         .args(["--variant=minbase", &format!("--include={PACKAGES}"), "bookworm"])
         .arg(&unfinished)
         .output()
-        .context("run debootstrap; deploy/install-packages installs it")?;
+        .context("run debootstrap; deploy/install-packages tests installs it")?;
     let said = String::from_utf8_lossy(&output.stdout);
     let last: Vec<_> = said.lines().rev().take(10).collect();
     ensure!(output.status.success(), "debootstrap failed; its last lines, last first: {last:#?}");

@@ -5,12 +5,14 @@
 //!
 //! The hosts are containers of `systemd-nspawn`, booted from overlays of one
 //! Debian base, in a network namespace without a route out. Needs root, and the
-//! packages of `deploy/install-packages`.
+//! packages of `deploy/install-packages tests`.
 
 mod base;
 mod fabric;
 mod machine;
 mod planes;
+mod reconfigure;
+mod recovery;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -77,7 +79,7 @@ fn traces(machine: &Machine) -> anyhow::Result<String> {
          find /etc/systemd/system/*.wants -name 'kube*' | sed 's/^/enabled /'; \
          cut -d' ' -f2 /proc/self/mounts | sort | sed 's/^/mount /'; \
          ip -o link | cut -d: -f2 | cut -d@ -f1 | sort | sed 's/^/link /'; \
-         ip route | sort | sed 's/^/route /'; \
+         ip route | sort | sed 's/ src .*//; s/^/route /'; \
          nft list tables | sed 's/^/rules /'; \
          find /sys/fs/cgroup -name 'kubepods*' -o -name 'kube*.service' | sed 's/^/cgroup /'; \
          ctr -n k8s.io containers list -q | sed 's/^/container /'; \
@@ -318,6 +320,8 @@ fn scenario(cluster: &Cluster) -> anyhow::Result<()> {
     step("killed daemons come back", cluster.heals())?;
     step("hosts boot again", cluster.boots_again())?;
     step("certificates are renewed", cluster.renews_certificates())?;
+    step("the defaults of a new cluster", reconfigure::has_defaults(cluster))?;
+    step("both hosts change their addresses", reconfigure::follows_addresses(cluster))?;
     step("reset leaves nothing", cluster.resets(&before))
 }
 

@@ -217,6 +217,7 @@ impl Planes {
         let (old, new) = (self.host(1)?, self.host(NODE)?);
         let moment = old.run("date -u +%Y-%m-%dT%H:%M:%SZ")?;
         self.note(1, "last")?;
+        kubectl(old, "create secret generic encrypted --from-literal=a=b")?;
         old.run(&format!("kubeadm backup {FILE}"))?;
         old.copy(FILE, new)?;
         new.run("kubeadm reset --force")?;
@@ -225,6 +226,8 @@ impl Planes {
         self.note(NODE, "of-the-new-cluster")?;
         let mut said = new.run(&format!("kubeadm restore {FILE}"))?;
         self.has(NODE, &["before", "recovered", "last"], &["of-the-new-cluster"])?;
+        kubectl(new, "get secret encrypted")?;
+        ensure!(said.contains("CA differs"), "restore said:\n{said}");
         wait("the node is ready in what was restored", || is_ready(new, new.name()))?;
         self.note(NODE, "written-after")?;
         said += &new.run(&format!("kubeadm restore --time {} {FILE}", moment.trim()))?;
@@ -238,7 +241,8 @@ impl Planes {
         let host = self.host(NODE)?;
         let processes = "systemctl show -P MainPID kube-apiserver kubelet; ls -i /usr/local/bin";
         let before = host.run(processes)?;
-        host.refused("/usr/local/bin/kubeadm upgrade plan")?;
+        // A package manager replaces the programs in place.
+        host.run("/usr/local/bin/kubeadm upgrade plan")?;
         host.run("/opt/corten/kubeadm upgrade apply")?;
         let after = host.run(processes)?;
         let is_old = |line: &&str| before.lines().any(|known| known == *line);

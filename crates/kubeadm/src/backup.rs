@@ -4,26 +4,34 @@
 //! and on disk. With a number to keep, the oldest of the same folder go; a systemd timer does this
 //! by itself.
 
+mod archive;
+mod manifest;
+mod restore;
+mod trailer;
+
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
-use client::Client;
+use anyhow::{Context as _, ensure};
+use client::{Client, Session};
 use jiff::Timestamp;
 
+use crate::certificate::Digest;
 use crate::host::Host;
-use crate::units::{BACKUP, Unit};
-use crate::{init, node, systemd};
+use crate::installation::Installation;
+use crate::settings::CONFIG_MAP;
+use crate::units::{self, BACKUP, Unit};
+use crate::{files, systemd};
+
+pub use archive::Passphrase;
+use manifest::Manifest;
+pub use restore::{Moment, RestoreOptions, restore, restore_with};
 
 /// How the names of backups begin, and end.
 const PREFIX: &str = "corten-";
 const SUFFIX: &str = ".backup";
-/// How long the control plane may take to start again.
-const PATIENCE: Duration = Duration::from_mins(2);
-const UNIT: &str = "kube-apiserver.service";
 
 /// The name of a backup taken now; names sort by time.
 #[must_use]
@@ -31,39 +39,107 @@ pub fn file_name(now: Timestamp) -> String {
     format!("{PREFIX}{}{SUFFIX}", now.strftime("%Y%m%dT%H%M%SZ"))
 }
 
-/// Takes a backup into `path`; `progress` hears how many bytes are done, and of how many.
+/// Takes a backup of the store alone into `path`; `progress` hears how many bytes are done, and of how many.
 ///
 /// # Errors
 /// The server's refusal, or a disk that cannot take the file.
 pub async fn take(client: &Client, path: &Path, progress: &dyn Fn(u64, u64)) -> anyhow::Result<u64> {
-    let temporary = path.with_extension("part");
-    let failed = || format!("write {}", temporary.display());
-    if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-    }
-    let mut file = secret_file(&temporary).with_context(failed)?;
-    let mut done = 0;
-    let taken = client
-        .backup(|part, left| {
-            done += part.len() as u64;
-            progress(done, done + left);
-            file.write_all(&part)
-        })
-        .await;
-    if let Err(status) = taken {
-        // What is there of it is of no use.
-        let _ = fs::remove_file(&temporary);
-        return Err(status).context("back the store up");
-    }
-    file.sync_all().with_context(failed)?;
-    fs::rename(&temporary, path).with_context(|| format!("write {}", path.display()))?;
-    Ok(done)
+    write_atomically(path, async |mut file| download(client, progress, |part| file.write_all(part)).await)
+        .await
 }
 
-/// A backup holds every secret of the cluster.
-fn secret_file(path: &Path) -> std::io::Result<File> {
-    use std::os::unix::fs::OpenOptionsExt as _;
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+/// Takes a backup with what this host has of the cluster's keys, and returns its size. With a passphrase
+/// it is encrypted and suffices to rebuild the control plane. `warn` hears what the backup lacks.
+///
+/// # Errors
+/// As [`take`]; or there is a passphrase, and this host is not a control plane of the session's cluster.
+pub async fn take_with_keys(
+    host: &Host,
+    session: &Session,
+    path: &Path,
+    passphrase: Option<&Passphrase>,
+    progress: &dyn Fn(u64, u64),
+    warn: &dyn Fn(&str),
+) -> anyhow::Result<u64> {
+    let client = Client::new(session, "kubeadm")?;
+    if let Some(passphrase) = passphrase {
+        let installation = check_own_cluster(host, session).and_then(|()| Installation::require(host));
+        let installation =
+            installation.context("--passphrase-file needs root on a control plane of the cluster")?;
+        let config = client.get("kube-system", CONFIG_MAP).await.context("read the cluster's settings")?;
+        let manifest = serde_json::to_vec(&Manifest::complete(&installation, config)?)?;
+        let overrides =
+            [PathBuf::from("/etc/default/kube-apiserver"), host.units.join("kube-apiserver.service.d")];
+        for path in overrides.iter().filter(|path| path.exists()) {
+            warn(&format!("{} and the files that it names are not in the backup", path.display()));
+        }
+        return write_atomically(path, async |file| {
+            let mut writer = archive::Writer::new(file, passphrase, &manifest)?;
+            download(&client, progress, |part| writer.write(part)).await?;
+            Ok(writer.finish()?)
+        })
+        .await;
+    }
+    match check_own_cluster(host, session).and_then(|()| Manifest::minimal(host)) {
+        Ok(manifest) => {
+            warn(
+                "without --passphrase-file, whoever has the backup can read its Secrets, and it lacks the \
+                 CA key that a lost control plane needs",
+            );
+            write_atomically(path, async |mut file| {
+                download(&client, progress, |part| file.write_all(part)).await?;
+                Ok(trailer::append(file, &serde_json::to_vec(&manifest)?)?)
+            })
+            .await
+        }
+        Err(error) => {
+            warn(&format!("the backup has neither the PKI nor the keys of encrypted Secrets: {error:#}"));
+            take(&client, path, progress).await
+        }
+    }
+}
+
+/// Keeps this host's keys out of the backup of another cluster.
+fn check_own_cluster(host: &Host, session: &Session) -> anyhow::Result<()> {
+    ensure!(host.pki.join("sa.key").exists(), "this host is not a control plane");
+    let trusted = session.trust.authority().context("the kubeconfig names no CA")?.read()?;
+    let own = fs::read_to_string(host.pki.join("ca.crt")).context("read this host's CA certificate")?;
+    ensure!(
+        Digest::of_pem(&own)? == Digest::of_pem(&String::from_utf8_lossy(&trusted))?,
+        "the kubeconfig is for another cluster than this host's"
+    );
+    Ok(())
+}
+
+async fn download(
+    client: &Client,
+    progress: &dyn Fn(u64, u64),
+    mut write: impl FnMut(&[u8]) -> io::Result<()>,
+) -> anyhow::Result<()> {
+    let mut done = 0;
+    let taken = client.backup(|part, left| {
+        done += part.len() as u64;
+        progress(done, done + left);
+        write(&part)
+    });
+    taken.await.map(drop).context("back the store up")
+}
+
+/// Creates a file with mode 0600 that gets its name once it is complete and durable; returns its size.
+async fn write_atomically(
+    path: &Path,
+    fill: impl AsyncFnOnce(&File) -> anyhow::Result<()>,
+) -> anyhow::Result<u64> {
+    let failed = || format!("write {}", path.display());
+    let folder = std::path::absolute(path).with_context(failed)?.with_file_name("");
+    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+    let file =
+        tempfile::Builder::new().prefix(PREFIX).suffix(".part").tempfile_in(&folder).with_context(failed)?;
+    fill(file.as_file()).await?;
+    file.as_file().sync_all().with_context(failed)?;
+    let file = file.persist(path).with_context(failed)?;
+    files::sync_parent(path).with_context(failed)?;
+    Ok(file.metadata()?.len())
 }
 
 /// Removes all but the newest backups of a folder; gives those that went.
@@ -88,86 +164,14 @@ fn superfluous(mut names: Vec<String>, keep: usize) -> Vec<String> {
     names
 }
 
-/// Up to which moment a backup is restored.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Moment {
-    /// A revision: what objects call their resource version.
-    pub revision: Option<u64>,
-    /// A time of day.
-    pub time: Option<Timestamp>,
-}
-
-/// Puts a backup in the place of this host's store. What was there is kept beside it.
-///
-/// # Errors
-/// The file is no whole backup; then nothing has changed but that the API server was stopped and
-/// started. Or the API server does not start.
-pub async fn restore(
-    host: &Host,
-    backup: &Path,
-    moment: &Moment,
-    now: Timestamp,
-    say: &dyn Fn(&str),
-) -> anyhow::Result<()> {
-    ensure!(backup.exists(), "{} is not there", backup.display());
-    let new = host.data.with_extension("restored");
-    ensure!(!new.exists(), "{} is there; remove what an earlier restore left", new.display());
-    say(&format!("[restore] Reading {}", backup.display()));
-    let mut command = Command::new(host.program("kube-apiserver")?);
-    command.arg("restore").arg("--backup").arg(backup).arg("--data-dir").arg(&new);
-    if let Some(revision) = moment.revision {
-        command.arg("--revision").arg(revision.to_string());
-    }
-    if let Some(time) = moment.time {
-        command.arg("--time").arg(time.to_string());
-    }
-    if !command.status().context("run kube-apiserver restore")?.success() {
-        // What is there of it is of no use.
-        let _ = fs::remove_dir_all(&new);
-        bail!("the backup was not restored; nothing was changed");
-    }
-    let is_service = host.units.join(UNIT).exists();
-    if is_service {
-        say("[restore] Stopping the API server");
-        systemd::systemctl(&["stop", UNIT])?;
-    }
-    if host.data.exists() {
-        let old = host.data.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
-        fs::rename(&host.data, &old).with_context(|| format!("move {}", host.data.display()))?;
-        say(&format!("[restore] What was there is in {}", old.display()));
-    }
-    fs::rename(&new, &host.data).with_context(|| format!("move {}", new.display()))?;
-    if is_service {
-        say("[restore] Starting the API server");
-        systemd::start(UNIT, PATIENCE).await?;
-        // The backup may know nothing of this host.
-        let client = init::admin(host)?;
-        let name = node::installed_name(host)?;
-        node::wait_until_ready(&client, &name, say).await?;
-        init::mark(&client, &name, false, say).await?;
-    }
-    say("[restore] Done. On the hosts of other control planes: kubeadm reset, then join again");
-    Ok(())
-}
-
 /// The units that take a backup regularly.
 #[must_use]
 pub fn schedule(program: &Path, folder: &Path, every: &str, keep: usize) -> [Unit; 2] {
-    let service = format!(
-        "[Unit]\nDescription=A backup of the cluster's store\nAfter={UNIT}\n\n\
-         [Service]\nType=oneshot\nExecStart={} backup --dir {} --keep {keep}\nNice=10\nIOSchedulingClass=idle\n",
-        program.display(),
-        folder.display(),
-    );
-    let timer = format!(
-        "[Unit]\nDescription=Regular backups of the cluster's store\n\n\
-         [Timer]\nOnCalendar={every}\nRandomizedDelaySec=60\nPersistent=true\n\n\
-         [Install]\nWantedBy=timers.target\n"
-    );
-    [
-        Unit { name: format!("{BACKUP}.service"), text: service },
-        Unit { name: format!("{BACKUP}.timer"), text: timer },
-    ]
+    units::backup(program, arguments(folder, keep), every)
+}
+
+fn arguments(folder: &Path, keep: usize) -> Vec<String> {
+    vec!["backup".to_owned(), format!("--dir={}", folder.display()), format!("--keep={keep}")]
 }
 
 /// Has systemd take backups regularly.
@@ -175,11 +179,35 @@ pub fn schedule(program: &Path, folder: &Path, every: &str, keep: usize) -> [Uni
 /// # Errors
 /// systemd does not take the units.
 pub fn start_schedule(host: &Host, folder: &Path, every: &str, keep: usize) -> anyhow::Result<()> {
-    let checked = Command::new("systemd-analyze").args(["calendar", every]).output();
+    start_schedule_with(host, folder, every, keep, None)
+}
+
+/// Like [`start_schedule`], encrypting with the passphrase that a file holds at each run.
+///
+/// # Errors
+/// As [`start_schedule`]; or the file holds no passphrase.
+pub fn start_schedule_with(
+    host: &Host,
+    folder: &Path,
+    every: &str,
+    keep: usize,
+    passphrase_file: Option<&Path>,
+) -> anyhow::Result<()> {
+    let mut arguments = arguments(folder, keep);
+    if let Some(file) = passphrase_file {
+        let file = std::path::absolute(file)?;
+        ensure!(
+            file.is_file() && !file.starts_with("/dev"),
+            "--schedule needs a regular file as --passphrase-file"
+        );
+        Passphrase::read(&file)?;
+        arguments.push(format!("--passphrase-file={}", file.display()));
+    }
+    let checked = Command::new("systemd-analyze").args(["calendar", "--", every]).output();
     if let Ok(checked) = checked {
         ensure!(checked.status.success(), "--schedule {every:?} is no calendar expression of systemd's");
     }
-    systemd::write(&host.units, &schedule(&host.program("kubeadm")?, folder, every, keep))?;
+    systemd::write(&host.units, &units::backup(&host.program("kubeadm")?, arguments, every))?;
     systemd::systemctl(&["enable", "--quiet", "--now", &format!("{BACKUP}.timer")]).map(drop)
 }
 
@@ -193,6 +221,12 @@ mod tests {
         let names: Vec<String> = names.map(str::to_owned).into();
         assert_eq!(superfluous(names.clone(), 2), ["corten-1.backup"]);
         assert!(superfluous(names, 3).is_empty());
+    }
+
+    #[test]
+    fn a_directory_is_one_word_of_the_unit() {
+        let [service, _] = schedule(Path::new("/bin/kubeadm"), Path::new("/my 100% $HOME"), "daily", 3);
+        assert!(service.text.contains(r#""--dir=/my 100%% $$HOME""#), "{}", service.text);
     }
 
     #[test]

@@ -102,6 +102,13 @@ pub fn read(pem: &str) -> anyhow::Result<Facts> {
     })
 }
 
+/// The start of the validity of the first certificate in a PEM text.
+pub(crate) fn not_before(pem: &str) -> anyhow::Result<Timestamp> {
+    let (_, block) = parse_x509_pem(pem.as_bytes()).context("read a certificate's PEM")?;
+    let certificate = block.parse_x509().context("read a certificate")?;
+    Ok(Timestamp::from_second(certificate.validity().not_before.timestamp())?)
+}
+
 fn address(bytes: &[u8]) -> anyhow::Result<IpAddr> {
     let four = <[u8; 4]>::try_from(bytes).map(|four| IpAddr::from(Ipv4Addr::from(four)));
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(|sixteen| Ipv6Addr::from(sixteen).into()))

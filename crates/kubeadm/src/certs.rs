@@ -19,7 +19,7 @@ use crate::pki::{
     Authority, FRONT_PROXY_AUTHORITY, FRONT_PROXY_CLIENT, Folder, Pair, STORE_CLIENT, write_secret,
 };
 use crate::signing::{self, Wanted};
-use crate::{join, node, systemd, tokens};
+use crate::{join, node, proxy_identity, systemd, tokens};
 
 /// Daemons that read their credentials only when they start.
 const RESTARTED: [(&str, &str); 3] = [
@@ -37,6 +37,8 @@ enum Place {
     Files(PathBuf, &'static str),
     /// With its key in one file: a node's client certificate.
     KubeletClient(PathBuf),
+    /// Likewise: kube-proxy's client certificate.
+    ProxyClient(PathBuf),
 }
 
 /// A certificate of this host.
@@ -45,6 +47,7 @@ pub struct Held {
     name: &'static str,
     place: Place,
     facts: Facts,
+    not_before: Timestamp,
 }
 
 impl Held {
@@ -59,6 +62,39 @@ impl Held {
     pub const fn expires(&self) -> Timestamp {
         self.facts.expires
     }
+
+    /// Whether it expires within the given time, or is not valid yet because the clock was ahead.
+    pub(crate) fn is_due(&self, now: Timestamp, within: Duration) -> bool {
+        now < self.not_before || now.checked_add(within).map_or(true, |end| self.facts.expires < end)
+    }
+
+    /// Its subject alternative names.
+    pub(crate) fn hosts(&self) -> &[String] {
+        &self.facts.subject.hosts
+    }
+
+    /// Replaces it with a certificate of the same subject for other subject alternative names.
+    pub(crate) async fn reissue_for(
+        mut self,
+        hosts: Vec<String>,
+        host: &Host,
+        now: Timestamp,
+    ) -> anyhow::Result<()> {
+        self.facts.subject.hosts = hosts;
+        self.reissue(host, now).await
+    }
+
+    async fn reissue(&self, host: &Host, now: Timestamp) -> anyhow::Result<()> {
+        let pki = Folder::new(&host.pki);
+        let pair = if !pki.path("ca.key").exists() {
+            ask(host, self).await?
+        } else if self.name == FRONT_PROXY_CLIENT {
+            sign(&pki.front_proxy_authority(now)?, self, now)?
+        } else {
+            sign(&pki.authority(now)?, self, now)?
+        };
+        self.place.replace(host, &pair).with_context(|| format!("replace the certificate of {}", self.name))
+    }
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
@@ -68,14 +104,14 @@ fn read(path: &Path) -> anyhow::Result<String> {
 impl Place {
     fn exists(&self) -> bool {
         match self {
-            Self::Kubeconfig(path) | Self::KubeletClient(path) => path.exists(),
+            Self::Kubeconfig(path) | Self::KubeletClient(path) | Self::ProxyClient(path) => path.exists(),
             Self::Files(folder, name) => folder.join(format!("{name}.crt")).exists(),
         }
     }
 
     fn certificate(&self) -> anyhow::Result<String> {
         match self {
-            Self::KubeletClient(path) => read(path),
+            Self::KubeletClient(path) | Self::ProxyClient(path) => read(path),
             Self::Files(folder, name) => read(&folder.join(format!("{name}.crt"))),
             Self::Kubeconfig(path) => {
                 let config = Kubeconfig::load(path)?;
@@ -93,6 +129,7 @@ impl Place {
 
     fn replace(&self, host: &Host, pair: &Pair) -> anyhow::Result<()> {
         match self {
+            Self::ProxyClient(_) => proxy_identity::install(host, pair),
             Self::KubeletClient(_) => node::write_client(host, pair),
             Self::Files(folder, name) => Folder::new(folder).write(name, pair),
             Self::Kubeconfig(path) => {
@@ -123,14 +160,23 @@ pub fn held(host: &Host) -> anyhow::Result<Vec<Held>> {
     places.push((FRONT_PROXY_CLIENT, Place::Files(host.pki.clone(), FRONT_PROXY_CLIENT)));
     places.push(("kubelet-client", Place::KubeletClient(host.kubelet_client())));
     places.push(("kubelet-serving", Place::Files(host.kubelet_pki(), "kubelet")));
+    places.push(("kube-proxy-client", Place::ProxyClient(proxy_identity::file(host))));
     let present = places.into_iter().filter(|(_, place)| place.exists());
     present
         .map(|(name, place)| {
-            let facts = place.certificate().and_then(|pem| certificate::read(&pem));
-            let facts = facts.with_context(|| format!("read the certificate of {name}"))?;
-            Ok(Held { name, place, facts })
+            let parsed = place
+                .certificate()
+                .and_then(|pem| Ok((certificate::read(&pem)?, certificate::not_before(&pem)?)));
+            let (facts, not_before) = parsed.with_context(|| format!("read the certificate of {name}"))?;
+            Ok(Held { name, place, facts, not_before })
         })
         .collect()
+}
+
+/// One certificate of this host, by the name that `check-expiration` shows.
+pub(crate) fn named(host: &Host, name: &str) -> anyhow::Result<Held> {
+    let found = held(host)?.into_iter().find(|held| held.name == name);
+    found.with_context(|| format!("this host has no certificate {name:?}"))
 }
 
 /// The tables of certificates and authorities.
@@ -148,7 +194,10 @@ pub fn report(host: &Host, now: Timestamp) -> anyhow::Result<String> {
         [name.to_owned(), date, left]
     };
     let mut rows = vec![["CERTIFICATE", "EXPIRES", "RESIDUAL TIME"].map(str::to_owned)];
-    rows.extend(held.iter().map(|one| cells(one.name, one.facts.expires)));
+    rows.extend(held.iter().map(|one| {
+        let [name, date, left] = cells(one.name, one.facts.expires);
+        [name, date, if now < one.not_before { "<not yet valid>".to_owned() } else { left }]
+    }));
     let authority = certificate::read(&read(&host.pki.join("ca.crt"))?)?;
     let mut authorities = vec![["CERTIFICATE AUTHORITY", "EXPIRES", "RESIDUAL TIME"].map(str::to_owned)];
     authorities.push(cells("ca", authority.expires));
@@ -176,25 +225,15 @@ pub async fn renew(
         let known: Vec<_> = held.iter().map(Held::name).collect();
         bail!("this host has no certificate {name:?}; it has: all {}", known.join(" "));
     }
-    let authority = match host.pki.join("ca.key") {
-        path if path.exists() => Some(Folder::new(&host.pki).authority(now)?),
-        _ => None,
-    };
+    let founded = certificate::not_before(&read(&host.pki.join("ca.crt"))?)?;
+    if within.is_some() && now < founded {
+        bail!(
+            "this host's clock says {now:.0}, before the cluster's CA was issued ({founded}); set the clock"
+        );
+    }
     let mut renewed = Vec::new();
-    for one in chosen {
-        let is_due =
-            within.is_none_or(|within| now.checked_add(within).map_or(true, |end| one.facts.expires < end));
-        if !is_due {
-            continue;
-        }
-        let pair = match &authority {
-            Some(_) if one.name == FRONT_PROXY_CLIENT => {
-                sign(&Folder::new(&host.pki).front_proxy_authority(now)?, one, now)?
-            }
-            Some(authority) => sign(authority, one, now)?,
-            None => ask(host, one).await?,
-        };
-        one.place.replace(host, &pair).with_context(|| format!("replace the certificate of {}", one.name))?;
+    for one in chosen.into_iter().filter(|one| within.is_none_or(|within| one.is_due(now, within))) {
+        one.reissue(host, now).await?;
         say(&format!("certificate of {} renewed", one.name));
         renewed.push(one.name);
     }
@@ -214,6 +253,9 @@ fn sign(authority: &Authority, held: &Held, now: Timestamp) -> anyhow::Result<Pa
 
 async fn ask(host: &Host, held: &Held) -> anyhow::Result<Pair> {
     let subject = &held.facts.subject;
+    if matches!(held.place, Place::ProxyClient(_)) {
+        return proxy_identity::request(&proxy_identity::client(host)?, subject).await;
+    }
     let node = subject.name.strip_prefix("system:node:").context("the certificate is not that of a node")?;
     let wanted = match held.place {
         Place::KubeletClient(_) => Wanted::Client,
@@ -228,6 +270,19 @@ mod tests {
     use crate::pki::Subject;
 
     const NOW: Timestamp = Timestamp::constant(1_790_000_000, 0);
+
+    #[tokio::test]
+    async fn a_certificate_from_the_future_is_due_unless_the_clock_is_unset() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let host = crate::fixtures::host(root.path());
+        crate::fixtures::control_plane(&host);
+        renew(&host, "apiserver", None, NOW + Duration::from_hours(2400), &|_| {}).await.expect("renews");
+        assert!(report(&host, NOW).expect("reads").contains("<not yet valid>"));
+        renew(&host, "all", Some(Duration::ZERO), NOW, &|_| {}).await.expect("renews");
+        assert!(named(&host, "apiserver").expect("reads").not_before <= NOW);
+        let unset = renew(&host, "all", Some(Duration::ZERO), Timestamp::UNIX_EPOCH, &|_| {}).await;
+        assert!(unset.expect_err("refused").to_string().contains("set the clock"));
+    }
 
     #[tokio::test]
     async fn what_is_renewed_is_the_same_but_for_its_time() {

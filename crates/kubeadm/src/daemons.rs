@@ -20,6 +20,18 @@ impl Daemon {
         Self { name, flags: flags.iter().map(|(flag, value)| ((*flag).to_owned(), value.clone())).collect() }
     }
 
+    /// The name of its systemd unit.
+    #[must_use]
+    pub fn unit(&self) -> String {
+        format!("{}.service", self.name)
+    }
+
+    /// The value of a flag.
+    #[must_use]
+    pub fn flag(&self, name: &str) -> Option<&str> {
+        self.flags.iter().find(|(flag, _)| flag == name).map(|(_, value)| value.as_str())
+    }
+
     /// The flags as arguments.
     pub fn arguments(&self) -> impl Iterator<Item = String> {
         self.flags.iter().map(|(flag, value)| format!("--{flag}={value}"))

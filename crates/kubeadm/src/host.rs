@@ -18,6 +18,11 @@ pub const CONTROL_PLANE_KUBECONFIGS: [&str; 5] =
     ["admin.conf", "super-admin.conf", "controller-manager.conf", "scheduler.conf", "kube-dns.conf"];
 /// The kubeconfigs of a node.
 pub const NODE_KUBECONFIGS: [&str; 2] = ["kubelet.conf", "kube-proxy.conf"];
+/// Where the .deb and the .rpm install the programs.
+pub const PACKAGE_DIRECTORY: &str = "/usr/lib/corten";
+/// The kubelet's `CacheDirectory=`. On a control plane it holds the list of API servers, because daemons
+/// with users of their own cannot enter the kubelet's directory.
+pub const SHARED_CACHE: &str = "/var/cache/kubernetes";
 
 /// The files and folders.
 #[derive(Clone, Debug)]
@@ -186,22 +191,35 @@ pub fn node_name(given: Option<&str>) -> anyhow::Result<String> {
 /// # Errors
 /// There is none.
 pub fn own_address() -> anyhow::Result<IpAddr> {
-    let routed = || {
-        let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
-        // Nothing is sent: connecting only asks for the route.
-        socket.connect("192.0.2.1:9").ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
     let interfaces = nix::ifaddrs::getifaddrs().context("list the network interfaces")?;
     let configured = || {
         let mut addresses =
             interfaces.filter_map(|one| Some(IpAddr::V4(one.address?.as_sockaddr_in()?.ip())));
         addresses.find(|address| !address.is_loopback())
     };
-    routed()
-        .filter(|address| !address.is_unspecified() && !address.is_loopback())
+    default_route_address()
         .or_else(configured)
         .context("this machine has no address that others reach; give one with --apiserver-advertise-address")
+}
+
+/// The source address of the IPv4 default route.
+#[must_use]
+pub fn default_route_address() -> Option<IpAddr> {
+    let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
+    // Nothing is sent: connecting only asks for the route.
+    socket.connect("192.0.2.1:9").ok()?;
+    let IpAddr::V4(address) = socket.local_addr().ok()?.ip() else { return None };
+    (!address.is_unspecified() && !address.is_loopback() && !address.is_link_local())
+        .then_some(address.into())
+}
+
+/// Whether an interface of this host has the address.
+#[must_use]
+pub fn has_address(address: IpAddr) -> bool {
+    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| interface.address).any(|own| {
+        own.as_sockaddr_in().is_some_and(|own| own.ip() == address)
+            || own.as_sockaddr_in6().is_some_and(|own| own.ip() == address)
+    })
 }
 
 #[cfg(test)]

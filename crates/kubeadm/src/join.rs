@@ -14,14 +14,16 @@ use client::{Client, Material, Route, Session, Trust};
 use daemon::Clock;
 
 use crate::certificate::Digest;
-use crate::host::Host;
+use crate::features::Features;
+use crate::host::{self, Host};
 use crate::init::{self, CertificateKey};
+use crate::installation::Installation;
 use crate::pki::Pair;
 use crate::preflight::{self, Role};
 use crate::settings::{CONFIG_MAP, Cluster};
 use crate::signing::{self, Wanted};
 use crate::token::Token;
-use crate::{discovery, node};
+use crate::{discovery, node, proxy_identity};
 
 /// What to join.
 #[derive(Clone, Debug)]
@@ -74,7 +76,15 @@ pub async fn join(
         let stranger = meet(options, say).await?;
         let cluster = stranger.cluster.clone();
         let own = init::options_to_join(options, cluster, stranger.address, options.taint)?;
-        init::join_control_plane(host, &own, &stranger.client, key, (clock, say)).await?;
+        init::join_control_plane_with(
+            host,
+            &own,
+            options.address.is_some(),
+            &stranger.client,
+            key,
+            (clock, say),
+        )
+        .await?;
         return Ok(init::next_steps_after_join(&own));
     }
     say("[preflight] Running pre-flight checks");
@@ -87,10 +97,25 @@ pub async fn join(
     };
     preflight::check(host, &role).judge(&options.ignored, say)?;
     let joined = introduce(options, say).await?;
+    preflight::Findings::default().with_routes(&joined.cluster).judge(&options.ignored, say)?;
+    say("[tls-bootstrap] Asking for kube-proxy's client certificate");
+    let bootstrap = session(&options.endpoint, &joined.authority, Some(options.token.reveal()), None);
+    let subject = proxy_identity::subject(&options.node_name);
+    let proxy = proxy_identity::request(&Client::new(&bootstrap, "kubeadm")?, &subject).await;
+    let proxy =
+        proxy.context("get kube-proxy's certificate (the control plane must not be older than this host)")?;
     node::write_files(host, &joined.authority, &options.endpoint, &joined.credentials)?;
-    let node = host.node(&options.node_name, joined.address, &joined.cluster, options.images.clone());
-    node::start(host, &node.daemons(), say).await?;
+    proxy_identity::install(host, &proxy)?;
+    let installation = Installation {
+        host: host.clone(),
+        node: host.node(&options.node_name, joined.address, &joined.cluster, options.images.clone()),
+        control_plane: None,
+        features: Features::new(),
+        detects_address: options.address.is_none() && host::default_route_address() == Some(joined.address),
+    };
+    node::start(host, &installation.daemons(), say).await?;
     node::wait_until_ready(&joined.client, &options.node_name, say).await?;
+    init::mark_upgraded(&joined.client, &options.node_name).await?;
     Ok(next_steps().to_owned())
 }
 

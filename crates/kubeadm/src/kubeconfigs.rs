@@ -1,11 +1,13 @@
 //! Kubeconfig files for people and daemons, credentials inside.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use anyhow::Context as _;
 use base64::Engine as _;
 use serde_json::{Value, json};
 
+use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, SHARED_CACHE};
 use crate::pki::{Authority, Subject, write_secret};
 
 /// The cluster of a kubeconfig.
@@ -23,11 +25,14 @@ impl Server<'_> {
     fn describe(&self, authority: &str) -> Value {
         let mut cluster = json!({"server": self.url, "certificate-authority-data": encode(authority)});
         if let Some(file) = self.others {
-            cluster["extensions"] =
-                json!([{"name": client::servers::EXTENSION, "extension": {"file": file}}]);
+            cluster["extensions"] = failover_extension(file);
         }
         json!([{"name": self.cluster, "cluster": cluster}])
     }
+}
+
+fn failover_extension(file: &Path) -> Value {
+    json!([{"name": client::servers::EXTENSION, "extension": {"file": file}}])
 }
 
 fn encode(text: &str) -> String {
@@ -88,4 +93,50 @@ pub fn ensure(
         return Ok(());
     }
     write_secret(path, &kubeconfig(server, authority, subject, now)?)
+}
+
+/// Points the daemons of a control plane host at its own API server. With IPv4 they use loopback, which a
+/// change of address does not affect.
+///
+/// # Errors
+/// A kubeconfig cannot be read or written.
+pub fn use_local_server(host: &Host, mut server: SocketAddr) -> anyhow::Result<()> {
+    if server.is_ipv4() {
+        server.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let all = CONTROL_PLANE_KUBECONFIGS.iter().chain(&NODE_KUBECONFIGS);
+    all.filter(|file| !file.contains("admin")).try_for_each(|file| {
+        edit_clusters(&host.kubeconfig(file), &|cluster| {
+            cluster.insert("server".to_owned(), format!("https://{server}").into());
+            cluster.insert(
+                "extensions".to_owned(),
+                failover_extension(&Path::new(SHARED_CACHE).join("api-servers")),
+            );
+        })
+    })
+}
+
+/// Replaces the server `HOST:PORT` in a kubeconfig; with `old`, only where it is that one.
+///
+/// # Errors
+/// The kubeconfig cannot be read or written.
+pub fn replace_server(path: &Path, old: Option<&str>, new: &str) -> anyhow::Result<()> {
+    edit_clusters(path, &|cluster| {
+        if old.is_none_or(|old| cluster.get("server") == Some(&format!("https://{old}").into())) {
+            cluster.insert("server".to_owned(), format!("https://{new}").into());
+        }
+    })
+}
+
+/// Edits the document untyped, so that fields added by the operator survive. A missing file is no error.
+fn edit_clusters(path: &Path, edit: &dyn Fn(&mut serde_json::Map<String, Value>)) -> anyhow::Result<()> {
+    if !path.exists() {
+        return Ok(());
+    }
+    let failed = || format!("read {}", path.display());
+    let mut config =
+        api::yaml::parse(&std::fs::read_to_string(path).with_context(failed)?).with_context(failed)?;
+    let clusters = config.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
+    clusters.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()).for_each(edit);
+    write_secret(path, &api::yaml::format(&config).context("write a kubeconfig")?)
 }

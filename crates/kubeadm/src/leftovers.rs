@@ -9,10 +9,12 @@ use anyhow::Context as _;
 /// Unmounts everything below a folder, the innermost first.
 ///
 /// # Errors
-/// The table of mounts cannot be read.
+/// Something stays mounted: deleting the folder would then delete the content of a volume.
 pub fn unmount_below(folder: &Path) -> anyhow::Result<()> {
+    // The mount table has resolved paths.
+    let Ok(folder) = fs::canonicalize(folder) else { return Ok(()) };
     let prefix = format!("{}/", folder.display());
-    for _ in 0..3 {
+    for _ in 0..10 {
         let table = fs::read_to_string("/proc/self/mounts").context("read the mounts")?;
         let mut points: Vec<String> = table
             .lines()
@@ -30,7 +32,7 @@ pub fn unmount_below(folder: &Path) -> anyhow::Result<()> {
             }
         }
     }
-    Ok(())
+    anyhow::bail!("something is still mounted below {prefix}; see: findmnt")
 }
 
 /// Removes the cgroups of a cluster from every hierarchy.

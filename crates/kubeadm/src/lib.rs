@@ -8,21 +8,30 @@
 //! the phases do the rest.
 
 pub mod addons;
+mod address;
 pub mod backup;
 pub mod certificate;
 pub mod certs;
 pub mod daemons;
 pub mod dev;
 pub mod discovery;
+pub mod features;
+pub mod files;
+#[cfg(test)]
+mod fixtures;
 pub mod host;
 pub mod init;
+pub mod installation;
 pub mod join;
 pub mod kubeconfigs;
 pub mod leftovers;
 pub mod members;
+pub mod monitor;
 pub mod node;
 pub mod pki;
 pub mod preflight;
+mod proxy_identity;
+pub mod reconfigure;
 pub mod reset;
 pub mod settings;
 pub mod signing;

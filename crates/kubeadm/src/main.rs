@@ -6,7 +6,7 @@ mod cli;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
 /// Makes, joins and looks after clusters.
 #[derive(Parser)]
@@ -22,17 +22,22 @@ enum Command {
     Init(Box<cli::init::Flags>),
     /// Makes this host a node of a cluster.
     Join(cli::join::Flags),
-    /// Takes everything of a cluster from this host again.
+    /// Removes the cluster from this host; backups and PersistentVolumes stay.
     Reset(cli::reset::Flags),
+    /// Changes this host's address, its API server, certificate SANs or the cluster's features.
+    Reconfigure(cli::reconfigure::Flags),
+    /// Follows this host's address and replaces invalid certificates; run by kubeadm-monitor.service.
+    #[command(hide = true)]
+    Monitor,
     /// Bootstrap tokens, with which nodes join.
     #[command(subcommand)]
     Token(cli::token::Command),
     /// The members of the store: one with each API server.
     #[command(subcommand)]
     Members(cli::members::Command),
-    /// Takes a backup of the store while the cluster works.
+    /// Backs up the running cluster; with a passphrase, its PKI too.
     Backup(cli::backup::Flags),
-    /// Puts a backup in the place of this host's store.
+    /// Restores a backup, on a control plane or on a new host.
     Restore(cli::backup::RestoreFlags),
     /// Brings this host to another release.
     #[command(subcommand)]
@@ -43,6 +48,11 @@ enum Command {
     /// A whole cluster on this machine, in network namespaces made for it.
     #[command(subcommand)]
     Dev(cli::dev::Command),
+    /// Prints shell completion code.
+    Completion {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
 }
 
 fn run(cli: Cli) -> anyhow::Result<()> {
@@ -51,6 +61,16 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Init(flags) => cli::init::run(*flags),
         Command::Join(flags) => cli::join::run(flags),
         Command::Reset(flags) => cli::reset::run(flags),
+        Command::Reconfigure(flags) => cli::reconfigure::run(flags),
+        Command::Monitor => cli::block_on(async {
+            kubeadm::monitor::run(&cli::HostFlags::default().host()?, &daemon::SystemClock, &cli::say).await;
+            Ok(())
+        }),
+        Command::Completion { shell } => {
+            let mut code = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "kubeadm", &mut code);
+            Ok(std::io::Write::write_all(&mut std::io::stdout(), &code)?)
+        }
         Command::Token(command) => cli::token::run(command),
         Command::Members(command) => cli::members::run(command),
         Command::Backup(flags) => cli::backup::run(flags),

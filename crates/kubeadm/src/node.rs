@@ -12,10 +12,10 @@ use crate::daemons::Daemon;
 use crate::host::Host;
 use crate::kubeconfigs::{self, Server};
 use crate::pki::{Folder, Pair, write_secret};
-use crate::{systemd, units};
+use crate::{files, installation, systemd, units};
 
 const POLL: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_mins(2);
+const PATIENCE: Duration = systemd::START_TIMEOUT;
 
 /// A node's certificates.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ pub fn write_files(
         fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     }
     let path = host.pki.join("ca.crt");
-    fs::write(&path, authority).with_context(|| format!("write {}", path.display()))?;
+    files::write(&path, authority, 0o644)?;
     write_client(host, &credentials.client)?;
     Folder::new(host.kubelet_pki()).write("kubelet", &credentials.serving)?;
     for (file, user) in [("kubelet.conf", "default-auth"), ("kube-proxy.conf", "default-auth")] {
@@ -85,12 +85,18 @@ pub async fn start(host: &Host, daemons: &[Daemon], say: &dyn Fn(&str)) -> anyho
         .map(|daemon| Ok(units::daemon(daemon, &host.program(daemon.name)?)))
         .collect::<anyhow::Result<_>>()?;
     written.extend(units::renewal(&host.program("kubeadm")?, &host.pki));
+    written.push(units::monitor(&host.program("kubeadm")?));
     systemd::write(&host.units, &written)?;
+    start_installed(daemons, say).await
+}
+
+/// Starts a node's daemons and the maintenance units, all of which are written already.
+pub(crate) async fn start_installed(daemons: &[Daemon], say: &dyn Fn(&str)) -> anyhow::Result<()> {
     for daemon in daemons {
         say(&format!("[kubelet-start] Starting {}", daemon.name));
-        systemd::start(&format!("{}.service", daemon.name), PATIENCE).await?;
+        systemd::start(&daemon.unit(), PATIENCE).await?;
     }
-    systemd::systemctl(&["enable", "--quiet", "--now", &format!("{}.timer", units::RENEWAL)]).map(drop)
+    installation::start_maintenance()
 }
 
 /// Whether a node says that it takes pods.

@@ -4,9 +4,7 @@
 //! nothing. Private keys are readable by their owner only.
 
 use std::fs;
-use std::io::Write as _;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -14,6 +12,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
 };
+
+use crate::files;
 
 /// Life of the authority and of what it signs, in days.
 const CA_DAYS: i64 = 3650;
@@ -251,7 +251,7 @@ impl Folder {
         }
         let key = KeyPair::generate().context("generate the service account key")?;
         write_secret(&self.path("sa.key"), &key.serialize_pem())?;
-        fs::write(self.path("sa.pub"), key.public_key_pem()).context("write sa.pub")
+        files::write(&self.path("sa.pub"), key.public_key_pem(), 0o644)
     }
 
     /// Writes a certificate and its key by file name, over what is there.
@@ -261,7 +261,7 @@ impl Folder {
     pub fn write(&self, name: &str, pair: &Pair) -> anyhow::Result<()> {
         write_secret(&self.path(&format!("{name}.key")), &pair.key)?;
         let path = self.path(&format!("{name}.crt"));
-        fs::write(&path, &pair.certificate).with_context(|| format!("write {}", path.display()))
+        files::write(&path, &pair.certificate, 0o644)
     }
 }
 
@@ -274,19 +274,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
 /// # Errors
 /// The file cannot be written.
 pub fn write_secret(path: &Path, text: &str) -> anyhow::Result<()> {
-    let write = || -> std::io::Result<()> {
-        let temporary = path.with_extension("tmp");
-        // A leftover of a crash may have other permissions.
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    write().with_context(|| format!("write {}", path.display()))
+    files::write(path, text, 0o600)
 }
 
 #[cfg(test)]

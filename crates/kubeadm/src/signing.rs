@@ -11,7 +11,7 @@ use api::types::certificates::v1::{CertificateSigningRequest, CertificateSigning
 use client::Client;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
-use crate::pki::Pair;
+use crate::pki::{Pair, Subject};
 
 const POLL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -52,11 +52,26 @@ pub fn node_user(node: &str) -> String {
 /// # Errors
 /// The request is refused, denied, or not answered in time.
 pub async fn obtain(client: &Client, node: &str, wanted: &Wanted) -> anyhow::Result<Pair> {
+    let mut subject = Subject::client(node_user(node), &["system:nodes"]);
+    if let Wanted::Serving(addresses) = wanted {
+        subject.hosts.push(node.to_owned());
+        subject.hosts.extend(addresses.iter().map(ToString::to_string));
+    }
+    obtain_for(client, &subject, wanted.signer(), wanted.usage()).await
+}
+
+/// Creates a CertificateSigningRequest with a new key, and waits for the certificate.
+pub(crate) async fn obtain_for(
+    client: &Client,
+    subject: &Subject,
+    signer: &str,
+    usage: &str,
+) -> anyhow::Result<Pair> {
     let key = KeyPair::generate().context("generate a key")?;
     let created = client
-        .create(&request(&key, node, wanted)?)
+        .create(&request(&key, subject, signer, usage)?)
         .await
-        .with_context(|| format!("ask for a certificate of {}", wanted.signer()))?;
+        .with_context(|| format!("ask for a certificate of {signer}"))?;
     let name = created.metadata.name.unwrap_or_default();
     let answered = async {
         loop {
@@ -77,32 +92,33 @@ pub async fn obtain(client: &Client, node: &str, wanted: &Wanted) -> anyhow::Res
     match tokio::time::timeout(PATIENCE, answered).await {
         Ok(outcome) => outcome,
         Err(_) => bail!(
-            "the request {name} of {} was not approved in {} seconds; look at it on the control plane: \
+            "the request {name} of {signer} was not approved in {} seconds; look at it on the control plane: \
              kubectl describe csr {name}",
-            wanted.signer(),
             PATIENCE.as_secs()
         ),
     }
 }
 
-fn request(key: &KeyPair, node: &str, wanted: &Wanted) -> anyhow::Result<CertificateSigningRequest> {
-    let mut hosts = Vec::new();
-    if let Wanted::Serving(addresses) = wanted {
-        hosts.push(node.to_owned());
-        hosts.extend(addresses.iter().map(ToString::to_string));
-    }
-    let mut params = CertificateParams::new(hosts).context("names for the certificate")?;
+fn request(
+    key: &KeyPair,
+    subject: &Subject,
+    signer: &str,
+    usage: &str,
+) -> anyhow::Result<CertificateSigningRequest> {
+    let mut params = CertificateParams::new(subject.hosts.clone()).context("names for the certificate")?;
     params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
-    params.distinguished_name.push(DnType::CommonName, node_user(node));
+    for group in &subject.groups {
+        params.distinguished_name.push(DnType::OrganizationName, group.as_str());
+    }
+    params.distinguished_name.push(DnType::CommonName, subject.name.as_str());
     let request = params.serialize_request(key).context("make a certificate request")?;
     let pem = request.pem().context("write a certificate request")?;
-    let usages = ["digital signature", wanted.usage()].map(str::to_owned).into();
+    let usages = ["digital signature", usage].map(str::to_owned).into();
     Ok(CertificateSigningRequest {
         metadata: ObjectMeta { generate_name: Some("node-csr-".to_owned()), ..ObjectMeta::default() },
         spec: CertificateSigningRequestSpec {
             request: ByteString(pem.into_bytes()),
-            signer_name: wanted.signer().to_owned(),
+            signer_name: signer.to_owned(),
             usages: Some(usages),
             ..CertificateSigningRequestSpec::default()
         },

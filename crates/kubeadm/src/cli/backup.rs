@@ -6,10 +6,9 @@ use clap::Args;
 use daemon::{Clock as _, SystemClock};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
-use kubeadm::backup::{self, Moment};
-use kubeadm::tokens;
+use kubeadm::backup::{self, Moment, Passphrase, RestoreOptions};
 
-use super::{HostFlags, block_on, say};
+use super::{HostFlags, NodeFlags, block_on, say};
 
 #[derive(Args)]
 pub(crate) struct Flags {
@@ -26,12 +25,17 @@ pub(crate) struct Flags {
     /// Take backups regularly from now on, by systemd's clock: daily, hourly, "Mon 03:00", ...
     #[arg(long, value_name = "WHEN", requires = "keep")]
     schedule: Option<String>,
+    /// Encrypt the backup with the passphrase in this file, and include the PKI and the settings that
+    /// rebuild a lost control plane.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
     /// How to reach an API server as an administrator.
     #[arg(long, env = "KUBECONFIG", default_value = "/etc/kubernetes/admin.conf", value_name = "FILE")]
     kubeconfig: PathBuf,
 }
 
 #[derive(Args)]
+#[command(mut_arg("node_name", |name| name.help("On a new host: the Node's name; by default the lost host's")))]
 pub(crate) struct RestoreFlags {
     #[command(flatten)]
     host: HostFlags,
@@ -43,28 +47,42 @@ pub(crate) struct RestoreFlags {
     /// Restore the state as of this time of the backup's history, such as 2026-01-31T14:05:00Z.
     #[arg(long, value_name = "TIME")]
     time: Option<Timestamp>,
+    /// File with the passphrase of an encrypted backup.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// On a new host: the API server's address; by default the lost host's, if this host has it.
+    #[arg(long, value_name = "ADDRESS")]
+    apiserver_advertise_address: Option<std::net::IpAddr>,
+    #[command(flatten)]
+    node: NodeFlags,
 }
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
+    let (host, passphrase_file) = (flags.host.host()?, flags.passphrase_file.as_deref());
     let keep = flags.keep.map(|keep| keep as usize);
     if let (Some(every), Some(keep)) = (&flags.schedule, keep) {
-        backup::start_schedule(&flags.host.host()?, &std::path::absolute(&flags.dir)?, every, keep)?;
+        backup::start_schedule_with(&host, &std::path::absolute(&flags.dir)?, every, keep, passphrase_file)?;
         println!(
             "Backups are taken {every} into {} from now on; the newest {keep} are kept.",
             flags.dir.display()
         );
+        if passphrase_file.is_none() {
+            eprintln!("warning: without --passphrase-file they are unencrypted and lack the CA key");
+        }
         return Ok(());
     }
+    let passphrase = passphrase_file.map(Passphrase::read).transpose()?;
     let path = flags.file.unwrap_or_else(|| flags.dir.join(backup::file_name(SystemClock.now())));
     let style = ProgressStyle::with_template("{bar:30} {bytes}/{total_bytes} {bytes_per_sec}");
     let bar = ProgressBar::no_length().with_style(style?);
     let size = block_on(async {
-        let client = tokens::client(&flags.kubeconfig)?;
+        let session = client::Session::from_file(&flags.kubeconfig)?;
         let progress = |done, total| {
             bar.set_length(total);
             bar.set_position(done);
         };
-        backup::take(&client, &path, &progress).await
+        let warn = |text: &str| eprintln!("warning: {text}");
+        backup::take_with_keys(&host, &session, &path, passphrase.as_ref(), &progress, &warn).await
     });
     bar.finish_and_clear();
     println!("{} ({} bytes)", path.display(), size?);
@@ -75,7 +93,14 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
 }
 
 pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
-    let moment = Moment { revision: flags.revision, time: flags.time };
+    let options = RestoreOptions {
+        moment: Moment { revision: flags.revision, time: flags.time },
+        passphrase: flags.passphrase_file.as_deref().map(Passphrase::read).transpose()?,
+        address: flags.apiserver_advertise_address,
+        images: flags.node.images()?,
+        node_name: flags.node.node_name,
+        ignored: flags.node.ignore_preflight_errors,
+    };
     let host = flags.host.host()?;
-    block_on(backup::restore(&host, &flags.file, &moment, SystemClock.now(), &say))
+    block_on(backup::restore_with(&host, &flags.file, &options, SystemClock.now(), &say))
 }

@@ -23,7 +23,7 @@ pub(crate) struct Renew {
     /// Which, as `check-expiration` names them; `all` for all.
     #[arg(value_name = "NAME")]
     name: String,
-    /// Only those that expire within this time.
+    /// Only those that expire within this time, or are not valid yet.
     #[arg(long, value_parser = token::parse_life, value_name = "DURATION")]
     if_expires_within: Option<Duration>,
 }
@@ -36,6 +36,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Renew(flags) => {
             let host = flags.host.host()?;
+            let _lock = kubeadm::installation::lock(&host).ok();
             block_on(certs::renew(&host, &flags.name, flags.if_expires_within, SystemClock.now(), &say))
         }
     }

@@ -4,24 +4,51 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use daemon::SystemClock;
-use kubeadm::dev::{self, Layout};
+use kubeadm::dev::{self, Layout, Options};
 
 use super::block_on;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Brings the cluster up; what runs already is left alone.
-    Up(Flags),
+    Up(UpFlags),
     /// Ends the cluster and removes everything of it.
     Down(Flags),
     /// Lists the cluster's processes.
     Status(Flags),
+    /// Imports image archives into every node.
+    Load {
+        /// Uncompressed archives, as from `docker save`, or in the OCI layout; - is standard input.
+        #[arg(required = true, value_name = "ARCHIVE")]
+        archives: Vec<PathBuf>,
+        #[command(flatten)]
+        cluster: Flags,
+    },
+    /// Restarts the daemons of the cluster in a directory; started by `up`.
+    #[command(hide = true)]
+    Supervise { dir: PathBuf },
+}
+
+#[derive(Args)]
+pub(crate) struct UpFlags {
+    #[command(flatten)]
+    cluster: Flags,
+    /// Let nodes and pods reach what this host reaches, and open NodePorts and load balancers to
+    /// this host. Adds a link and NAT rules to the host. Without it the cluster is isolated.
+    #[arg(long)]
+    outside_access: bool,
+    /// Do not restart daemons that exit.
+    #[arg(long)]
+    no_restart: bool,
+    /// Built-in add-ons to leave out of a new cluster.
+    #[arg(long, value_delimiter = ',', value_name = "ADDON", value_parser = ["local-storage", "servicelb"])]
+    disable: Vec<String>,
 }
 
 #[derive(Args)]
 pub(crate) struct Flags {
     /// The cluster's name.
-    #[arg(long, default_value = "dev")]
+    #[arg(long, default_value = "dev", value_parser = cluster_name)]
     name: String,
     /// Where its files are; /var/lib/corten-dev/NAME where it is not given.
     #[arg(long, value_name = "DIR")]
@@ -43,11 +70,17 @@ pub(crate) struct Flags {
     image_archives: Option<PathBuf>,
 }
 
+/// The name becomes part of paths that `down` removes.
+fn cluster_name(text: &str) -> Result<String, &'static str> {
+    let is_path = matches!(text, "" | "." | "..") || text.contains('/');
+    if is_path { Err("must be a name, not a path") } else { Ok(text.to_owned()) }
+}
+
 impl Flags {
     fn layout(self) -> Layout {
         let state = self.dir.unwrap_or_else(|| PathBuf::from("/var/lib/corten-dev").join(&self.name));
         Layout {
-            state,
+            state: std::path::absolute(&state).map_or(state, |path| path.components().collect()),
             name: self.name,
             control_planes: self.control_planes,
             node_count: self.nodes,
@@ -62,8 +95,15 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
     let say = |text: &str| println!("[dev] {text}");
     match command {
         Command::Up(flags) => {
-            let layout = flags.layout();
-            block_on(dev::up(&layout, &SystemClock, &say))?;
+            let is_enabled = |addon: &str| !flags.disable.iter().any(|disabled| disabled == addon);
+            let options = Options {
+                outside_access: flags.outside_access,
+                restart: !flags.no_restart,
+                local_storage: is_enabled("local-storage"),
+                service_load_balancer: is_enabled("servicelb"),
+            };
+            let layout = flags.cluster.layout();
+            block_on(dev::up_with(&layout, options, &SystemClock, &say))?;
             println!(
                 "\nThe cluster is up. To use it:\n\n  export KUBECONFIG={}",
                 layout.admin_kubeconfig().display()
@@ -71,6 +111,11 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
             println!("  kubectl get nodes");
             Ok(())
         }
+        Command::Load { archives, cluster } => {
+            let layout = cluster.layout();
+            archives.iter().try_for_each(|archive| dev::load(&layout, archive, &say))
+        }
+        Command::Supervise { dir } => block_on(dev::supervise(&dir, &say)),
         Command::Down(flags) => dev::down(&flags.layout(), &say),
         Command::Status(flags) => {
             dev::status(&flags.layout())?.iter().for_each(|line| println!("{line}"));

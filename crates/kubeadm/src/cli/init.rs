@@ -3,14 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::Args;
 use daemon::SystemClock;
 use ipnet::IpNet;
-use kubeadm::init::{self, Options};
+use kubeadm::features::{self, Feature};
+use kubeadm::init::{self, Options, Setup};
 use kubeadm::settings::Cluster;
 use kubeadm::token::{self, Token};
-use kubeadm::{host, join, units};
+use kubeadm::{host, join};
 
 use super::{HostFlags, NodeFlags, block_on, say};
 
@@ -20,7 +20,7 @@ pub(crate) struct Flags {
     host: HostFlags,
     #[command(flatten)]
     node: NodeFlags,
-    /// Address at which the cluster reaches this host; by default that of the default route.
+    /// Address at which the cluster reaches this host; by default that of the default route, which is followed when it changes.
     #[arg(long, value_name = "ADDRESS")]
     apiserver_advertise_address: Option<IpAddr>,
     /// Port of the API server.
@@ -54,6 +54,9 @@ pub(crate) struct Flags {
     /// Keep pods away from this host, as upstream does.
     #[arg(long)]
     taint_control_plane: bool,
+    /// Features to leave out.
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
+    disable: Vec<Feature>,
     /// Check and print what would be done, and do nothing.
     #[arg(long)]
     dry_run: bool,
@@ -100,21 +103,22 @@ impl Flags {
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
     let (host, options) = (flags.host.host()?, flags.options()?);
+    let setup = Setup {
+        features: features::all_but(&flags.disable),
+        pins_address: flags.apiserver_advertise_address.is_some(),
+    };
     if flags.dry_run {
-        return dry_run(&host, &options);
+        return dry_run(&host, &options, &setup);
     }
-    let next = block_on(init::init(&host, &options, &SystemClock, &say))?;
+    let next = block_on(init::init_with(&host, &options, &setup, &SystemClock, &say))?;
     println!("{next}");
     Ok(())
 }
 
-fn dry_run(host: &host::Host, options: &Options) -> anyhow::Result<()> {
+fn dry_run(host: &host::Host, options: &Options, setup: &Setup) -> anyhow::Result<()> {
     init::check(host, options, &say)?;
     say("[dryrun] Would write keys, certificates and kubeconfigs, and these units, and start them:");
-    let (plane, node) = options.daemons(host);
-    for daemon in plane.iter().chain(&node) {
-        let program = host.program(daemon.name).context("a unit's program")?;
-        let unit = units::daemon(daemon, &program);
+    for unit in options.installation(host, setup).units().iter().rev() {
         println!("\n# {}", host.units.join(&unit.name).display());
         print!("{}", unit.text);
     }

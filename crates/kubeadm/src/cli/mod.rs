@@ -7,6 +7,7 @@ pub(crate) mod dev;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod members;
+pub(crate) mod reconfigure;
 pub(crate) mod reset;
 pub(crate) mod token;
 pub(crate) mod upgrade;
@@ -15,22 +16,37 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
+use kubeadm::host::Host;
 
 /// What every command about this host has.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct HostFlags {
-    /// Where keys and certificates of the cluster are.
-    #[arg(long, default_value = "/etc/kubernetes/pki", value_name = "DIR")]
-    pub(crate) cert_dir: PathBuf,
-    /// containerd's socket.
-    #[arg(long, default_value = "unix:///run/containerd/containerd.sock", value_name = "SOCKET")]
-    pub(crate) cri_socket: String,
+    /// Directory of the cluster's keys and certificates [default: as given to init or join, else /etc/kubernetes/pki]
+    #[arg(long, value_name = "DIR")]
+    cert_dir: Option<PathBuf>,
+    /// containerd's socket [default: as given to init or join, else unix:///run/containerd/containerd.sock]
+    #[arg(long, value_name = "SOCKET")]
+    cri_socket: Option<String>,
 }
 
 impl HostFlags {
-    pub(crate) fn host(&self) -> anyhow::Result<kubeadm::host::Host> {
-        kubeadm::host::Host::new(Some(std::path::absolute(&self.cert_dir)?), &self.cri_socket)
+    pub(crate) fn host(&self) -> anyhow::Result<Host> {
+        let installed =
+            kubeadm::installation::installed_host(Host::new(None, "/run/containerd/containerd.sock")?);
+        let pki = self.cert_dir.as_ref().map_or(Ok(installed.pki), std::path::absolute)?;
+        anyhow::ensure!(
+            !pki.to_string_lossy().contains(char::is_control),
+            "--cert-dir contains a control character"
+        );
+        Host::new(Some(pki), self.cri_socket.as_deref().unwrap_or(&installed.containerd.to_string_lossy()))
     }
+}
+
+/// Checks a DNS name, which may be a wildcard, or an IP address.
+pub(crate) fn subject_alternative_name(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let is_valid = rustls::pki_types::ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)).is_ok();
+    is_valid.then(|| text.to_owned()).ok_or("expected a DNS name or an IP address, without scheme or port")
 }
 
 /// What `init` and `join` have.

@@ -22,7 +22,10 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         bail!("kubeadm reset needs to be root");
     }
     if !flags.force {
-        println!("[reset] WARNING: everything of the cluster on this host will be removed, its data too.");
+        println!(
+            "[reset] WARNING: this deletes this host's pods, certificates and keys and, on a control plane, its copy of all API objects."
+        );
+        println!("[reset] Backups and PersistentVolumes are kept.");
         println!("[reset] Are you sure you want to proceed? [y/N]:");
         let mut answer = String::new();
         std::io::stdin().lock().read_line(&mut answer)?;
@@ -31,6 +34,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         }
     }
     let host = flags.host.host()?;
+    let name = kubeadm::node::installed_name(&host).unwrap_or_else(|_| "NAME".to_owned());
     match block_on(members::leave(&host)) {
         Ok(true) => say("[reset] This host's member was removed from the store"),
         Ok(false) => {}
@@ -44,9 +48,12 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         bail!("not everything could be removed:\n\t{}", troubles.join("\n\t"));
     }
     println!(
-        "\nThis host has nothing of the cluster any more, but for images in containerd, and kubeconfig files in \
-         home folders.\nIf the cluster lives on elsewhere: kubectl delete node {}",
-        kubeadm::host::node_name(None).unwrap_or_else(|_| "NAME".to_owned())
+        "\nThe cluster was removed from this host. Kept, for you to delete when you no longer need them:"
     );
+    for (path, description) in reset::kept(&host) {
+        println!("  {description}: {}", path.display());
+    }
+    println!("  images in containerd, and kubeconfig files in home directories");
+    println!("\nIf the cluster lives on elsewhere: kubectl delete node {name}");
     Ok(())
 }

@@ -1,27 +1,38 @@
 //! `kubeadm dev`: a whole cluster on one machine, in network namespaces made
-//! for it, without systemd and without a change to the host.
+//! for it, without systemd.
 //!
-//! The namespaces have no route out. The API server also listens on the host's
+//! The namespaces have no route out, unless [`Options::outside_access`] is set.
+//! The API server also listens on the host's
 //! loopback, on a socket that is made there and handed over, so that clients on
 //! the host reach it. `down` ends every process by its recorded id and removes
 //! every namespace, mount and file.
 
+mod containers;
+mod dns_relay;
+mod launch;
 mod layout;
 mod network;
 mod process;
+mod settings;
+mod supervisor;
+mod uplink;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use api::types::core::v1::Node;
 use client::{Client, ListOptions, Session};
 use daemon::Clock;
 
+pub use containers::load;
 pub use layout::Layout;
 use process::Processes;
+use settings::Addons;
+pub use settings::Options;
+pub use supervisor::supervise;
 
 use crate::addons::{self, DnsServers};
 use crate::init;
@@ -30,64 +41,74 @@ use crate::leftovers;
 use crate::pki::{Folder, Subject};
 
 /// How long the control plane may take to be ready.
-const READY: Duration = Duration::from_secs(30);
+const READY: Duration = Duration::from_secs(120);
 /// How long nodes may take to be ready.
-const NODES_READY: Duration = Duration::from_secs(60);
+const NODES_READY: Duration = Duration::from_secs(180);
 
 /// Brings a cluster up; what runs already is left alone.
 ///
 /// # Errors
 /// What could not be made, and what to do about it.
 pub async fn up(layout: &Layout, clock: &dyn Clock, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    up_with(layout, Options::default(), clock, say).await
+}
+
+/// [`up`] with options.
+///
+/// # Errors
+/// As [`up`].
+pub async fn up_with(
+    layout: &Layout,
+    options: Options,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
     check_host(layout)?;
-    let mut processes = Processes::open(&layout.state)?;
+    fs::create_dir_all(&layout.state).with_context(|| format!("create {}", layout.state.display()))?;
+    let _lock = lock(layout)?;
+    let mut enabled = Addons::open(layout, options)?;
     say("keys and certificates");
     make_credentials(layout, clock)?;
     say("network namespaces");
     network::make(layout)?;
+    let resolv_conf = if options.outside_access {
+        uplink::connect(layout)?;
+        Some(dns_relay::write_pod_resolv_conf(layout)?)
+    } else {
+        uplink::disconnect(layout)?;
+        None
+    };
+    supervisor::stop(&layout.state)?;
+    let mut processes = Processes::open(&layout.state)?;
     say("control plane");
-    for daemon in layout.control_plane().daemons() {
-        let mut sockets = Vec::new();
-        if daemon.name == "kube-apiserver" && !processes.is_running(daemon.name) {
-            let address = layout.host_address();
-            let socket = TcpListener::bind(address).with_context(|| {
-                format!("listen on {address} for clients on this host; choose another port with --port")
-            })?;
-            sockets.push(socket.into());
+    let mut launches = Vec::new();
+    for number in 1..=layout.control_planes {
+        let server = launch::api_server(layout, number)?;
+        // Existing members need each other for a quorum. New ones join a running cluster.
+        if number == 1 || layout.control_plane_of(number).data.exists() {
+            processes.start(&server)?;
         }
-        let is_server = daemon.name == "kube-apiserver";
-        processes.start(layout, daemon.name, &daemon, &layout.fabric(), sockets)?;
-        if is_server {
-            wait_for_server(layout, &processes).await?;
-        }
+        launches.push(server);
     }
-    for number in 2..=layout.control_planes {
-        let name = layout.control_name(number);
-        say(&format!("control plane {number}"));
-        for daemon in layout.control_plane_of(number).daemons().iter().take(1) {
-            let process = format!("{name}-{}", daemon.name);
-            processes.start(layout, &process, daemon, &layout.namespace(&name), Vec::new())?;
-        }
-    }
+    wait_for_server(layout, &processes).await?;
     let session = Session::from_file(&layout.admin_kubeconfig())?;
     let client = Client::new(&session, "kubeadm")?;
     // Nodes may see where the API servers are, as on hosts.
     init::ensure_roles(&client).await?;
     let dns = DnsServers::One(layout.control_address());
     addons::publish_dns(&client, layout.service_address(10), dns).await?;
-    let dns = layout.control_plane().dns(layout.domain());
-    let proxy = layout.control_plane().proxy(&layout.name);
-    for daemon in [dns, proxy] {
-        processes.start(layout, daemon.name, &daemon, &layout.fabric(), Vec::new())?;
+    if std::mem::take(&mut enabled.needs_storage_class) {
+        addons::install_default_storage_class(&client).await?;
+        enabled.save(layout)?;
     }
-    for node in layout.nodes() {
+    launches.extend(launch::control_loops(layout, &enabled)?);
+    for mut node in layout.nodes() {
         say(&format!("node {}", node.name));
-        processes.start_containerd(layout, &node)?;
-        for daemon in node.daemons() {
-            let name = format!("{}-{}", node.name, daemon.name);
-            processes.start(layout, &name, &daemon, &layout.namespace(&node.name), Vec::new())?;
-        }
+        node.resolv_conf.clone_from(&resolv_conf);
+        launches.extend(launch::node(layout, &node)?);
     }
+    launches.iter().try_for_each(|launch| processes.start(launch))?;
+    supervisor::start(&layout.state, launches, options)?;
     say("waiting until the nodes are ready");
     wait_for_nodes(layout, &client, &processes).await
 }
@@ -101,13 +122,24 @@ pub fn down(layout: &Layout, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         say("no such cluster");
         return Ok(());
     }
+    let is_cluster = [process::DAEMONS_FILE, settings::ADDONS_FILE, "kubeconfigs/kube-dns.conf"]
+        .iter()
+        .any(|file| layout.state.join(file).exists());
+    if !is_cluster {
+        return fs::remove_dir(&layout.state).with_context(|| {
+            format!("{} holds no development cluster; nothing was removed", layout.state.display())
+        });
+    }
+    let _lock = lock(layout)?;
     say("processes");
+    supervisor::stop(&layout.state)?;
     let mut processes = Processes::open(&layout.state)?;
     processes.end_all(layout)?;
     say("mounts and cgroups");
     leftovers::unmount_below(&layout.state)?;
     leftovers::remove_cgroups(&layout.cgroup_root());
     say("network namespaces");
+    uplink::disconnect(layout)?;
     network::remove(layout)?;
     say("files");
     fs::remove_dir_all(&layout.state).with_context(|| format!("remove {}", layout.state.display()))
@@ -121,7 +153,7 @@ pub fn status(layout: &Layout) -> anyhow::Result<Vec<String>> {
     if !layout.state.exists() {
         return Ok(vec!["no such cluster".to_owned()]);
     }
-    Ok(Processes::open(&layout.state)?.describe())
+    Ok([Processes::open(&layout.state)?.describe(), supervisor::table(&layout.state)?.describe()].concat())
 }
 
 /// The ids of the cluster's processes that run, by name.
@@ -130,6 +162,12 @@ pub fn status(layout: &Layout) -> anyhow::Result<Vec<String>> {
 /// The state cannot be read.
 pub fn processes(layout: &Layout) -> anyhow::Result<BTreeMap<String, u32>> {
     Ok(Processes::open(&layout.state)?.running())
+}
+
+/// Waits for any other `up` or `down` of the cluster, and holds them off until dropped.
+fn lock(layout: &Layout) -> anyhow::Result<fs::File> {
+    let locked = fs::File::open(&layout.state).and_then(|directory| directory.lock().map(|()| directory));
+    locked.with_context(|| format!("lock {}", layout.state.display()))
 }
 
 fn check_host(layout: &Layout) -> anyhow::Result<()> {
@@ -212,7 +250,8 @@ async fn wait_for_server(layout: &Layout, processes: &Processes) -> anyhow::Resu
     let session = Session::from_file(&layout.admin_kubeconfig())?;
     let client = Client::new(&session, "kubeadm")?;
     let ready = async {
-        while client.discover().await.is_err() {
+        // A list needs a quorum; discovery does not.
+        while client.list::<Node>(&ListOptions::default()).await.is_err() {
             if !processes.is_running("kube-apiserver") {
                 bail!("kube-apiserver ended; its log is {}", layout.log("kube-apiserver").display());
             }
@@ -231,7 +270,6 @@ async fn wait_for_server(layout: &Layout, processes: &Processes) -> anyhow::Resu
 }
 
 async fn wait_for_nodes(layout: &Layout, client: &Client, processes: &Processes) -> anyhow::Result<()> {
-    use api::types::core::v1::Node;
     let wanted = layout.nodes().len();
     let is_ready = |node: &Node| {
         let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
@@ -239,8 +277,9 @@ async fn wait_for_nodes(layout: &Layout, client: &Client, processes: &Processes)
     };
     let ready = async {
         loop {
-            let nodes = client.list::<Node>(&ListOptions::default()).await?;
-            if nodes.items.iter().filter(|node| is_ready(node)).count() >= wanted {
+            // An election after a member has joined may fail one request.
+            let nodes = client.list::<Node>(&ListOptions::default()).await;
+            if nodes.is_ok_and(|nodes| nodes.items.iter().filter(|node| is_ready(node)).count() >= wanted) {
                 return Ok(());
             }
             if let Some(ended) = processes.ended() {
@@ -252,7 +291,7 @@ async fn wait_for_nodes(layout: &Layout, client: &Client, processes: &Processes)
     match tokio::time::timeout(NODES_READY, ready).await {
         Ok(outcome) => outcome,
         Err(_) => bail!(
-            "the nodes are not ready after {} seconds; look into {}",
+            "the nodes are not ready after {} seconds; see `kubectl describe nodes` and {}",
             NODES_READY.as_secs(),
             layout.logs().display()
         ),

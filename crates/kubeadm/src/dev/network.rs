@@ -1,13 +1,19 @@
 //! The network of a development cluster: a namespace with a bridge for the
-//! control plane, one namespace for each node, and no way out of them.
+//! control plane, and one namespace for each node. Only `uplink` adds a way out.
 
+use std::io;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
+use nix::sched::{CloneFlags, setns};
 
 use super::Layout;
 
-const BRIDGE: &str = "fabric";
+pub(super) const BRIDGE: &str = "fabric";
+/// Fixed, or the bridge would take a new port's address and leave the nodes' ARP caches stale.
+const BRIDGE_MAC: &str = "0a:58:0a:c8:00:01";
+const BRIDGE_FILTERING: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
 /// Makes what is missing.
 pub(super) fn make(layout: &Layout) -> anyhow::Result<()> {
@@ -17,7 +23,7 @@ pub(super) fn make(layout: &Layout) -> anyhow::Result<()> {
     }
     if ip(&["-n", &fabric, "link", "show", BRIDGE]).is_err() {
         ip(&["-n", &fabric, "link", "set", "lo", "up"])?;
-        ip(&["-n", &fabric, "link", "add", BRIDGE, "type", "bridge"])?;
+        ip(&["-n", &fabric, "link", "add", BRIDGE, "address", BRIDGE_MAC, "type", "bridge"])?;
         ip(&["-n", &fabric, "addr", "add", &format!("{}/24", layout.control_address()), "dev", BRIDGE])?;
         ip(&["-n", &fabric, "link", "set", BRIDGE, "up"])?;
         // Whatever asks for a pod or service here must not wander.
@@ -25,6 +31,13 @@ pub(super) fn make(layout: &Layout) -> anyhow::Result<()> {
             ip(&["-n", &fabric, "route", "add", "unreachable", range])?;
         }
     }
+    if !Path::new(BRIDGE_FILTERING).exists() {
+        run("modprobe", &["br_netfilter"])
+            .context("load br_netfilter, which Services need; install kmod and this kernel's modules")?;
+    }
+    // The bridge stands for a switch: the control plane's kube-proxy must not rewrite what crosses it.
+    inside(&fabric, || std::fs::write(BRIDGE_FILTERING, "0"))
+        .context("turn off bridge filtering between nodes")?;
     for number in 2..=layout.control_planes {
         let address = format!("{}/24", layout.control_address_of(number));
         make_node(layout, &layout.control_name(number), &address)?;
@@ -54,13 +67,30 @@ fn make_node(layout: &Layout, node: &str, address: &str) -> anyhow::Result<()> {
 
 /// Removes the namespaces, and with them all links.
 pub(super) fn remove(layout: &Layout) -> anyhow::Result<()> {
-    let own = format!("{}-", layout.fabric());
-    for namespace in namespaces() {
-        if namespace == layout.fabric() || namespace.starts_with(&own) {
-            ip(&["netns", "delete", &namespace])?;
-        }
-    }
-    Ok(())
+    namespaces_of(layout).iter().try_for_each(|namespace| ip(&["netns", "delete", namespace]))
+}
+
+/// The cluster's existing namespaces, without those of a cluster whose name only starts the same.
+pub(super) fn namespaces_of(layout: &Layout) -> Vec<String> {
+    let is_own = |namespace: &String| {
+        let Some(suffix) = namespace.strip_prefix(&layout.fabric()) else { return false };
+        let number = suffix.strip_prefix("-node").or_else(|| suffix.strip_prefix("-control"));
+        suffix.is_empty() || number.is_some_and(|number| number.parse::<u8>().is_ok())
+    };
+    namespaces().into_iter().filter(is_own).collect()
+}
+
+/// Runs `work` on a thread in a network namespace.
+pub(super) fn inside<T: Send + 'static>(
+    namespace: &str,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let file = std::fs::File::open(Path::new("/run/netns").join(namespace))?;
+    let thread = std::thread::spawn(move || {
+        setns(file, CloneFlags::CLONE_NEWNET)?;
+        work()
+    });
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn namespaces() -> Vec<String> {
@@ -72,10 +102,15 @@ fn namespace_is_missing(name: &str) -> bool {
     !namespaces().iter().any(|one| one == name)
 }
 
-fn ip(arguments: &[&str]) -> anyhow::Result<()> {
-    let output = Command::new("ip").args(arguments).output().context("run ip")?;
+pub(super) fn ip(arguments: &[&str]) -> anyhow::Result<()> {
+    run("ip", arguments).map(drop)
+}
+
+/// Runs a program and returns its output.
+pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let output = Command::new(program).args(arguments).output().with_context(|| format!("run {program}"))?;
     if !output.status.success() {
-        bail!("ip {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
+        bail!("{program} {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

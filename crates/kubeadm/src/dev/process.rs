@@ -3,19 +3,23 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::os::fd::OwnedFd;
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use command_fds::{CommandFdExt as _, FdMapping};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use super::{Layout, sibling};
-use crate::daemons::{Daemon, Node};
+use super::launch::Launch;
+use super::{Layout, containers, settings};
+
+pub(super) const DAEMONS_FILE: &str = "processes.json";
 
 /// How long a process may take to end by itself.
 const GRACE: Duration = Duration::from_secs(10);
@@ -76,23 +80,18 @@ impl Processes {
     /// Reads which they are, once none is about to end: what is started instead needs its files and ports.
     pub(super) fn open(state: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(state).with_context(|| format!("create {}", state.display()))?;
-        let file = state.join("processes.json");
-        let known: BTreeMap<_, Recorded> = match fs::read(&file) {
-            Ok(bytes) => {
-                serde_json::from_slice(&bytes).with_context(|| format!("read {}", file.display()))?
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => return Err(error).with_context(|| format!("read {}", file.display())),
-        };
+        Self::open_file(state.join(DAEMONS_FILE))
+    }
+
+    /// The same for another process table in a cluster's directory.
+    pub(super) fn open_file(file: PathBuf) -> anyhow::Result<Self> {
+        let known: BTreeMap<_, Recorded> = settings::read(&file)?;
         wait(|| !known.values().any(|one| one.is_ending()));
         Ok(Self { file, known })
     }
 
     fn save(&self) -> anyhow::Result<()> {
-        let temporary = self.file.with_extension("tmp");
-        fs::write(&temporary, serde_json::to_vec(&self.known)?)
-            .and_then(|()| fs::rename(&temporary, &self.file))
-            .with_context(|| format!("write {}", self.file.display()))
+        settings::write(&self.file, &self.known)
     }
 
     pub(super) fn is_running(&self, name: &str) -> bool {
@@ -117,75 +116,51 @@ impl Processes {
         self.known.iter().map(line).collect()
     }
 
-    pub(super) fn start(
-        &mut self,
-        layout: &Layout,
-        name: &str,
-        daemon: &Daemon,
-        namespace: &str,
-        sockets: Vec<OwnedFd>,
-    ) -> anyhow::Result<()> {
-        let program = sibling(daemon.name)?;
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--net=/run/netns/{namespace}")).arg(program).args(daemon.arguments());
-        self.spawn(layout, name, command, sockets)
-    }
-
-    /// containerd for one node, with everything of it in the node's folder.
-    pub(super) fn start_containerd(&mut self, layout: &Layout, node: &Node) -> anyhow::Result<()> {
-        let folder = node.containerd.parent().unwrap_or(Path::new("/")).to_owned();
-        fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-        let config = folder.join("containerd.toml");
-        let text = format!(
-            "version = 2\nroot = {root:?}\nstate = {state:?}\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n\
-             [grpc]\n  address = {socket:?}\n[ttrpc]\n  address = {ttrpc:?}\n",
-            root = folder.join("containerd/root"),
-            state = folder.join("containerd/state"),
-            socket = node.containerd,
-            ttrpc = folder.join("containerd-ttrpc.sock"),
-        );
-        fs::write(&config, text).with_context(|| format!("write {}", config.display()))?;
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--net=/run/netns/{}", layout.namespace(&node.name)));
-        command.arg("containerd").arg("--config").arg(config);
-        self.spawn(layout, &format!("{}-containerd", node.name), command, Vec::new())
-    }
-
-    fn spawn(
-        &mut self,
-        layout: &Layout,
-        name: &str,
-        mut command: Command,
-        sockets: Vec<OwnedFd>,
-    ) -> anyhow::Result<()> {
+    /// Starts a process, unless it runs.
+    pub(super) fn start(&mut self, launch: &Launch) -> anyhow::Result<()> {
+        let name = &launch.name;
         if self.is_running(name) {
             return Ok(());
         }
-        fs::create_dir_all(layout.logs()).context("create the folder of logs")?;
+        let logs = self.file.with_file_name("logs");
+        fs::create_dir_all(&logs).context("create the folder of logs")?;
+        let path = logs.join(format!("{name}.log"));
         let log = File::options()
             .create(true)
             .append(true)
-            .open(layout.log(name))
-            .with_context(|| format!("open {}", layout.log(name).display()))?;
-        let errors = log.try_clone().context("share the log")?;
-        command.stdin(Stdio::null()).stdout(log).stderr(errors);
-        use std::os::unix::process::CommandExt as _;
+            .open(&path)
+            .with_context(|| format!("open {}", path.display()))?;
+        let enter = launch
+            .namespace
+            .iter()
+            .flat_map(|name| ["nsenter".to_owned(), format!("--net=/run/netns/{name}")]);
+        let mut words = enter.chain(launch.command.iter().cloned());
+        let mut command = Command::new(words.next().context("empty command")?);
+        command
+            .args(words)
+            .stdin(Stdio::null())
+            .stderr(log.try_clone().context("share the log")?)
+            .stdout(log);
         // A signal to this program's group must not reach the cluster.
         command.process_group(0);
-        if !sockets.is_empty() {
-            command.env("LISTEN_FDS", sockets.len().to_string());
-            let mappings = sockets
-                .into_iter()
-                .zip(3..)
-                .map(|(parent_fd, child_fd)| FdMapping { parent_fd, child_fd })
-                .collect();
-            command.fd_mappings(mappings).context("hand a socket over")?;
+        if let Some(address) = launch.listen {
+            let socket = TcpListener::bind(address).with_context(|| {
+                format!("listen on {address} for clients on this host; choose another port with --port")
+            })?;
+            let mapping = FdMapping { parent_fd: socket.into(), child_fd: 3 };
+            command.env("LISTEN_FDS", "1").fd_mappings(vec![mapping]).context("hand a socket over")?;
         }
-        let child = command.spawn().with_context(|| format!("start {name}"))?;
+        let child = spawn(command, launch.hostname.clone()).with_context(|| format!("start {name}"))?;
         let pid = i32::try_from(child.id()).context("process id")?;
         let recorded = Recorded::of(pid)
-            .with_context(|| format!("{name} ended at once; its log is {}", layout.log(name).display()))?;
-        self.known.insert(name.to_owned(), recorded);
+            .with_context(|| format!("{name} ended at once; its log is {}", path.display()))?;
+        self.known.insert(name.clone(), recorded);
+        self.save()
+    }
+
+    /// Ends one process and forgets it.
+    pub(super) fn stop(&mut self, name: &str) -> anyhow::Result<()> {
+        self.end(&[name.to_owned()]);
         self.save()
     }
 
@@ -204,6 +179,7 @@ impl Processes {
         let [first, second, last] = waves;
         self.end(&first);
         self.end(&second);
+        containers::remove_all(&layout.state);
         for shim in shims(&layout.state) {
             end_tree(shim);
         }
@@ -225,6 +201,18 @@ impl Processes {
     }
 }
 
+/// Spawns from a thread of its own, whose UTS namespace the child inherits.
+fn spawn(mut command: Command, hostname: Option<String>) -> std::io::Result<Child> {
+    let thread = std::thread::spawn(move || {
+        if let Some(hostname) = hostname {
+            unshare(CloneFlags::CLONE_NEWUTS)?;
+            nix::unistd::sethostname(hostname)?;
+        }
+        command.spawn()
+    });
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
 /// Waits until something holds, as long as processes may take to end.
 fn wait(holds: impl Fn() -> bool) {
     for _ in 0..(GRACE.as_millis() / POLL.as_millis()) {
@@ -237,7 +225,7 @@ fn wait(holds: impl Fn() -> bool) {
 
 /// The container shims that belong to a cluster, by the socket on their command line.
 fn shims(state: &Path) -> Vec<Recorded> {
-    let marker = state.display().to_string();
+    let marker = state.join("node").display().to_string();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     pids.filter(|pid| {

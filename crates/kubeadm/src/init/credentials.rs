@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use super::Options;
 use crate::host::Host;
 use crate::kubeconfigs::{self, Server};
-use crate::node;
 use crate::pki::{Folder, Subject};
 use crate::signing::node_user;
+use crate::{node, proxy_identity};
 
 /// Makes what is missing.
 ///
@@ -44,7 +44,7 @@ pub fn make(host: &Host, options: &Options, now: Timestamp, say: &dyn Fn(&str)) 
     fs::create_dir_all(&host.configuration)
         .with_context(|| format!("create {}", host.configuration.display()))?;
     let endpoint = options.own_endpoint();
-    let (url, all) = (format!("https://{endpoint}"), host.api_servers());
+    let url = format!("https://{endpoint}");
     let users = [
         ("admin.conf", Subject::client("kubernetes-admin", &["kubeadm:cluster-admins"])),
         ("super-admin.conf", Subject::client("kubernetes-super-admin", &["system:masters"])),
@@ -54,9 +54,7 @@ pub fn make(host: &Host, options: &Options, now: Timestamp, say: &dyn Fn(&str)) 
     ];
     for (file, user) in users {
         say(&format!("[kubeconfig] Writing {file:?} kubeconfig file"));
-        // People ask the server that they name; daemons want an answer.
-        let others = Some(all.as_path()).filter(|_| !file.contains("admin"));
-        let server = Server { cluster: "kubernetes", url: &url, others };
+        let server = Server { cluster: "kubernetes", url: &url, others: None };
         kubeconfigs::ensure(&host.kubeconfig(file), server, &authority, &user, now)?;
     }
     // The authority is at hand: this node has no need to ask for its certificates.
@@ -72,7 +70,9 @@ pub fn make(host: &Host, options: &Options, now: Timestamp, say: &dyn Fn(&str)) 
         )?,
     };
     say("[kubeconfig] Writing \"kubelet.conf\" kubeconfig file");
-    node::write_files(host, authority.pem(), &endpoint, &credentials)
+    node::write_files(host, authority.pem(), &endpoint, &credentials)?;
+    proxy_identity::install(host, &authority.issue(&proxy_identity::subject(&options.node_name), now)?)?;
+    kubeconfigs::use_local_server(host, (options.address, options.port).into())
 }
 
 /// Everything that the API server is called.

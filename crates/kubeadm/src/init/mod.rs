@@ -23,21 +23,22 @@ use serde_json::json;
 
 use crate::addons::{self, DnsServers};
 use crate::daemons::Daemon;
-use crate::host::Host;
+use crate::features::{self, Feature, Features};
+use crate::host::{self, Host};
+use crate::installation::Installation;
 use crate::preflight::{self, Role};
 use crate::settings::{CONFIG_MAP, Cluster};
 use crate::token::{self, Terms, Token};
-use crate::{node, systemd, tokens, units};
+use crate::{node, systemd, tokens};
 
 pub use credentials::make as make_credentials;
-pub use roles::ensure as ensure_roles;
+pub use roles::{ensure as ensure_roles, mark_upgraded, retire_legacy_bindings};
+pub(crate) use second::join_with as join_control_plane_with;
 pub use second::{
     join as join_control_plane, next_steps as next_steps_after_join, options as options_to_join,
 };
 pub use shared::{CertificateKey, upload as upload_certificates};
 
-/// How long a daemon may take to be ready.
-const PATIENCE: Duration = Duration::from_mins(2);
 const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
 
 /// What to make.
@@ -69,16 +70,41 @@ pub struct Options {
     pub joins: Option<String>,
 }
 
+/// Choices for a new control plane beside its [`Options`].
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The enabled features.
+    pub features: Features,
+    /// Whether the operator chose the address, which then never changes by itself.
+    pub pins_address: bool,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self { features: features::all_but(&[]), pins_address: true }
+    }
+}
+
 impl Options {
-    /// The control plane's daemons, the API server first, and those of the node.
+    /// The control plane's daemons, the API server first, and those of the node, without optional features.
     #[must_use]
     pub fn daemons(&self, host: &Host) -> (Vec<Daemon>, Vec<Daemon>) {
+        let all = self.installation(host, &Setup { features: Features::new(), pins_address: true }).daemons();
+        all.into_iter().partition(|daemon| !["kubelet", "kube-proxy"].contains(&daemon.name))
+    }
+
+    /// The installation that these options describe.
+    #[must_use]
+    pub fn installation(&self, host: &Host, setup: &Setup) -> Installation {
         let mut plane = host.control_plane(&self.node_name, self.address, self.port, &self.cluster);
         plane.joins = self.joins.clone();
-        let mut daemons = plane.daemons();
-        daemons.push(plane.dns(&self.cluster.dns_domain));
-        let node = host.node(&self.node_name, self.address, &self.cluster, self.images.clone());
-        (daemons, node.daemons())
+        Installation {
+            host: host.clone(),
+            node: host.node(&self.node_name, self.address, &self.cluster, self.images.clone()),
+            control_plane: Some(plane),
+            features: setup.features.clone(),
+            detects_address: !setup.pins_address && host::default_route_address() == Some(self.address),
+        }
     }
 
     /// `HOST:PORT` of this host's API server.
@@ -116,6 +142,20 @@ pub async fn init(
     clock: &dyn Clock,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<String> {
+    init_with(host, options, &Setup::default(), clock, say).await
+}
+
+/// Like [`init`], with a choice of features.
+///
+/// # Errors
+/// As [`init`].
+pub async fn init_with(
+    host: &Host,
+    options: &Options,
+    setup: &Setup,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<String> {
     if let Some(server) = running_cluster(host).await {
         say("[init] This host is the control plane of a running cluster already; nothing was changed");
         return Ok(format!(
@@ -125,18 +165,19 @@ pub async fn init(
     }
     check(host, options, say)?;
     credentials::make(host, options, clock.now(), say)?;
-    start_control_plane(host, options, say).await?;
+    let installation = options.installation(host, setup);
+    start_control_plane(&installation, say).await?;
     let client = admin(host)?;
     say("[bootstrap-token] Configuring the RBAC rules with which nodes join and work");
     roles::ensure(&client).await?;
     say("[addons] Publishing the service of cluster DNS");
     let servers = DnsServers::OnControlPlanes { first: options.address };
     addons::publish_dns(&client, options.cluster.dns_address(), servers).await?;
-    start_dns(host, options, say).await?;
-    let (_, daemons) = options.daemons(host);
-    node::start(host, &daemons, say).await?;
-    node::wait_until_ready(&client, &options.node_name, say).await?;
-    mark(&client, &options.node_name, options.taint, say).await?;
+    if setup.features.contains(&Feature::LocalStorage) {
+        say(&format!("[addons] Creating the default StorageClass {:?}", addons::STORAGE_CLASS));
+        addons::install_default_storage_class(&client).await?;
+    }
+    start_node(&installation, &client, options.taint, say).await?;
     let terms = Terms {
         expires: token::expiry(options.token_life, clock.now())?,
         usages: vec!["signing".to_owned(), "authentication".to_owned()],
@@ -149,7 +190,11 @@ pub async fn init(
     say(&format!(
         "[upload-config] Storing the configuration in the ConfigMap {CONFIG_MAP:?} in \"kube-system\""
     ));
-    client.create(&options.cluster.to_config_map()?).await.context("store the configuration")?;
+    let mut map = options.cluster.to_config_map()?;
+    map.data
+        .get_or_insert_default()
+        .insert(features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features));
+    client.create(&map).await.context("store the configuration")?;
     next_steps(host, options)
 }
 
@@ -160,7 +205,7 @@ pub async fn init(
 pub fn check(host: &Host, options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<()> {
     say("[preflight] Running pre-flight checks");
     options.cluster.check(options.address)?;
-    preflight::check(host, &options.role()).judge(&options.ignored, say)
+    preflight::check(host, &options.role()).with_routes(&options.cluster).judge(&options.ignored, say)
 }
 
 /// A client that may do everything.
@@ -177,42 +222,46 @@ async fn running_cluster(host: &Host) -> Option<String> {
     let session = Session::from_file(&host.kubeconfig("super-admin.conf")).ok()?;
     let client = Client::new(&session, "kubeadm").ok()?;
     let asked = client.get::<ConfigMap>("kube-system", CONFIG_MAP);
-    let map = tokio::time::timeout(Duration::from_secs(5), asked).await.ok()?.ok()?;
+    let map = tokio::time::timeout(Duration::from_secs(30), asked).await.ok()?.ok()?;
     Cluster::from_config_map(&map).ok().map(|_| session.server)
 }
 
-async fn start_control_plane(host: &Host, options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let (daemons, _) = options.daemons(host);
-    let folder = host.units.display();
-    say(&format!("[control-plane] Writing the units of the control plane to {folder:?}"));
-    let written: Vec<_> = daemons
-        .iter()
-        .map(|daemon| Ok(units::daemon(daemon, &host.program(daemon.name)?)))
-        .collect::<anyhow::Result<_>>()?;
-    systemd::write(&host.units, &written)?;
-    for daemon in daemons.iter().filter(|daemon| daemon.name != "kube-dns") {
+pub(crate) async fn start_control_plane(
+    installation: &Installation,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    say(&format!("[control-plane] Writing systemd units to {:?}", installation.host.units.display()));
+    installation.warn_about_root(say);
+    installation.write_units()?;
+    for daemon in installation.control_plane.iter().flat_map(|plane| plane.daemons()) {
         say(&format!("[control-plane] Starting {}", daemon.name));
-        systemd::start(&format!("{}.service", daemon.name), PATIENCE).await?;
+        systemd::start(&daemon.unit(), systemd::START_TIMEOUT).await?;
     }
     say("[wait-control-plane] The control plane is ready");
     Ok(())
 }
 
-async fn start_dns(host: &Host, options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let (daemons, _) = options.daemons(host);
-    for daemon in daemons.iter().filter(|daemon| daemon.name == "kube-dns") {
-        say("[addons] Starting kube-dns");
-        systemd::start(&format!("{}.service", daemon.name), PATIENCE).await?;
-    }
-    Ok(())
+/// Starts cluster DNS and the node of a control plane host.
+pub(crate) async fn start_node(
+    installation: &Installation,
+    client: &Client,
+    taint: bool,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    say("[addons] Starting kube-dns");
+    systemd::start("kube-dns.service", systemd::START_TIMEOUT).await?;
+    node::start_installed(&installation.node.daemons(), say).await?;
+    let name = &installation.node.name;
+    node::wait_until_ready(client, name, say).await?;
+    mark(client, name, taint, say).await?;
+    mark_upgraded(client, name).await?;
+    let is_excluded = taint || !installation.features.contains(&Feature::ServiceLoadBalancer);
+    addons::exclude_from_load_balancers(client, name, is_excluded).await
 }
 
 /// Says of a node that it is a control plane, and keeps pods away from it if `taint` says so.
 pub(crate) async fn mark(client: &Client, name: &str, taint: bool, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let mut change = json!({"metadata": {"labels": {
-        "node-role.kubernetes.io/control-plane": "",
-        "node.kubernetes.io/exclude-from-external-load-balancers": "",
-    }}});
+    let mut change = json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}});
     say(&format!("[mark-control-plane] Marking the node {name} as control-plane by its labels"));
     if taint {
         say(&format!("[mark-control-plane] Tainting the node {name} with {CONTROL_PLANE_TAINT}:NoSchedule"));

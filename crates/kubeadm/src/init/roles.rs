@@ -2,7 +2,9 @@
 
 use anyhow::Context as _;
 use api::Reason;
-use client::{Client, Target, WriteOptions};
+use api::types::core::v1::Node;
+use api::types::rbac::v1::ClusterRoleBinding;
+use client::{Client, DeleteOptions, ListOptions, Patch, Target, WriteOptions};
 use serde_json::{Value, json};
 
 use super::shared::SECRET;
@@ -11,6 +13,14 @@ use crate::token::NODE_GROUP;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const NODES: &str = "system:nodes";
+/// The annotation of a Node whose daemons need none of [`LEGACY_BINDINGS`].
+const UPGRADED: &str = "corten.dev/separate-identities";
+/// The ClusterRoleBindings that daemons of release 0.1.0 need, and a label selector for the Nodes
+/// that run those daemons.
+const LEGACY_BINDINGS: [(&str, &str); 2] = [
+    ("corten:legacy-controller-manager", "node-role.kubernetes.io/control-plane"),
+    ("kubeadm:node-proxier", ""),
+];
 
 fn subjects(groups: &[&str]) -> Value {
     groups.iter().map(|name| json!({"kind": "Group", "apiGroup": GROUP, "name": name})).collect()
@@ -34,8 +44,6 @@ fn all() -> Vec<Value> {
         bind("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", &[NODE_GROUP]),
         bind("kubeadm:node-autoapprove-bootstrap", &approved("nodeclient"), &[NODE_GROUP]),
         bind("kubeadm:node-autoapprove-certificate-rotation", &approved("selfnodeclient"), &[NODES]),
-        // kube-proxy runs beside the kubelet, as the node that it serves.
-        bind("kubeadm:node-proxier", "system:node-proxier", &[NODES]),
         json!({
             "apiVersion": version, "kind": "ClusterRole", "metadata": {"name": "kubeadm:get-nodes"},
             "rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["nodes"]}],
@@ -89,4 +97,50 @@ pub async fn ensure(client: &Client) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Records that a node's kube-proxy has its own certificate, and that its controller manager, if it
+/// has one, uses a ServiceAccount for each controller.
+///
+/// # Errors
+/// The Node cannot be patched.
+pub async fn mark_upgraded(client: &Client, node: &str) -> anyhow::Result<()> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {UPGRADED: "true"}}}));
+    client
+        .patch::<Node>("", node, &patch)
+        .await
+        .map(drop)
+        .with_context(|| format!("annotate the Node {node}"))
+}
+
+/// Deletes the broad bindings of release 0.1.0 that no node needs any more. Returns a line for the
+/// operator about each binding that was found.
+///
+/// # Errors
+/// The server's refusal.
+pub async fn retire_legacy_bindings(client: &Client) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for (binding, selector) in LEGACY_BINDINGS {
+        let found = client.find::<ClusterRoleBinding>("", binding).await;
+        if found.with_context(|| format!("read the ClusterRoleBinding {binding}"))?.is_none() {
+            continue;
+        }
+        let options = ListOptions { labels: selector.to_owned(), ..ListOptions::default() };
+        let nodes = client.list::<Node>(&options).await.context("list the Nodes")?.items;
+        let is_old =
+            |node: &Node| node.metadata.annotations.as_ref().is_none_or(|all| !all.contains_key(UPGRADED));
+        let old: Vec<String> =
+            nodes.into_iter().filter(is_old).filter_map(|node| node.metadata.name).collect();
+        if old.is_empty() {
+            let deleted = client.delete::<ClusterRoleBinding>("", binding, &DeleteOptions::default()).await;
+            deleted.with_context(|| format!("delete the ClusterRoleBinding {binding}"))?;
+            lines.push(format!("[rbac] Deleted the ClusterRoleBinding {binding}"));
+        } else {
+            lines.push(format!(
+                "[rbac] Keeping the ClusterRoleBinding {binding} until these nodes are upgraded: {}",
+                old.join(", ")
+            ));
+        }
+    }
+    Ok(lines)
 }

@@ -2,14 +2,15 @@
 //! member of the store of its own.
 
 use anyhow::Context as _;
+use api::types::core::v1::ConfigMap;
 use client::Client;
 use daemon::Clock;
 
 use super::credentials::{self, bare};
-use super::{CertificateKey, Options, admin, check, mark, shared, start_control_plane, start_dns};
+use super::{CertificateKey, Options, Setup, admin, check, shared, start_control_plane, start_node};
+use crate::features::{self, ENCRYPTION_FILE, Feature};
 use crate::host::Host;
-use crate::node;
-use crate::settings::Cluster;
+use crate::settings::{CONFIG_MAP, Cluster};
 
 /// Makes it.
 ///
@@ -22,17 +23,31 @@ pub async fn join(
     key: &CertificateKey,
     (clock, say): (&dyn Clock, &dyn Fn(&str)),
 ) -> anyhow::Result<()> {
+    join_with(host, options, true, stranger, key, (clock, say)).await
+}
+
+/// Like [`join`]; see [`Setup::pins_address`].
+pub(crate) async fn join_with(
+    host: &Host,
+    options: &Options,
+    pins_address: bool,
+    stranger: &Client,
+    key: &CertificateKey,
+    (clock, say): (&dyn Clock, &dyn Fn(&str)),
+) -> anyhow::Result<()> {
     check(host, options, say)?;
+    let map =
+        stranger.get::<ConfigMap>("kube-system", CONFIG_MAP).await.context("read the cluster's features")?;
     say("[download-certs] Downloading the keys that control planes share");
     shared::download(host, stranger, key).await?;
     credentials::make(host, options, clock.now(), say)?;
-    start_control_plane(host, options, say).await?;
-    let client = admin(host)?;
-    start_dns(host, options, say).await?;
-    let (_, daemons) = options.daemons(host);
-    node::start(host, &daemons, say).await?;
-    node::wait_until_ready(&client, &options.node_name, say).await?;
-    mark(&client, &options.node_name, options.taint, say).await
+    // The shared file decides: a key generated here could not decrypt what the others wrote.
+    let mut features = features::of_config_map(&map);
+    features.remove(&Feature::SecretsEncryption);
+    features.extend(host.pki.join(ENCRYPTION_FILE).exists().then_some(Feature::SecretsEncryption));
+    let installation = options.installation(host, &Setup { features, pins_address });
+    start_control_plane(&installation, say).await?;
+    start_node(&installation, &admin(host)?, options.taint, say).await
 }
 
 /// The options of a host that joins `cluster` through `endpoint`.

@@ -17,6 +17,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use client::{Client, DeleteOptions};
 use jiff::Timestamp;
 
+use crate::features::ENCRYPTION_FILE;
 use crate::host::Host;
 use crate::pki::write_secret;
 use crate::token::{self, NAMESPACE, Terms, Token};
@@ -101,7 +102,7 @@ pub async fn upload(
     now: Timestamp,
 ) -> anyhow::Result<()> {
     let mut data = BTreeMap::new();
-    for name in FILES {
+    for name in FILES.into_iter().chain(host.pki.join(ENCRYPTION_FILE).exists().then_some(ENCRYPTION_FILE)) {
         let path = host.pki.join(name);
         let plain = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
         data.insert(name.to_owned(), ByteString(key.seal(&plain)?));
@@ -150,7 +151,7 @@ pub(super) async fn download(host: &Host, client: &Client, key: &CertificateKey)
     let secret = client.get::<Secret>(NAMESPACE, SECRET).await.map_err(explain)?;
     std::fs::create_dir_all(&host.pki).with_context(|| format!("create {}", host.pki.display()))?;
     let data = secret.data.unwrap_or_default();
-    for name in FILES {
+    for name in FILES.into_iter().chain(data.contains_key(ENCRYPTION_FILE).then_some(ENCRYPTION_FILE)) {
         let Some(sealed) = data.get(name) else { bail!("the secret {SECRET} has no {name}") };
         let plain = key.open(&sealed.0).with_context(|| format!("decrypt {name}"))?;
         let text = String::from_utf8(plain).with_context(|| format!("{name} is no text"))?;

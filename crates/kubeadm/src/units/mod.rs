@@ -1,9 +1,5 @@
-//! The daemons as systemd units: the same values that a development cluster
-//! runs, as text. Units are computed here and written by [`crate::systemd`].
-//!
-//! Hardening takes away what a daemon never needs. The kubelet keeps all: it
-//! makes mounts that containerd must see, so it cannot live in a mount namespace
-//! of its own, and its pods must outlive it.
+//! systemd units: the files of `deploy/systemd`, with this host's programs and flags in
+//! `ExecStart=`. They are rendered here and written by [`crate::systemd`].
 
 #[cfg(test)]
 mod tests;
@@ -17,6 +13,8 @@ use crate::daemons::Daemon;
 pub const RENEWAL: &str = "kubeadm-certs-renew";
 /// The service that takes backups regularly, and its timer.
 pub const BACKUP: &str = "corten-backup";
+/// The service that runs [`crate::monitor`].
+pub const MONITOR: &str = "kubeadm-monitor.service";
 
 /// A unit's file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,96 +25,59 @@ pub struct Unit {
     pub text: String,
 }
 
-/// What differs between daemons besides their flags.
-struct Nature {
-    description: &'static str,
-    after: &'static [&'static str],
-    wants: &'static [&'static str],
-    capabilities: Option<&'static str>,
-    writes: &'static str,
-    extra: &'static [&'static str],
+const HEAD: &str = "# Written by kubeadm, which may write it again. For changes of your own: systemctl edit";
+const DYNAMIC_USER: &str = "DynamicUser=yes";
+/// Flags that name root-only files. A daemon with a user of its own gets them as systemd credentials.
+const CREDENTIAL_FLAGS: [&str; 4] =
+    ["kubeconfig", "root-ca-file", "cluster-signing-cert-file", "cluster-signing-key-file"];
+
+macro_rules! templates {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_str!(concat!("../../../../deploy/systemd/", $name)))),*]
+    };
 }
 
-const HEAD: &str = "# Written by kubeadm, which may write it again. For changes of your own: systemctl edit";
-/// The folder with an operator's own flags, a file for each daemon.
-const DEFAULTS: &str = "/etc/default";
-/// How long a daemon may be silent before it is taken to hang.
-const LONGEST_SILENCE: &str = "2min";
-/// What no daemon needs, but the kubelet.
-const HARDENED: [&str; 14] = [
-    "NoNewPrivileges=yes",
-    "PrivateTmp=yes",
-    "ProtectSystem=strict",
-    "ProtectHome=read-only",
-    "ProtectControlGroups=yes",
-    "ProtectKernelModules=yes",
-    "ProtectKernelLogs=yes",
-    "ProtectClock=yes",
-    "RestrictNamespaces=yes",
-    "RestrictRealtime=yes",
-    "RestrictSUIDSGID=yes",
-    "LockPersonality=yes",
-    "SystemCallArchitectures=native",
-    "RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK",
+/// Name and text of every unit, in the order in which they stop.
+const TEMPLATES: &[(&str, &str)] = templates![
+    "kubeadm-monitor.service",
+    "kubeadm-certs-renew.timer",
+    "kubeadm-certs-renew.service",
+    "corten-backup.timer",
+    "corten-backup.service",
+    "kubelet.service",
+    "kube-proxy.service",
+    "kube-dns.service",
+    "kube-controller-manager.service",
+    "kube-scheduler.service",
+    "kube-apiserver.service",
 ];
-const ACCOUNTED: [&str; 3] = ["CPUAccounting=yes", "MemoryAccounting=yes", "TasksAccounting=yes"];
 
-fn nature(name: &str) -> Nature {
-    let plain = Nature {
-        description: "Kubernetes daemon",
-        after: &["network-online.target", "kube-apiserver.service"],
-        wants: &["network-online.target"],
-        capabilities: Some(""),
-        writes: "",
-        extra: &["PrivateDevices=yes", "ProtectKernelTunables=yes"],
-    };
-    match name {
-        "kube-apiserver" => Nature {
-            description: "Kubernetes API server",
-            after: &["network-online.target", "time-sync.target"],
-            writes: "/var/lib/corten",
-            extra: &[
-                "PrivateDevices=yes",
-                "ProtectKernelTunables=yes",
-                "StateDirectory=corten",
-                "StateDirectoryMode=0700",
-                "LimitNOFILE=1048576",
-                "OOMScoreAdjust=-999",
-            ],
-            ..plain
-        },
-        "kube-scheduler" => Nature { description: "Kubernetes scheduler", ..plain },
-        "kube-controller-manager" => Nature { description: "Kubernetes controllers", ..plain },
-        "kube-dns" => Nature {
-            description: "Kubernetes cluster DNS",
-            capabilities: Some("CAP_NET_BIND_SERVICE"),
-            ..plain
-        },
-        // It switches packet forwarding on, and programs rules and routes.
-        "kube-proxy" => Nature {
-            description: "Kubernetes service proxy",
-            capabilities: Some("CAP_NET_ADMIN CAP_NET_RAW"),
-            writes: "-/run/xtables.lock",
-            extra: &[],
-            ..plain
-        },
-        "kubelet" => Nature {
-            description: "Kubernetes node agent",
-            after: &["network-online.target", "containerd.service", "kube-apiserver.service"],
-            wants: &["network-online.target", "containerd.service"],
-            capabilities: None,
-            writes: "",
-            extra: &[
-                "Delegate=yes",
-                "KillMode=process",
-                "LimitNOFILE=1048576",
-                "LimitNPROC=infinity",
-                "LimitCORE=infinity",
-                "TasksMax=infinity",
-                "OOMScoreAdjust=-999",
-            ],
-        },
-        _ => plain,
+impl Unit {
+    fn from_template(name: &str) -> Self {
+        let find = |name: &str| TEMPLATES.iter().find(|(known, _)| *known == name).map(|(_, text)| *text);
+        // A daemon that has no unit file gets the most restricted one.
+        let fallback = || {
+            let text = find("kube-scheduler.service").unwrap_or_default();
+            text.replace("kube-scheduler", name.trim_end_matches(".service")).replace(" scheduler", " daemon")
+        };
+        let text = find(name).map_or_else(fallback, str::to_owned);
+        Self { name: name.to_owned(), text: format!("{HEAD} {}\n{text}", name.trim_end_matches(".service")) }
+    }
+
+    /// Puts `lines` in the place of the line that starts with `setting`.
+    fn with(self, setting: &str, lines: &str) -> Self {
+        let replace = |line| if str::starts_with(line, setting) { lines } else { line };
+        Self { text: self.text.split_inclusive('\n').map(replace).collect(), name: self.name }
+    }
+
+    fn with_command(self, program: &Path, arguments: impl IntoIterator<Item = String>) -> Self {
+        self.with("ExecStart=", &format!("{}\n", command(program, arguments)))
+    }
+
+    /// Whether the service runs as a user of its own.
+    #[must_use]
+    pub fn has_own_user(&self) -> bool {
+        self.text.lines().any(|line| line == DYNAMIC_USER)
     }
 }
 
@@ -128,42 +89,27 @@ fn extra_arguments(daemon: &str) -> String {
 /// A daemon's unit; `program` is the path of its binary.
 #[must_use]
 pub fn daemon(daemon: &Daemon, program: &Path) -> Unit {
-    let nature = nature(daemon.name);
-    let mut text = format!("{HEAD} {}\n[Unit]\n", daemon.name);
-    let mut line = |line: &str| {
-        text.push_str(line);
-        text.push('\n');
-    };
-    line(&format!("Description={}", nature.description));
-    line(&format!("Wants={}", nature.wants.join(" ")));
-    line(&format!("After={}", nature.after.join(" ")));
-    // Whatever ends it, it comes back; how often is no reason to give up.
-    line("StartLimitIntervalSec=0");
-    line("\n[Service]");
-    line("Type=notify");
-    line("NotifyAccess=main");
-    line(&format!("EnvironmentFile=-{DEFAULTS}/{}", daemon.name));
-    // Last, so that the operator's flags win.
-    line(&format!("{} \\\n  ${}", command(program, daemon.arguments()), extra_arguments(daemon.name)));
-    // One that hangs is started again, too.
-    line(&format!("WatchdogSec={LONGEST_SILENCE}"));
-    line("Restart=always");
-    line("RestartSec=1");
-    // A node waits for its control plane, however long that takes.
-    line("TimeoutStartSec=infinity");
-    line("TimeoutStopSec=60");
-    ACCOUNTED.iter().for_each(|one| line(one));
-    if let Some(capabilities) = nature.capabilities {
-        HARDENED.iter().for_each(|one| line(one));
-        line(&format!("CapabilityBoundingSet={capabilities}"));
+    render(Unit::from_template(&daemon.unit()), daemon, program)
+}
+
+/// Like [`daemon`], but as root without capabilities, for a daemon that must read root-only files.
+#[must_use]
+pub fn daemon_as_root(daemon: &Daemon, program: &Path) -> Unit {
+    render(Unit::from_template(&daemon.unit()).with(DYNAMIC_USER, "").with("User=", ""), daemon, program)
+}
+
+fn render(template: Unit, daemon: &Daemon, program: &Path) -> Unit {
+    let mut daemon = daemon.clone();
+    let mut credentials = Vec::new();
+    for (flag, value) in &mut daemon.flags {
+        if template.has_own_user() && CREDENTIAL_FLAGS.contains(&flag.as_str()) {
+            credentials.push(format!("LoadCredential={flag}:{}\n", value.replace('%', "%%")));
+            *value = format!("/run/credentials/{}/{flag}", template.name);
+        }
     }
-    if !nature.writes.is_empty() {
-        line(&format!("ReadWritePaths={}", nature.writes));
-    }
-    nature.extra.iter().for_each(|one| line(one));
-    line("\n[Install]");
-    line("WantedBy=multi-user.target");
-    Unit { name: format!("{}.service", daemon.name), text }
+    // The operator's flags come last, so that they win.
+    let start = format!("{} \\\n  ${}\n", command(program, daemon.arguments()), extra_arguments(daemon.name));
+    template.with("ExecStart=", &(credentials.concat() + &start))
 }
 
 /// The program and the flags in the text of a daemon's unit, if kubeadm wrote it.
@@ -199,32 +145,32 @@ pub fn renewal(kubeadm: &Path, pki: &Path) -> Vec<Unit> {
         "--if-expires-within=720h".to_owned(),
         format!("--cert-dir={}", pki.display()),
     ];
-    let service = format!(
-        "{HEAD} {RENEWAL}\n[Unit]\nDescription=Renewal of this host's Kubernetes certificates\n\
-         After=network-online.target kube-apiserver.service\n\n[Service]\nType=oneshot\n{}\n",
-        command(kubeadm, arguments)
-    );
-    let timer = format!(
-        "{HEAD} {RENEWAL}.timer\n[Unit]\nDescription=Daily renewal of this host's Kubernetes certificates\n\n\
-         [Timer]\nOnCalendar=daily\nRandomizedDelaySec=6h\nPersistent=yes\n\n[Install]\nWantedBy=timers.target\n"
-    );
     vec![
-        Unit { name: format!("{RENEWAL}.service"), text: service },
-        Unit { name: format!("{RENEWAL}.timer"), text: timer },
+        Unit::from_template(&format!("{RENEWAL}.service")).with_command(kubeadm, arguments),
+        Unit::from_template(&format!("{RENEWAL}.timer")),
+    ]
+}
+
+/// The unit that follows this host's address and the validity of its certificates.
+#[must_use]
+pub fn monitor(kubeadm: &Path) -> Unit {
+    Unit::from_template(MONITOR).with_command(kubeadm, ["monitor".to_owned()])
+}
+
+/// The service that runs `kubeadm` with `arguments`, and the timer that starts it by `calendar`.
+#[must_use]
+pub fn backup(kubeadm: &Path, arguments: Vec<String>, calendar: &str) -> [Unit; 2] {
+    let calendar = format!("OnCalendar={}\n", calendar.replace(char::is_control, " "));
+    [
+        Unit::from_template(&format!("{BACKUP}.service")).with_command(kubeadm, arguments),
+        Unit::from_template(&format!("{BACKUP}.timer")).with("OnCalendar=", &calendar),
     ]
 }
 
 /// All units that `init` and `join` may have written, in the order in which they stop.
 #[must_use]
 pub fn all_names() -> Vec<String> {
-    let mut names: Vec<String> = [RENEWAL, BACKUP]
-        .iter()
-        .flat_map(|name| ["timer", "service"].map(|end| format!("{name}.{end}")))
-        .collect();
-    let daemons =
-        ["kubelet", "kube-proxy", "kube-dns", "kube-controller-manager", "kube-scheduler", "kube-apiserver"];
-    names.extend(daemons.map(|name| format!("{name}.service")));
-    names
+    TEMPLATES.iter().map(|(name, _)| (*name).to_owned()).collect()
 }
 
 fn command(program: &Path, arguments: impl IntoIterator<Item = String>) -> String {
@@ -243,7 +189,11 @@ fn unquote(word: &str) -> String {
     let mut letters = inner.chars().peekable();
     while let Some(letter) = letters.next() {
         text.push(match letter {
-            '\\' => letters.next().unwrap_or('\\'),
+            '\\' => match letters.next() {
+                Some('n') => '\n',
+                Some('r') => '\r',
+                other => other.unwrap_or('\\'),
+            },
             '%' | '$' => {
                 letters.next_if_eq(&letter);
                 letter
@@ -255,8 +205,10 @@ fn unquote(word: &str) -> String {
 }
 
 /// An argument as systemd reads it: no specifiers, no variables, one word.
-fn quote(argument: &str) -> String {
+#[must_use]
+pub fn quote(argument: &str) -> String {
     let escaped = argument.replace('\\', "\\\\").replace('%', "%%").replace('$', "$$").replace('"', "\\\"");
+    let escaped = escaped.replace('\n', "\\n").replace('\r', "\\r");
     let is_plain = (escaped.starts_with("--")
         || escaped.starts_with(|first: char| first == '/' || first.is_alphanumeric()))
         && escaped

@@ -11,42 +11,21 @@ fn unit_of(name: &'static str) -> String {
 }
 
 #[test]
-fn a_unit_in_full() {
-    let expected = "\
-# Written by kubeadm, which may write it again. For changes of your own: systemctl edit kubelet
-[Unit]
-Description=Kubernetes node agent
-Wants=network-online.target containerd.service
-After=network-online.target containerd.service kube-apiserver.service
-StartLimitIntervalSec=0
+fn a_unit_is_its_file_with_the_hosts_command() {
+    let expected = include_str!("../../../../deploy/systemd/kubelet.service").replace(
+        "ExecStart=/usr/lib/corten/kubelet $KUBELET_EXTRA_ARGS",
+        "ExecStart=/usr/local/bin/kubelet \\\n  \"--kubeconfig=/etc/kubernetes/a b.conf\" \\\n  $KUBELET_EXTRA_ARGS",
+    );
+    assert_eq!(unit_of("kubelet"), format!("{HEAD} kubelet\n{expected}"));
+}
 
-[Service]
-Type=notify
-NotifyAccess=main
-EnvironmentFile=-/etc/default/kubelet
-ExecStart=/usr/local/bin/kubelet \\
-  \"--kubeconfig=/etc/kubernetes/a b.conf\" \\
-  $KUBELET_EXTRA_ARGS
-WatchdogSec=2min
-Restart=always
-RestartSec=1
-TimeoutStartSec=infinity
-TimeoutStopSec=60
-CPUAccounting=yes
-MemoryAccounting=yes
-TasksAccounting=yes
-Delegate=yes
-KillMode=process
-LimitNOFILE=1048576
-LimitNPROC=infinity
-LimitCORE=infinity
-TasksMax=infinity
-OOMScoreAdjust=-999
-
-[Install]
-WantedBy=multi-user.target
-";
-    assert_eq!(unit_of("kubelet"), expected);
+#[test]
+fn a_daemon_with_its_own_user_gets_root_only_files_as_credentials() {
+    let text = unit_of("kube-dns");
+    assert!(text.contains("\nLoadCredential=kubeconfig:/etc/kubernetes/a b.conf\n"), "{text}");
+    assert!(text.contains("--kubeconfig=/run/credentials/kube-dns.service/kubeconfig "), "{text}");
+    let as_root = daemon_as_root(&daemon_of("kube-dns"), Path::new("/root/kube-dns")).text;
+    assert!(!as_root.contains("User=") && !as_root.contains("Credential"), "{as_root}");
 }
 
 #[test]
@@ -98,7 +77,7 @@ fn every_unit_that_is_written_is_known_to_reset() {
 
 #[test]
 fn a_unit_is_read_back() {
-    let flags = [("a", "/b c"), ("d", "100%$x"), ("e", "q\"\\q"), ("f", "")];
+    let flags = [("a", "/b c"), ("d", "100%$x"), ("e", "q\"\\q"), ("f", ""), ("g", "a\nUser=b\\n")];
     let flags: Vec<(String, String)> =
         flags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let text =

@@ -1,6 +1,9 @@
 //! What must be so before a host becomes part of a cluster, checked all at once
 //! so that one run shows every trouble.
 
+mod kernel;
+mod network;
+
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
@@ -73,6 +76,8 @@ pub fn check(host: &Host, role: &Role) -> Findings {
         return findings;
     }
     check_machine(&mut findings);
+    kernel::check(Path::new("/"), &mut findings);
+    network::check_firewall(role, &mut findings);
     check_programs(host, role, &mut findings);
     check_ports(role, &mut findings);
     check_state(host, &mut findings);
@@ -87,11 +92,25 @@ fn check_machine(findings: &mut Findings) {
             "this machine was not started by systemd; for a cluster without it: kubeadm dev up",
         );
     }
+    let version = output("systemctl", &["--version"]);
+    let version = version.split_whitespace().nth(1).and_then(|number| number.parse::<u32>().ok());
+    if let Some(old) = version.filter(|version| *version < 247) {
+        findings.error(
+            "Systemd",
+            format!("systemd {old} cannot pass credentials to services; 247 or later is required"),
+        );
+    }
     let swaps = std::fs::read_to_string("/proc/swaps").unwrap_or_default();
     if swaps.lines().count() > 1 {
         findings
             .warning("Swap", "swap is on: memory limits of pods do not cover it, and they may become slow");
     }
+}
+
+/// The standard output of a program; empty if it cannot be run.
+fn output(program: &str, arguments: &[&str]) -> String {
+    let ran = std::process::Command::new(program).args(arguments).output();
+    ran.map(|ran| String::from_utf8_lossy(&ran.stdout).into_owned()).unwrap_or_default()
 }
 
 fn is_installed(program: &str) -> bool {

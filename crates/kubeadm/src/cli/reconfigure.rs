@@ -1,0 +1,46 @@
+//! `kubeadm reconfigure`.
+
+use clap::Args;
+use daemon::SystemClock;
+use kubeadm::features::Feature;
+use kubeadm::join;
+use kubeadm::reconfigure::{self, Changes, NodeAddress};
+
+use super::{HostFlags, block_on, say, subject_alternative_name};
+
+#[derive(Args)]
+#[group(required = true)]
+pub(crate) struct Flags {
+    /// This host's new address, or "auto" to follow the address of the default route.
+    #[arg(long, visible_alias = "apiserver-advertise-address", value_name = "ADDRESS", value_parser = node_address)]
+    node_ip: Option<NodeAddress>,
+    /// On a worker: the API server to use from now on.
+    #[arg(long, value_name = "HOST:PORT", value_parser = join::endpoint)]
+    api_server: Option<String>,
+    /// DNS names and IP addresses to add to the API server's certificate.
+    #[arg(long, value_delimiter = ',', value_name = "NAME", value_parser = subject_alternative_name)]
+    apiserver_cert_extra_sans: Vec<String>,
+    /// Features to switch on.
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
+    enable: Vec<Feature>,
+    /// Features to switch off.
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE", hide_possible_values = true)]
+    disable: Vec<Feature>,
+}
+
+fn node_address(text: &str) -> Result<NodeAddress, std::net::AddrParseError> {
+    if text == "auto" { Ok(NodeAddress::Detected) } else { text.parse().map(NodeAddress::Pinned) }
+}
+
+pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
+    let changes = Changes {
+        address: flags.node_ip,
+        api_server: flags.api_server,
+        extra_names: flags.apiserver_cert_extra_sans,
+        enable: flags.enable,
+        disable: flags.disable,
+    };
+    block_on(reconfigure::reconfigure(&HostFlags::default().host()?, &changes, &SystemClock, &say))?;
+    say("[reconfigure] Done");
+    Ok(())
+}

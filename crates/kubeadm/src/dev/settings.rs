@@ -1,0 +1,70 @@
+//! The options of `kubeadm dev up`, and those that a cluster keeps from its creation.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context as _;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::Layout;
+
+pub(super) const ADDONS_FILE: &str = "addons.json";
+
+/// What a development cluster gets besides its daemons. The default is nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// Connect the cluster to the host, and through it to what the host reaches.
+    pub outside_access: bool,
+    /// Restart daemons that exit.
+    pub restart: bool,
+    /// Give a new cluster a default StorageClass.
+    pub local_storage: bool,
+    /// Give a new cluster the built-in load balancer.
+    pub service_load_balancer: bool,
+}
+
+/// The add-ons of a cluster. One from a release without this file has none.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Addons {
+    pub(super) controller_flags: Vec<String>,
+    /// Cleared once the StorageClass is created, so that a user can delete it for good.
+    pub(super) needs_storage_class: bool,
+}
+
+impl Addons {
+    /// Reads the add-ons of an existing cluster, or records those of a new one.
+    pub(super) fn open(layout: &Layout, options: Options) -> anyhow::Result<Self> {
+        if layout.pki().exists() {
+            return read(&layout.state.join(ADDONS_FILE));
+        }
+        let mut controller_flags =
+            vec![format!("--local-path-root={}", layout.state.join("volumes").display())];
+        controller_flags
+            .extend(options.service_load_balancer.then(|| "--service-load-balancer=nodes".to_owned()));
+        let addons = Self { controller_flags, needs_storage_class: options.local_storage };
+        addons.save(layout).map(|()| addons)
+    }
+
+    pub(super) fn save(&self, layout: &Layout) -> anyhow::Result<()> {
+        write(&layout.state.join(ADDONS_FILE), self)
+    }
+}
+
+/// Reads a JSON state file; a missing or empty one gives the default.
+pub(super) fn read<T: DeserializeOwned + Default>(file: &Path) -> anyhow::Result<T> {
+    let context = || format!("read {}", file.display());
+    match fs::read(file) {
+        Ok(bytes) if !bytes.is_empty() => serde_json::from_slice(&bytes).with_context(context),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error).with_context(context),
+        _ => Ok(T::default()),
+    }
+}
+
+/// Replaces a JSON state file.
+pub(super) fn write(file: &Path, value: &impl Serialize) -> anyhow::Result<()> {
+    let temporary = file.with_extension("tmp");
+    fs::write(&temporary, serde_json::to_vec(value)?)
+        .and_then(|()| fs::rename(&temporary, file))
+        .with_context(|| format!("write {}", file.display()))
+}
