@@ -1,0 +1,39 @@
+# Packs the tree that deploy/package has staged in $STAGED, with the .deb's maintainer scripts.
+%global debug_package %{nil}
+%global __os_install_post %{nil}
+%global _build_id_links none
+%global _binary_payload w10.zstdio
+
+Name: corten
+Version: %{corten_version}
+Release: 1
+Summary: Kubernetes v1.36 with an embedded Raft store
+License: Apache-2.0
+Requires: systemd >= 247, containerd >= 1.6, runc, (containernetworking-plugins or kubernetes-cni or cni-plugins)
+Requires: nftables, iptables, conntrack-tools, iproute, kmod, util-linux, ca-certificates
+Conflicts: kubeadm, kubelet
+
+%description
+The control plane and the node daemons as systemd services, with kubeadm and
+kubectl. Nothing is started until "kubeadm init" or "kubeadm join" is run.
+
+%install
+cp -a "$STAGED"/. %{buildroot}
+
+%post
+set -- configure
+%include deploy/packaging/postinst
+
+%preun
+[ "$1" != 0 ] || set -- remove
+%include deploy/packaging/prerm
+
+%files
+/usr/bin/*
+/usr/lib/corten
+/usr/lib/systemd/system/*
+/usr/share/bash-completion/completions/*
+/usr/share/corten
+/usr/share/fish/vendor_completions.d/*
+/usr/share/zsh/vendor-completions/*
+%doc /usr/share/doc/corten
