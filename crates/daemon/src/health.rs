@@ -36,6 +36,7 @@ impl Default for Health {
     fn default() -> Self {
         let mut metrics = Registry::default();
         metrics.register_collector(Box::new(process::ProcessMetrics));
+        crate::panics::register(&mut metrics);
         Self(Arc::new(Inner {
             live: RwLock::new(BTreeMap::new()),
             ready: RwLock::new(BTreeMap::new()),

@@ -9,6 +9,7 @@ pub mod clock;
 pub mod config;
 pub mod health;
 pub mod logging;
+pub mod panics;
 pub mod server;
 pub mod shell;
 pub mod shutdown;

@@ -13,7 +13,7 @@ use http::{Method, Request, Response};
 use http_body_util::{Either, Empty};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
 use rustls_pki_types::CertificateDer;
@@ -36,13 +36,29 @@ pub struct Peer {
     /// The chain, where it is valid for a front proxy, which says who its client is.
     pub front_proxy: Option<Arc<[CertificateDer<'static>]>>,
     remembered: OnceLock<Box<dyn Any + Send + Sync>>,
+    draining: Shutdown,
 }
+
+/// Time that open requests get after [`Peer::drain`].
+const DRAIN_GRACE: Duration = Duration::from_secs(2);
 
 impl Peer {
     /// A peer with a verified chain, or without one.
     #[must_use]
     pub fn new(address: SocketAddr, certificates: Option<Arc<[CertificateDer<'static>]>>) -> Self {
-        Self { address, certificates, refused: None, front_proxy: None, remembered: OnceLock::new() }
+        Self {
+            address,
+            certificates,
+            refused: None,
+            front_proxy: None,
+            remembered: OnceLock::new(),
+            draining: Shutdown::new(),
+        }
+    }
+
+    /// Makes the client reconnect: sends GOAWAY now, and closes the connection shortly after.
+    pub fn drain(&self) {
+        self.draining.begin();
     }
 
     /// A peer whose chain is not valid.
@@ -132,9 +148,10 @@ pub async fn serve<S: Service>(
             address,
             acceptance: tls.acceptance(),
             watcher: graceful.watcher(),
+            shutdown: shutdown.clone(),
             service: Arc::clone(&service),
         };
-        tasks::spawn("connection", async move {
+        tasks::spawn_contained("connection", async move {
             connection.run(stream).await;
             drop(slot);
         });
@@ -150,7 +167,9 @@ struct Connection<S> {
     limits: Limits,
     address: SocketAddr,
     acceptance: Acceptance,
+    /// Shutdown waits until this is dropped.
     watcher: hyper_util::server::graceful::Watcher,
+    shutdown: Shutdown,
     service: Arc<S>,
 }
 
@@ -183,6 +202,7 @@ impl<S: Service> Connection<S> {
                 Peer { front_proxy, ..peer }
             }
         });
+        let draining = peer.draining.clone();
         let service = self.service;
         let answer = service_fn(move |request| {
             let (service, peer) = (Arc::clone(&service), Arc::clone(&peer));
@@ -194,7 +214,20 @@ impl<S: Service> Connection<S> {
         });
         let builder = http_builder(&self.limits);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), answer).into_owned();
-        if let Err(error) = self.watcher.watch(connection).await {
+        let mut connection = std::pin::pin!(connection);
+        let ended = tokio::select! {
+            ended = &mut connection => ended,
+            () = self.shutdown.begun() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+            () = draining.begun() => {
+                connection.as_mut().graceful_shutdown();
+                tokio::time::timeout(DRAIN_GRACE, connection).await.unwrap_or(Ok(()))
+            }
+        };
+        drop(self.watcher);
+        if let Err(error) = ended {
             tracing::debug!(peer = %self.address, %error, "connection ended");
         }
     }
@@ -209,8 +242,19 @@ fn without_body<B: Body<Data = Bytes>>(answer: Response<B>) -> Response<Either<B
     Response::from_parts(head, Either::Right(Empty::new()))
 }
 
-fn http_builder(limits: &Limits) -> auto::Builder<TokioExecutor> {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+/// Runs each HTTP/2 stream as a contained task: a panic in a handler or a response body resets
+/// that stream only.
+#[derive(Clone, Copy)]
+struct StreamExecutor;
+
+impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
+    fn execute(&self, stream: F) {
+        tasks::spawn_contained("request", stream);
+    }
+}
+
+fn http_builder(limits: &Limits) -> auto::Builder<StreamExecutor> {
+    let mut builder = auto::Builder::new(StreamExecutor);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.head).max_buf_size(1 << 20);
     builder
         .http2()

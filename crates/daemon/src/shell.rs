@@ -73,6 +73,7 @@ where
     Running: Future<Output = anyhow::Result<()>>,
 {
     logging::start(&flags.logging)?;
+    crate::panics::abort_unless_contained();
     tls::install_crypto();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
@@ -83,6 +84,7 @@ where
             clock: SystemClock::shared(),
         };
         shell.begins();
+        tasks::spawn("start-job", systemd::limit_start_job());
         if let Some(address) = flags.healthz_bind_address {
             let listener =
                 TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
@@ -114,7 +116,7 @@ pub fn serve_health(listener: TcpListener, health: Health, shutdown: Shutdown) {
                 continue;
             };
             let health = health.clone();
-            tasks::spawn("health-connection", async move {
+            tasks::spawn_contained("health-connection", async move {
                 let service =
                     hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
                         let answer = answer_health(&health, request.uri().path(), request.uri().query());

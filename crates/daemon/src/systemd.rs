@@ -8,9 +8,24 @@ use std::time::Duration;
 
 use crate::{Health, Shutdown};
 
+/// `StatusText` of a unit whose daemon is not ready yet, even if the unit is active.
+pub const STATUS_STARTING: &str = "not ready yet";
+/// Longest time for which a daemon keeps its start job, and with it the boot, pending.
+const START_JOB_LIMIT: Duration = Duration::from_secs(30);
+
 /// Tells the service manager that the daemon is ready; does nothing without one.
 pub fn notify_ready() {
-    notify("READY=1");
+    notify("READY=1\nSTATUS=ready");
+}
+
+/// Reports [`STATUS_STARTING`] at once. The returned future completes the start job of a daemon that is
+/// still waiting, for an API server or a quorum, so that booting never depends on another host.
+pub(crate) fn limit_start_job() -> impl Future<Output = ()> {
+    notify(&format!("STATUS={STATUS_STARTING}"));
+    async {
+        tokio::time::sleep(START_JOB_LIMIT).await;
+        notify("READY=1");
+    }
 }
 
 /// Tells the service manager that the daemon is stopping.

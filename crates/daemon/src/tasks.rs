@@ -1,12 +1,13 @@
-//! Background tasks with a name: a panic in one is logged instead of lost.
+//! Background tasks with a name: essential ones, and ones whose panic is contained.
 
 use std::future::Future;
 
 use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
-/// Starts a task. A panic in it is logged with the task's name; the process
-/// goes on (release builds abort on panic, and the service is started again).
+use crate::panics::{Panicked, contain_future};
+
+/// Starts a task that the daemon cannot do without: a panic in it aborts the daemon.
 #[expect(clippy::disallowed_methods, reason = "this is the named replacement for the bare spawn")]
 pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
@@ -23,6 +24,15 @@ where
         }
         .instrument(tracing::debug_span!("task", name)),
     )
+}
+
+/// Starts a task that serves one connection, request or object: a panic ends only this task.
+pub fn spawn_contained<F>(name: &'static str, future: F) -> JoinHandle<Result<F::Output, Panicked>>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    spawn(name, contain_future(name, future))
 }
 
 struct NamedTask {

@@ -66,7 +66,7 @@ impl Moment {
 /// An action that the server refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What was tried: `create`, `update`, `patch` or `delete`.
+    /// What was tried: `create`, `update`, `patch` or `delete`; `reconcile` after a panic.
     pub verb: &'static str,
     /// The server's words.
     pub message: String,
@@ -93,6 +93,7 @@ impl Plan {
 
     /// Asks to look again after a time; the shortest wish wins.
     pub fn wake(&mut self, after: Duration) {
+        let after = after.min(api::time::LONGEST_WAIT);
         self.wake_after = Some(self.wake_after.map_or(after, |before| before.min(after)));
     }
 }

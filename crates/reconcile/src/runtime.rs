@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ObjectKey;
+use api::time::LONGEST_WAIT;
 use client::{Client, Recorder};
+use daemon::panics::{Panicked, contain_future};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -86,7 +88,8 @@ impl Active {
     fn new(runtime: Runtime, control: Loop) -> Arc<Self> {
         let metrics = runtime.metrics.of(control.name);
         let recorder = (runtime.recorder)(control.source);
-        let executor = Executor { client: runtime.client.clone(), recorder };
+        let client = control.client.as_ref().unwrap_or(&runtime.client).clone();
+        let executor = Executor { client, recorder };
         let (failures, started) = (Mutex::default(), Instant::now());
         Arc::new(Self { runtime, executor, control, metrics, failures, started })
     }
@@ -115,7 +118,7 @@ impl Active {
             while runs.try_join_next().is_some() {}
             let this = Arc::clone(&self);
             runs.spawn(async move {
-                let executed = this.run_key(&key).await;
+                let executed = contain_future("reconcile", this.run_key(&key)).await.unwrap_or_else(failed);
                 drop(permit);
                 if !executed.written.is_empty() {
                     this.see(&key, &executed.written).await;
@@ -165,7 +168,7 @@ impl Active {
         {
             let mut queue = self.control.shared.queue.lock();
             match plan.wake_after {
-                Some(after) => queue.wake_at(key.clone(), self.started.elapsed() + after),
+                Some(after) => queue.wake_at(key.clone(), self.started.elapsed() + after.min(LONGEST_WAIT)),
                 None => queue.forget_wake(key),
             }
         }
@@ -230,6 +233,12 @@ impl Active {
     }
 }
 
+/// A key that panicked is retried with backoff, like any other failure.
+fn failed(panicked: Panicked) -> Executed {
+    let failure = Failure { verb: panicked.unit, message: panicked.message, is_final: false };
+    Executed { written: Vec::new(), outcome: Outcome::Failed(failure) }
+}
+
 /// The caches that have writes to show, each with the newest revision.
 fn newest<'a>(
     caches: &'a HashMap<ResourceName, Arc<dyn Followed>>,
@@ -241,4 +250,66 @@ fn newest<'a>(
         *newest = (*newest).max(*revision);
     }
     revisions.into_iter().filter_map(|(name, revision)| Some((caches.get(name)?, revision))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use client::{Route, Session, Trust};
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::Reconciler;
+
+    /// Panics at a key's first run; reports that failure at the second, and sleeps for ever.
+    struct Flaky(mpsc::UnboundedSender<String>);
+
+    impl Reconciler for Flaky {
+        const NAME: &'static str = "flaky";
+        type Observed = ObjectKey;
+
+        fn observe(&self, key: &ObjectKey) -> Option<ObjectKey> {
+            Some(key.clone())
+        }
+
+        fn plan(&self, key: &ObjectKey, moment: &Moment) -> Plan {
+            let failure = moment.failure.as_ref().expect(&key.name);
+            self.0.send(failure.message.clone()).expect("the test listens");
+            Plan { actions: Vec::new(), wake_after: Some(Duration::MAX) }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_loop_survives_a_panic_and_an_endless_timer() {
+        let unused = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let session = Session {
+            server: format!("http://{}", unused.local_addr().expect("an address")),
+            servers_file: None,
+            route: Route::Straight,
+            trust: Trust::System,
+            server_name: None,
+            identity: None,
+            token: None,
+            impersonation: client::kubeconfig::Impersonation::default(),
+            namespace: String::new(),
+        };
+        let (client, now) = (Client::new(&session, "test").expect("a client"), || Timestamp::UNIX_EPOCH);
+        let runtime = Runtime::new(
+            client.clone(),
+            move |source| Recorder::start(&client, source, None, now),
+            now,
+            Metrics::default(),
+        );
+        let (sender, mut retried) = mpsc::unbounded_channel();
+        let control = Loop::new(Flaky(sender), 1);
+        let waker = control.waker();
+        let test = async {
+            for name in ["first", "second"] {
+                waker.wake(ObjectKey::new("", name));
+                let failure = tokio::time::timeout(Duration::from_mins(1), retried.recv()).await;
+                assert_eq!(failure, Ok(Some(name.to_owned())));
+            }
+        };
+        runtime.run(vec![control], test).await;
+        assert_eq!(daemon::panics::contained(), 2);
+    }
 }

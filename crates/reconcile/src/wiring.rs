@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::metav1::ObjectMeta;
 use api::{ObjectKey, metav1};
 use client::cached::Cached;
-use client::{Cache, Change};
+use client::{Cache, Change, Client};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -73,6 +73,7 @@ pub struct Loop {
     pub(crate) shared: Arc<Shared>,
     pub(crate) caches: HashMap<ResourceName, Arc<dyn Followed>>,
     pub(crate) workers: usize,
+    pub(crate) client: Option<Client>,
 }
 
 impl Loop {
@@ -85,6 +86,7 @@ impl Loop {
             shared: Arc::default(),
             caches: HashMap::new(),
             workers: workers.max(1),
+            client: None,
         }
     }
 
@@ -92,6 +94,12 @@ impl Loop {
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
+    }
+
+    /// Executes the loop's plans through its own client instead of the runtime's.
+    #[must_use]
+    pub fn with_client(self, client: Client) -> Self {
+        Self { client: Some(client), ..self }
     }
 
     /// Something to wake keys with that no cache knows about.
@@ -139,7 +147,7 @@ impl Loop {
     ) -> Self {
         let waker = self.waker();
         cache.subscribe(move |change| {
-            for key in keys(change) {
+            for key in daemon::panics::contain("event-handler", || keys(change)).unwrap_or_default() {
                 waker.wake(key);
             }
         });

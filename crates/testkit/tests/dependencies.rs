@@ -15,7 +15,7 @@ const TABLE: [(&str, &[&str]); 17] = [
     ("resources", &["api"]),
     ("store", &["wire", "daemon"]),
     ("client", &["api", "wire"]),
-    ("reconcile", &["client", "api", "wire"]),
+    ("reconcile", &["client", "api", "wire", "daemon"]),
     ("apiserver", &["resources", "store", "client", "wire", "daemon", "api"]),
     ("scheduler", &["reconcile", "client", "api", "daemon", "wire", "resources"]),
     ("controller-manager", &["reconcile", "client", "api", "daemon", "wire", "resources"]),

@@ -14,7 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::wiring::ResourceName;
-use crate::{Loop, Moment};
+use crate::{Action, Loop, Moment};
 
 pub use world::{Change, World};
 
@@ -128,6 +128,7 @@ pub struct Simulation {
     waiting: Vec<(usize, ObjectKey, Vec<(ResourceName, u64)>)>,
     elapsed: Duration,
     clock: Box<dyn Fn(Timestamp)>,
+    inspect: fn(&str, &Action),
 }
 
 /// No more time passes at once while [`Simulation::live`] goes on.
@@ -151,9 +152,16 @@ impl Simulation {
             waiting: Vec::new(),
             elapsed: Duration::ZERO,
             clock: Box::new(|_| {}),
+            inspect: |_, _| {},
         };
         simulation.list_all();
         simulation
+    }
+
+    /// Shows `inspect` every action that is executed, with the name of its loop.
+    #[must_use]
+    pub fn inspecting(self, inspect: fn(&str, &Action)) -> Self {
+        Self { inspect, ..self }
     }
 
     /// Tells the world's time to a clock that loops look at by themselves.
@@ -314,6 +322,7 @@ impl Simulation {
                 self.take_over();
                 return true;
             }
+            (self.inspect)(self.replica.loops[index].name, action);
             match self.world.act(action) {
                 Ok(Some(write)) => written.push(write),
                 Ok(None) => {}
