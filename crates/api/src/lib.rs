@@ -9,6 +9,7 @@ pub mod field;
 pub mod json;
 pub mod jsonpath;
 pub mod managed;
+pub mod nesting;
 pub mod object;
 pub mod patch;
 pub mod protobuf;

@@ -79,12 +79,18 @@ impl Object {
         }
     }
 
-    /// Reads the JSON encoding.
+    /// Reads the JSON encoding, as [`crate::nesting::decode`] does.
     ///
     /// # Errors
     /// Bytes that are not JSON, or not an object.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(bytes).map(Self)
+        Self::from_value(crate::nesting::decode(bytes)?).map_err(serde::de::Error::custom)
+    }
+
+    /// The levels of maps and lists, the object itself included.
+    #[must_use]
+    pub fn depth(&self) -> usize {
+        crate::nesting::container_depth(self.0.values())
     }
 
     /// A typed object as an untyped one.

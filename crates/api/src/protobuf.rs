@@ -21,7 +21,7 @@ const SCHEMA: &str = "apiextensions/v1.JSONSchemaProps";
 /// The fields of a schema that are unions.
 const UNIONS: [&str; 3] = ["items", "additionalProperties", "additionalItems"];
 /// How deep messages may nest.
-const MAX_DEPTH: usize = 200;
+const MAX_DEPTH: usize = crate::nesting::MAX_DECODED_DEPTH;
 
 /// Bytes that are not an object of the schema.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -414,7 +414,8 @@ fn timestamp(bytes: &[u8], format: fn(Timestamp) -> String) -> Result<Value, Pro
         return Ok(Value::Null);
     }
     let nanos = i32::try_from(nanos).map_err(|_| ProtobufError::Broken("a time out of range"))?;
-    let time = Timestamp::new(seconds, nanos).map_err(|_| ProtobufError::Broken("a time out of range"))?;
+    let time = Timestamp::new(seconds, nanos).ok().filter(|time| *time >= time::EARLIEST);
+    let time = time.ok_or(ProtobufError::Broken("a time out of range"))?;
     Ok(format(time).into())
 }
 

@@ -3,24 +3,58 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
+
+/// `0000-01-01T00:00:00Z`, the earliest time that RFC 3339 can express.
+pub const EARLIEST: Timestamp = Timestamp::constant(-62_167_219_200, 0);
+
+/// A hundred years: the longest timer. Adding it to an `Instant` cannot overflow.
+pub const LONGEST_WAIT: Duration = Duration::from_hours(100 * 365 * 24);
+
+/// A user's count of seconds as a duration between zero and [`LONGEST_WAIT`].
+#[must_use]
+pub fn seconds(count: impl Into<i128>) -> Duration {
+    Duration::from_secs(u64::try_from(count.into().max(0)).unwrap_or(u64::MAX)).min(LONGEST_WAIT)
+}
+
+/// `time` plus a user's count of seconds, saturating at the times that the API can express.
+#[must_use]
+pub fn add_seconds(time: Timestamp, count: i64) -> Timestamp {
+    let limit = if count < 0 { EARLIEST } else { Timestamp::MAX };
+    time.checked_add(SignedDuration::from_secs(count)).unwrap_or(limit).max(EARLIEST)
+}
 
 /// `metav1.Time`: `2026-01-31T10:00:00Z`.
 #[must_use]
 pub fn format(time: Timestamp) -> String {
-    time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    time.max(EARLIEST).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 /// `metav1.MicroTime`: `2026-01-31T10:00:00.000000Z`.
 #[must_use]
 pub fn format_micro(time: Timestamp) -> String {
-    time.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
+    time.max(EARLIEST).strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
 
-/// Reads RFC 3339 with any offset.
+/// Reads RFC 3339 with any offset; `None` for a time before [`EARLIEST`].
 #[must_use]
 pub fn parse(text: &str) -> Option<Timestamp> {
-    text.parse().ok()
+    text.parse().ok().filter(|time| *time >= EARLIEST)
+}
+
+/// [`parse`] for stored objects, in which release 0.1.0 wrote negative years
+/// (`-001-12-31T23:00:00Z`). Those are read as [`EARLIEST`].
+#[must_use]
+pub fn parse_stored(text: &str) -> Option<Timestamp> {
+    parse(text).or_else(|| has_negative_year(text).then_some(EARLIEST))
+}
+
+/// Whether a text is a time that only [`parse_stored`] reads.
+#[must_use]
+pub fn has_negative_year(text: &str) -> bool {
+    text.strip_prefix('-').and_then(|rest| rest.split_once('-')).is_some_and(|(year, rest)| {
+        matches!(year.len(), 3 | 4) && year.parse::<u16>().is_ok() && parse(&format!("2000-{rest}")).is_some()
+    })
 }
 
 /// Reads a duration as Go writes it: `300ms`, `10s`, `1h30m`, or `0`. Nothing if it is none, if
@@ -99,6 +133,21 @@ mod tests {
         for (seconds, text) in table {
             assert_eq!(human_duration(seconds), text);
         }
+    }
+
+    #[test]
+    fn extreme_times_stay_expressible() {
+        assert_eq!(parse("0000-01-01T00:00:00+01:00"), None);
+        assert_eq!(parse_stored("-001-12-31T23:00:00Z"), Some(EARLIEST));
+        assert_eq!(parse_stored("-001-x"), None);
+        assert_eq!(format(Timestamp::MIN), "0000-01-01T00:00:00Z");
+        for count in [i64::MIN, -100_000_000_000, 1_000_000_000_000, i64::MAX] {
+            assert!(parse(&format(add_seconds(Timestamp::UNIX_EPOCH, count))).is_some(), "{count}");
+        }
+        assert_eq!(
+            (seconds(-1), seconds(7), seconds(u64::MAX)),
+            (Duration::ZERO, Duration::from_secs(7), LONGEST_WAIT)
+        );
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub mod kinds;
 pub mod metadata;
 pub mod names;
 pub mod openapi;
+pub mod ratcheting;
 mod report;
 pub mod strategy;
 mod tables;

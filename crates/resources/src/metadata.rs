@@ -274,7 +274,7 @@ pub(crate) fn raise_generation(new: &mut Object, old: &Object) {
     let is_desired = |name: &str| !matches!(name, "apiVersion" | "kind" | "metadata" | "status");
     let mut names = new.as_map().keys().chain(old.as_map().keys()).filter(|name| is_desired(name));
     let changed = names.any(|name| !same(new.field(name), old.field(name)));
-    let raised = generation + i64::from(changed);
+    let raised = generation.saturating_add(changed.into());
     if raised > 0 {
         new.set_at(&["metadata", "generation"], raised);
     }

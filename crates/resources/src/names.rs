@@ -13,6 +13,11 @@ const LABEL_1035: &str = "[a-z]([-a-z0-9]*[a-z0-9])?";
 const QUALIFIED: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
 const LABEL_VALUE: &str = "(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?";
 
+const IP_MAPPED: &str = "must not be an IPv4-mapped IPv6 address";
+const CIDR_MAPPED: &str = "must not have an IPv4-mapped IPv6 address";
+const CIDR_LEADING_ZEROS: &str = "must not have leading 0s in IP or prefix length";
+const CIDR_HOST_BITS: &str = "must not have bits set beyond the prefix length";
+
 /// The same of what is counted in bytes.
 fn most_bytes(length: usize) -> String {
     format!("must be no more than {length} bytes")
@@ -394,7 +399,7 @@ pub fn ip(text: &str) -> Vec<String> {
     };
     match parse_ip(text) {
         Some(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
-            vec!["must not be an IPv4-mapped IPv6 address".to_owned()]
+            vec![IP_MAPPED.to_owned()]
         }
         Some(_) => Vec::new(),
         None if without_zeroes().parse::<std::net::Ipv4Addr>().is_ok() => {
@@ -416,25 +421,29 @@ pub fn canonical_ip(name: &str, _prefix: bool) -> Vec<String> {
     }
 }
 
-/// CIDR blocks: no bits set beyond the prefix.
+/// CIDR blocks: unambiguous, and no bits set beyond the prefix.
 #[must_use]
 pub fn cidr(text: &str) -> Vec<String> {
     let Ok(net) = text.parse::<ipnet::IpNet>() else {
         return vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()];
     };
-    let prefix = text.rsplit('/').next().unwrap_or_default();
-    if prefix.len() > 1 && prefix.starts_with('0') {
-        return vec!["must not have leading 0s in IP or prefix length".to_owned()];
+    let host_bits = (net.addr() != net.network()).then_some(CIDR_HOST_BITS);
+    cidr_ambiguity(text).or(host_bits).map(str::to_owned).into_iter().collect()
+}
+
+/// Why programs may disagree on the meaning of a text that `ipnet` parses.
+pub(crate) fn cidr_ambiguity(text: &str) -> Option<&'static str> {
+    let (address, prefix) = text.split_once('/')?;
+    match parse_ip(address) {
+        Some(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => Some(CIDR_MAPPED),
+        Some(_) if prefix == "0" || !prefix.starts_with('0') => None,
+        _ => Some(CIDR_LEADING_ZEROS),
     }
-    match net.addr() {
-        IpAddr::V6(address) if address.to_ipv4_mapped().is_some() => {
-            vec!["must not have an IPv4-mapped IPv6 address".to_owned()]
-        }
-        _ if net.addr() != net.network() => {
-            vec!["must not have bits set beyond the prefix length".to_owned()]
-        }
-        _ => Vec::new(),
-    }
+}
+
+/// Whether a message is of `StrictIPCIDRValidation`, which stored objects may predate.
+pub(crate) fn is_strict_address_rule(message: &str) -> bool {
+    [IP_MAPPED, CIDR_MAPPED, CIDR_LEADING_ZEROS, CIDR_HOST_BITS].contains(&message)
 }
 
 #[cfg(test)]
@@ -507,6 +516,9 @@ mod tests {
         assert_eq!(canonical_ip("FE80:0::1", false), ["must be in canonical form (\"fe80::1\")"]);
         assert_eq!(canonical_ip("10.0.0", false), ip("10.0.0"));
         assert_eq!(cidr("10.0.0.0/8"), none);
+        assert_eq!(cidr("0.0.0.0/0"), none);
+        assert_eq!(cidr("010.0.0.0/8"), [CIDR_LEADING_ZEROS]);
+        assert_eq!(cidr("10.0.0.0/08"), [CIDR_LEADING_ZEROS]);
         assert_eq!(cidr("10.0.0.1/8"), ["must not have bits set beyond the prefix length"]);
         assert_eq!(cidr("10.0.0.1"), ["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]);
     }

@@ -8,6 +8,8 @@ use json_patch::jsonptr::Pointer;
 use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
 
+use crate::nesting::{self, MAX_DECODED_DEPTH};
+
 pub use strategic::strategic_merge;
 
 /// How deep a patch may nest.
@@ -56,6 +58,7 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     // Worked on beside the target: taking operations back is not always possible.
     let mut new = target.clone();
     let mut copied = 0;
+    let mut depth_bound = nesting::depth(&new);
     for (index, operation) in patch.0.iter().enumerate() {
         let added;
         let from_front = indices::from_front(&new, operation);
@@ -84,9 +87,39 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
                 _ => PatchError::DoesNotApply(error.to_string()),
             }
         })?;
+        // Measuring walks the whole value, so it waits until the estimate is well past the limit.
+        depth_bound = depth_after(operation, depth_bound);
+        if depth_bound > 2 * MAX_DECODED_DEPTH {
+            depth_bound = checked_depth(&new)?;
+        }
+    }
+    if depth_bound > MAX_DECODED_DEPTH {
+        checked_depth(&new)?;
     }
     *target = new;
     Ok(())
+}
+
+/// An upper bound on the depth of a value after an operation.
+fn depth_after(operation: &PatchOperation, before: usize) -> usize {
+    match operation {
+        PatchOperation::Add(add) => before.max(add.path.count() + nesting::depth(&add.value)),
+        PatchOperation::Replace(replace) => before.max(replace.path.count() + nesting::depth(&replace.value)),
+        PatchOperation::Copy(copy) => before + copy.path.count().saturating_sub(copy.from.count()),
+        PatchOperation::Move(moved) => before + moved.path.count().saturating_sub(moved.from.count()),
+        PatchOperation::Remove(_) | PatchOperation::Test(_) => before,
+    }
+}
+
+fn checked_depth(value: &Value) -> Result<usize, PatchError> {
+    let depth = nesting::depth(value);
+    if depth > MAX_DECODED_DEPTH {
+        let limit = nesting::MAX_STORED_DEPTH;
+        return Err(PatchError::Malformed(format!(
+            "the result exceeds the maximum nesting depth of {limit}"
+        )));
+    }
+    Ok(depth)
 }
 
 /// Whether a path names a member that the object there does not have.
@@ -181,6 +214,22 @@ mod tests {
         let patch = format!("[{}]", vec![again; 100].join(","));
         assert!(matches!(json_patch(&mut target, patch.as_bytes()), Err(PatchError::CopiesTooMuch(_))));
         assert_eq!(target, json!({"a": "x".repeat(1_000)}));
+    }
+
+    #[test]
+    fn no_operation_nests_without_bound() {
+        let nested = (0..100).fold(json!({}), |inner, _| json!({"a": inner}));
+        let add = |path: String| json!({"op": "add", "path": path, "value": nested});
+        let innermost = |hundreds: usize| "/a".repeat(100 * hundreds);
+        let copies = (0..8).map(|round| json!({"op": "copy", "from": "", "path": innermost(1 << round)}));
+        let adds = (1..100).map(|round| add(innermost(round)));
+        let moves = (1..100).flat_map(|round| {
+            [add("/b".to_owned()), json!({"op": "move", "from": "/b", "path": innermost(round)})]
+        });
+        for patch in [copies.collect::<Value>(), adds.collect(), moves.collect()] {
+            let error = json_patch(&mut nested.clone(), patch.to_string().as_bytes()).expect_err("too deep");
+            assert!(error.to_string().contains("nesting depth"), "{error}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The other way: from JSON to the Kubernetes protobuf encoding.
 
 use base64::Engine as _;
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use serde_json::{Map, Value};
 
 use super::{MAGIC, MAX_DEPTH, ProtobufError, SCHEMA, UNIONS};
@@ -192,7 +192,7 @@ impl Encoder<'_> {
                 put_bytes(out, number, &message);
             }
             (Shape::Time | Shape::MicroTime, Value::String(text)) => {
-                let time: Timestamp = text.parse().map_err(|_| unsupported())?;
+                let time = crate::time::parse_stored(text).ok_or_else(unsupported)?;
                 let mut message = Vec::with_capacity(16);
                 put_number(&mut message, 1, time.as_second());
                 put_number(&mut message, 2, time.subsec_nanosecond().into());
@@ -217,7 +217,9 @@ impl Encoder<'_> {
                 put_bytes(out, number, &message);
             }
             // Nothing inside a list is still an item.
-            (Shape::Struct(_), Value::Null) => put_bytes(out, number, &[]),
+            (Shape::Struct(_) | Shape::Bytes | Shape::Time | Shape::List(_), Value::Null) => {
+                put_bytes(out, number, &[])
+            }
             _ => return Err(unsupported()),
         }
         Ok(())

@@ -287,7 +287,12 @@ fn timestamp(
     format: fn(jiff::Timestamp) -> String,
     fraction: &str,
 ) -> Result<(), TypeMismatch> {
-    let Some(parsed) = time::parse(text) else {
+    let Some(parsed) = time::parse_stored(text) else {
+        if text.parse::<jiff::Timestamp>().is_ok() {
+            return Err(TypeMismatch(format!(
+                "parsing time {text:?}: year outside of range [0,9999] in UTC"
+            )));
+        }
         return Err(TypeMismatch(format!(
             "parsing time {text:?} as \"2006-01-02T15:04:05{fraction}Z07:00\": cannot parse {text:?} as \"2006\""
         )));

@@ -74,7 +74,7 @@ pub(super) fn ingress_update(part: Part<'_>, new: &Object, _old: &Object) -> Err
     for (index, one) in balancer.list("ingress").iter().enumerate() {
         let at = list.index(index);
         let (address, name) = (one.text("ip"), one.text("hostname"));
-        if !address.is_empty() && names::parse_ip(address).is_none() {
+        if !address.is_empty() {
             errors.invalid_all(&at.child("ip"), address, names::ip(address));
         }
         if !name.is_empty() {

@@ -98,13 +98,9 @@ fn block(block: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     }
 }
 
-/// Bits beyond the prefix are taken, as the field always took them.
 fn cidr(text: &str, path: &Path<'_>, errors: &mut ErrorList) -> Option<IpNet> {
-    let net = text.parse().ok();
-    if net.is_none() {
-        errors.invalid_all(path, text, names::cidr(text));
-    }
-    net
+    errors.invalid_all(path, text, names::cidr(text));
+    text.parse().ok()
 }
 
 #[cfg(test)]

@@ -115,6 +115,8 @@ fn interface_address(address: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     if text.parse::<ipnet::IpNet>().is_err() {
         let detail = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)";
         errors.invalid(path, text, detail);
+    } else if let Some(detail) = crate::names::cidr_ambiguity(text) {
+        errors.invalid(path, text, detail);
     }
 }
 

@@ -53,7 +53,7 @@ impl Strategy for DaemonSet {
         metadata::raise_generation(new, old);
         let before: i64 = old.annotation(TEMPLATE_GENERATION).and_then(|one| one.parse().ok()).unwrap_or(1);
         let template = |of: &Object| of.field("spec").field("template").clone();
-        let now = before + i64::from(!same(&template(new), &template(old)));
+        let now = i64::from(!same(&template(new), &template(old))).saturating_add(before);
         new.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], now.to_string());
     }
 

@@ -1,0 +1,51 @@
+//! Validation of updates, with ratcheting: an IP address or CIDR that was stored before validation
+//! became strict may stay, so that its object can still be changed and finalized.
+
+use api::{ErrorList, FieldError, Object};
+
+use crate::{Part, Strategy, names};
+
+/// The errors of an update, without those about addresses that `old` already has.
+#[must_use]
+pub fn validate_update(strategy: &dyn Strategy, part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
+    let validate = |object: &Object| {
+        let mut errors = if part == Part::Main { strategy.validate(object) } else { ErrorList::new() };
+        errors.extend(strategy.validate_update(part, object, old));
+        errors
+    };
+    let is_strict = |error: &FieldError| names::is_strict_address_rule(&error.detail);
+    let mut errors = validate(new);
+    if errors.iter().any(is_strict) {
+        let stored: Vec<_> = validate(old).into_iter().filter(is_strict).map(|error| error.value).collect();
+        errors.retain(|error| !is_strict(error) || !stored.contains(&error.value));
+    }
+    errors
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Catalogue;
+
+    fn policy(cidrs: &[&str]) -> Object {
+        let peers: Value = cidrs.iter().map(|cidr| json!({"ipBlock": {"cidr": cidr}})).collect();
+        Object::from_value(json!({"spec": {"podSelector": {}, "ingress": [{"from": peers}]}}))
+            .expect("an object")
+    }
+
+    #[test]
+    fn a_stored_ambiguous_cidr_may_stay_but_none_may_be_added() {
+        let catalogue = Catalogue::built_in();
+        let strategy =
+            &*catalogue.find("networking.k8s.io", "v1", "networkpolicies").expect("built in").strategy;
+        for cidr in ["010.0.0.0/8", "10.0.0.0/08", "10.0.0.1/8", "::ffff:10.0.0.0/104"] {
+            let old = policy(&[cidr]);
+            let errors = |new: &[&str]| validate_update(strategy, Part::Main, &policy(new), &old).len();
+            assert_eq!(strategy.validate(&old).len(), 1, "{cidr}");
+            assert_eq!(errors(&["192.0.2.0/24", cidr]), 0, "{cidr}");
+            assert_eq!(errors(&["011.0.0.0/8", cidr]), 1, "{cidr}");
+        }
+    }
+}
