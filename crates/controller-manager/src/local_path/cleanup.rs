@@ -14,6 +14,9 @@ use crate::{owners, pods};
 
 /// The label of a cleaning pod that names its volume.
 const VOLUME: &str = "corten.dev/volume";
+/// Names the directory to delete. The kubelet deletes it itself and never starts the container,
+/// which is there for older kubelets.
+const DELETE_DIRECTORY: &str = "corten.dev/delete-local-path";
 
 /// Whether a volume of ours is to be taken away.
 pub(super) fn is_due(volume: &PersistentVolume) -> bool {
@@ -83,6 +86,7 @@ fn cleaning_pod(volume: &PersistentVolume, image: &str) -> Option<v1::Pod> {
     let source = Volume { name: "volumes".to_owned(), host_path: Some(source), ..Volume::default() };
     let mut pod = cleaner(volume, pod_name(volume), container, source);
     pod.metadata.labels = Some([(VOLUME.to_owned(), owners::name(volume).to_owned())].into());
+    pod.metadata.annotations = Some([(DELETE_DIRECTORY.to_owned(), directory.to_owned())].into());
     pod.spec.get_or_insert_default().node_selector =
         Some([(HOST.to_owned(), host(volume)?.to_owned())].into());
     Some(pod)

@@ -100,6 +100,7 @@ fn a_released_volume_goes_after_its_directory() {
     let starts = released(None, true);
     let pod = created(&starts);
     assert_eq!(pod["metadata"]["name"], "clean-pvc-u1");
+    assert_eq!(pod["metadata"]["annotations"]["corten.dev/delete-local-path"], "pvc-u1_ns_data");
     assert_eq!(pod["spec"]["nodeSelector"], json!({"kubernetes.io/hostname": "host-1"}));
     assert_eq!(pod["spec"]["volumes"][0]["hostPath"]["path"], "/var/lib/volumes");
     assert_eq!(

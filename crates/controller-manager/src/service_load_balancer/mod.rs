@@ -63,8 +63,8 @@ pub fn start(context: &Context) -> Loop {
             if concerns { balanced(&by_service) } else { Vec::new() }
         })
         .mapped(&nodes, move |change| {
-            let matters =
-                change.old.map(|node| plan::concern(node)) != change.new.map(|node| plan::concern(node));
+            let facts = |node: &Arc<Node>| (plan::concern(node), plan::is_control_plane(node));
+            let matters = change.old.map(facts) != change.new.map(facts);
             if matters { balanced(&by_node) } else { Vec::new() }
         })
         .mapped(&slices, |change| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api::IntOrString;
 use api::types::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus};
 use client::events::reference;
 use reconcile::{Action, Plan};
@@ -11,6 +12,10 @@ use crate::{nodes, owners, service_pods, status};
 
 /// The label of nodes that are no load balancers.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+/// The default ports of the API server and the kubelet.
+const RESERVED_PORTS: [i32; 2] = [6443, 10_250];
+const DNS_PORT: i32 = 53;
 
 /// Whether a service is to have addresses from us.
 pub(super) fn is_ours(service: &Service) -> bool {
@@ -44,6 +49,42 @@ fn ports(service: &Service) -> BTreeSet<(String, i32)> {
     ports.map(|port| (protocol(&port.protocol), port.port)).collect()
 }
 
+/// Whether a node is a control plane, where cluster DNS listens.
+pub(super) fn is_control_plane(node: &Node) -> bool {
+    node.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(CONTROL_PLANE))
+}
+
+/// The port that the API servers listen on: the target of the Service `kubernetes`.
+fn api_server_port(observed: &Observed) -> Option<i32> {
+    let mut services = observed.others.iter().map(|service| &**service);
+    let api =
+        services.find(|one| (owners::namespace(*one), owners::name(*one)) == ("default", "kubernetes"))?;
+    match api.spec.as_ref()?.ports.as_ref()?.first()?.target_port {
+        Some(IntOrString::Int(port)) => Some(port),
+        _ => None,
+    }
+}
+
+/// A port of the Service that the cluster itself needs on this node.
+fn reserved_port(service: &Service, node: &Node, api_server: Option<i32>) -> Option<i32> {
+    let endpoints = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref());
+    let kubelet = endpoints.and_then(|endpoints| Some(endpoints.kubelet_endpoint.as_ref()?.port));
+    let is_reserved = |(protocol, port): &(String, i32)| match protocol.as_str() {
+        "TCP" | "UDP" if *port == DNS_PORT => is_control_plane(node),
+        "TCP" if Some(*port) == api_server && is_control_plane(node) => true,
+        "TCP" => RESERVED_PORTS.contains(port) || Some(*port) == kubelet,
+        _ => false,
+    };
+    ports(service).into_iter().find(is_reserved).map(|(_, port)| port)
+}
+
+/// A reserved port, if such ports leave no node for the Service.
+fn blocking_port(service: &Service, observed: &Observed) -> Option<i32> {
+    let api_server = api_server_port(observed);
+    let by_node = observed.nodes.iter().map(|node| reserved_port(service, node, api_server));
+    by_node.collect::<Option<Vec<i32>>>()?.pop()
+}
+
 /// The service that came first and has one of the ports already.
 fn rival(observed: &Observed) -> Option<&Service> {
     let service = &*observed.service;
@@ -53,7 +94,11 @@ fn rival(observed: &Observed) -> Option<&Service> {
     };
     let wanted = ports(service);
     let mut earlier = observed.others.iter().map(|other| &**other).filter(|other| is_ours(other));
-    earlier.find(|other| age(other) < age(service) && !ports(other).is_disjoint(&wanted))
+    earlier.find(|other| {
+        age(other) < age(service)
+            && !ports(other).is_disjoint(&wanted)
+            && blocking_port(other, observed).is_none()
+    })
 }
 
 /// The addresses of the nodes that forward for a service.
@@ -61,8 +106,11 @@ fn addresses(observed: &Observed) -> BTreeSet<String> {
     let service = &*observed.service;
     let local =
         service.spec.as_ref().and_then(|spec| spec.external_traffic_policy.as_deref()) == Some("Local");
+    let api_server = api_server_port(observed);
     let forwards = |node: &&std::sync::Arc<Node>| {
-        concern(node).0 && (!local || observed.serving.contains(owners::name(&***node)))
+        concern(node).0
+            && reserved_port(service, node, api_server).is_none()
+            && (!local || observed.serving.contains(owners::name(&***node)))
     };
     let all: Vec<(String, String)> =
         observed.nodes.iter().filter(forwards).flat_map(|node| concern(node).1).collect();
@@ -82,6 +130,10 @@ pub(super) fn plan(observed: &Observed) -> Plan {
     let mut wanted = BTreeSet::new();
     if is_ours(service) {
         match rival(observed) {
+            None if let Some(port) = blocking_port(service, observed) => {
+                let text = format!("port {port} is reserved for the API server, the kubelet or cluster DNS");
+                plan.actions.push(Action::warning(reference(service), "PortConflict", text));
+            }
             None => wanted = addresses(observed),
             Some(other) => {
                 let other = format!("{}/{}", owners::namespace(other), owners::name(other));

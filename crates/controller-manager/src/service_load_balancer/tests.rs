@@ -117,3 +117,27 @@ fn in_any_order_and_with_faults_a_service_has_the_addresses_of_the_nodes_there_a
     let addresses = ingress.as_array().into_iter().flatten().map(|one| one["ip"].clone());
     assert_eq!(addresses.collect::<Vec<_>>(), ["10.0.0.2", "10.0.0.3"]);
 }
+
+#[test]
+fn the_ports_of_the_cluster_are_never_taken() {
+    let role = json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}});
+    let nodes = [at("a", "10.0.0.1", role), at("b", "10.0.0.2", json!({}))];
+    let spec = json!({"type": "ClusterIP", "ports": [{"port": 443, "targetPort": 8443}]});
+    let api = service("kubernetes", json!({"metadata": {"namespace": "default"}, "spec": spec}));
+    for (protocol, port, node_count, expected) in [
+        ("TCP", 6443, 2, &[][..]),
+        ("TCP", 10_250, 2, &[]),
+        ("UDP", 53, 1, &[]),
+        ("UDP", 53, 2, &["10.0.0.2"]),
+        ("TCP", 8443, 2, &["10.0.0.2"]),
+        ("UDP", 6443, 2, &["10.0.0.1", "10.0.0.2"]),
+    ] {
+        let wanted = service("s", json!({"spec": {"ports": [{"port": port, "protocol": protocol}]}}));
+        let plan = plan_of(wanted, vec![api.clone()], nodes[..node_count].to_vec());
+        assert_eq!(told(&plan).unwrap_or_default(), expected, "{protocol} {port}");
+        assert_eq!(format!("{plan:?}").contains("PortConflict"), expected.is_empty());
+    }
+    let blocked = service("first", json!({"spec": {"ports": [{"port": 80}, {"port": 6443}]}}));
+    let plan = plan_of(service("s", json!({})), vec![blocked], nodes.to_vec());
+    assert!(told(&plan).is_some(), "a Service without an address holds no port");
+}
