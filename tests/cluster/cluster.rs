@@ -30,10 +30,15 @@ pub(crate) struct Cluster {
     name: String,
     port: u16,
     folder: tempfile::TempDir,
+    /// Further flags of `kubeadm dev up`.
+    pub(crate) flags: &'static [&'static str],
 }
 
-/// The folder of this build's binaries.
+/// The folder of the programs: `CORTEN_BIN`, or this build's.
 fn binaries() -> PathBuf {
+    if let Some(folder) = std::env::var_os("CORTEN_BIN") {
+        return workspace().join(folder);
+    }
     let own = std::env::current_exe().expect("own path");
     own.parent().and_then(Path::parent).expect("target folder").to_owned()
 }
@@ -43,21 +48,26 @@ pub(crate) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
+/// Writes a busybox image with this name.
+pub(crate) fn make_image(name: &str, archive: &Path) {
+    let made = Command::new(workspace().join("deploy/make-image"))
+        .arg(name)
+        .arg(archive)
+        .output()
+        .expect("run deploy/make-image");
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+}
+
 fn free_port() -> u16 {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("address").port()
 }
 
 impl Cluster {
-    pub(crate) fn start() -> Self {
+    pub(crate) fn start(flags: &'static [&'static str]) -> Self {
         let folder = tempfile::tempdir().expect("temporary folder");
-        let cluster = Self { name: format!("t{}", std::process::id()), port: free_port(), folder };
-        let archive = cluster.images().join("busybox.tar");
-        let made = Command::new(workspace().join("deploy/make-image"))
-            .args(["docker.io/library/busybox:latest".as_ref(), archive.as_os_str()])
-            .output()
-            .expect("run deploy/make-image");
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let cluster = Self { name: format!("t{}", std::process::id()), port: free_port(), folder, flags };
+        make_image("docker.io/library/busybox:latest", &cluster.images().join("busybox.tar"));
         cluster.up().expect("the cluster comes up");
         cluster
     }
@@ -66,15 +76,20 @@ impl Cluster {
         self.folder.path().join("images")
     }
 
-    fn state(&self) -> PathBuf {
+    pub(crate) fn state(&self) -> PathBuf {
         self.folder.path().join("state")
     }
 
-    fn dev(&self, verb: &str) -> Command {
+    pub(crate) fn dev(&self, verb: &str) -> Command {
         let mut command = Command::new(binaries().join("kubeadm"));
         command.args(["dev", verb, "--nodes", "2", "--name", &self.name]);
         command.args(["--port", &self.port.to_string()]);
         command.arg("--dir").arg(self.state()).arg("--image-archives").arg(self.images());
+        if verb == "up" {
+            command.args(self.flags);
+        }
+        // A proxy of this machine is out of the cluster's reach.
+        command.env("NO_PROXY", "*");
         command
     }
 
@@ -143,7 +158,7 @@ impl Cluster {
         let state = self.state().display().to_string();
         let name = self.name.clone();
         drop(self);
-        let mounts = std::fs::read_to_string("/proc/self/mounts").expect("mounts");
+        let mounts = std::fs::read_to_string("/proc/thread-self/mounts").expect("mounts");
         assert!(!mounts.contains(&state), "a mount is left: {mounts}");
         for entry in std::fs::read_dir("/proc").expect("/proc").flatten() {
             let line = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
@@ -219,6 +234,13 @@ impl Kubectl {
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr)
         ))
+    }
+
+    /// Runs a command with `-f` and a manifest.
+    pub(crate) fn with_file(&self, arguments: &[&str], manifest: &Value) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::with_suffix(".json").expect("temporary file");
+        std::fs::write(file.path(), manifest.to_string()).expect("write the manifest");
+        self.try_run(&[arguments, &["-f", file.path().to_str().expect("text")]].concat())
     }
 
     /// An object or a list.

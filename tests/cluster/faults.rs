@@ -145,9 +145,9 @@ pub(crate) fn the_api_server_is_killed_while_it_opens_its_store(cluster: &Cluste
     let kubectl = cluster.kubectl();
     let before = kubectl.get(&["deployments,services,jobs,pods"])["items"].as_array().map(Vec::len);
     let probe = Probe::start(&cluster.namespace("node2"), service_targets(&kubectl));
+    cluster.kill("kube-apiserver");
     for _ in 0..STARTS {
         let old = cluster.processes().get("kube-apiserver").copied();
-        cluster.kill("kube-apiserver");
         let mut up = cluster.begin_up();
         let killed = eventually("the API server is started", || {
             let new = cluster.processes().get("kube-apiserver").copied();

@@ -2,8 +2,7 @@
 //! brought up by `kubeadm dev`, used by our kubectl and, where there is one, by a
 //! stock kubectl, and hurt while an application serves. Needs root.
 //!
-//! One story, since a cluster is what costs here. Start reading in
-//! [`a_cluster_serves_through_every_fault`].
+//! Each test is one story, since a cluster is what costs here.
 
 #![allow(
     clippy::disallowed_methods,
@@ -14,18 +13,70 @@
 mod cluster;
 mod commands;
 mod faults;
+mod host;
+mod manifests;
+mod networking;
 mod probe;
+mod workloads;
 
 use cluster::Cluster;
+use host::TestHost;
+
+/// The clusters share a name, and two at once would starve each other.
+static ONE_CLUSTER: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 #[test]
 fn a_cluster_serves_through_every_fault() {
-    let cluster = Cluster::start();
+    let _turn = ONE_CLUSTER.lock();
+    let cluster = Cluster::start(&["--no-restart"]);
     commands::the_example_runs(&cluster);
     commands::the_example_answers(&cluster);
     commands::both_kubectls_work(&cluster);
     faults::each_daemon_is_killed_while_the_application_serves(&cluster);
     faults::the_api_server_is_killed_while_it_opens_its_store(&cluster);
     faults::pods_go_with_their_deployment(&cluster);
+    cluster.end();
+}
+
+/// `containerd-versions` repeats this one on other releases of containerd.
+#[test]
+fn a_cluster_works_on_an_ordinary_host() {
+    let _turn = ONE_CLUSTER.lock();
+    TestHost::run(|host| {
+        let before = host::network_state();
+        let mut cluster = Cluster::start(&["--outside-access"]);
+        networking::misconfigure_nodes(&cluster);
+        commands::the_example_runs(&cluster);
+        host.push_image(&cluster);
+        networking::pods_pull_images_and_reach_the_outside(&cluster);
+        networking::services_open_from_the_host(&cluster);
+        workloads::a_loaded_image_runs_under_the_host_name_of_its_node(&cluster);
+        workloads::a_volume_is_writable_private_and_deleted_without_an_image(&cluster);
+        cluster.flags = &[];
+        cluster.up().expect("the cluster is isolated again");
+        assert_eq!(host::network_state(), before);
+        cluster.flags = &["--outside-access"];
+        cluster.up().expect("the cluster is connected again");
+        cluster.end();
+        assert_eq!(host::network_state(), before);
+    });
+}
+
+#[test]
+fn three_control_planes_keep_objects_and_come_back() {
+    let _turn = ONE_CLUSTER.lock();
+    let mut cluster = Cluster::start(&["--control-planes=3", "--no-restart"]);
+    let kubectl = cluster.kubectl();
+    manifests::exports_can_be_restored(&kubectl);
+    manifests::a_failed_forced_replacement_keeps_the_object(&kubectl);
+    manifests::selectors_narrow_files(&kubectl);
+    manifests::dry_runs_and_descriptions_are_truthful(&kubectl);
+    for prefix in ["", "control2-", "control3-"] {
+        cluster.kill(&format!("{prefix}kube-apiserver"));
+    }
+    cluster.flags = &["--control-planes=3"];
+    cluster.up().expect("the API servers start together");
+    cluster.kill("kube-apiserver");
+    cluster::eventually("the supervisor restarts it", || kubectl.try_run(&["get", "configmap", "exported"]));
     cluster.end();
 }

@@ -1,0 +1,63 @@
+//! Images and volumes of a development cluster.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, Kubectl, eventually, make_image};
+
+const IMAGE: &str = "docker.io/library/loaded:1";
+
+pub(crate) fn a_loaded_image_runs_under_the_host_name_of_its_node(cluster: &Cluster) {
+    let archive = cluster.state().join("loaded.tar");
+    let load = || cluster.dev("load").arg(&archive).output().expect("run kubeadm");
+    std::fs::write(&archive, "no archive").expect("write");
+    assert!(!load().status.success());
+    make_image("loaded:1", &archive);
+    let loaded = load();
+    assert!(loaded.status.success(), "{loaded:?}");
+    let spec = json!({"nodeName": "node2", "hostNetwork": true, "containers": [{"command": ["hostname"]}]});
+    assert_eq!(run_to_completion(&cluster.kubectl(), "hostname", spec), "node2\n");
+}
+
+pub(crate) fn a_volume_is_writable_private_and_deleted_without_an_image(cluster: &Cluster) {
+    let kubectl = cluster.kubectl();
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
+    kubectl.with_file(&["create"], &claim).expect("created");
+    let spec = json!({
+        "securityContext": {"runAsUser": 999, "runAsGroup": 999},
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        "containers": [{"command": ["touch", "/data/row"], "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+    });
+    run_to_completion(&kubectl, "writer", spec);
+    let path = kubectl.run(&["get", "pv", "-o", "jsonpath={.items[0].spec.hostPath.path}"]);
+    let directory = Path::new(&path);
+    assert!(directory.join("row").exists());
+    let nobody_lists = |path: &Path| {
+        Command::new("ls").arg(path).uid(65_534).gid(65_534).output().expect("run ls").status.success()
+    };
+    assert!(nobody_lists(&cluster.state()));
+    assert!(!nobody_lists(directory) && !nobody_lists(&cluster.state().join("node1/kubelet/pods")));
+    kubectl.run(&["delete", "pod/writer", "pvc/data"]);
+    eventually("the volume and its cleanup Pod are deleted", || {
+        let left = kubectl.run(&["get", "pv,pods", "-n", "kube-system", "-o", "name"]);
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
+    assert!(!directory.exists());
+}
+
+/// Runs a Pod of one container on the loaded image, and returns its log.
+fn run_to_completion(kubectl: &Kubectl, name: &str, mut spec: Value) -> String {
+    spec["restartPolicy"] = "Never".into();
+    api::patch::merge_patch(
+        &mut spec["containers"][0],
+        json!({"name": "c", "image": IMAGE, "imagePullPolicy": "Never"}),
+    );
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
+    kubectl.with_file(&["create"], &pod).expect("created");
+    kubectl.run(&["wait", "pod", name, "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s"]);
+    kubectl.run(&["logs", name])
+}
