@@ -188,6 +188,11 @@ impl<K: Cached> Cache<K> {
         subscribers.push(Box::new(subscriber));
     }
 
+    /// Removes every subscriber. The cache keeps its objects and its watch.
+    pub fn unsubscribe_all(&self) {
+        self.subscribers.lock().clear();
+    }
+
     /// The revision up to which the copy is complete.
     #[must_use]
     pub fn revision(&self) -> u64 {

@@ -51,22 +51,42 @@ impl Election {
         now: impl Fn() -> Timestamp + Send + Sync + 'static,
     ) -> Leadership {
         let mut seen: Option<(Option<LeaseSpec>, Instant)> = None;
-        loop {
-            match self.try_take(client, &mut seen, now()).await {
-                Ok(true) => break,
+        let acquired = loop {
+            let started = Instant::now();
+            match self.try_until(started + self.renew_deadline, client, &mut seen, now()).await {
+                Ok(true) => break started,
                 Ok(false) => {}
                 Err(status) => {
                     tracing::warn!(lease = %self.name, error = %status, "cannot ask for leadership")
                 }
             }
             tokio::time::sleep(self.retry.mul_f64(rand::random_range(1.0..1.2))).await;
-        }
+        };
         tracing::info!(lease = %self.name, identity = %self.identity, "leading");
         let (stop, stopped) = oneshot::channel();
         let (lost, is_lost) = oneshot::channel();
         let client = client.clone();
-        let done = crate::spawn_task(async move { self.hold(&client, now, stopped, lost).await });
+        let done = crate::spawn_task(async move { self.hold(&client, now, acquired, stopped, lost).await });
         Leadership { stop: Some(stop), lost: is_lost, done }
+    }
+
+    async fn try_until(
+        &self,
+        deadline: Instant,
+        client: &Client,
+        seen: &mut Option<(Option<LeaseSpec>, Instant)>,
+        now: Timestamp,
+    ) -> Result<bool, Status> {
+        let attempt = tokio::time::timeout_at(deadline, self.try_take(client, seen, now)).await;
+        attempt.unwrap_or_else(|_| {
+            Err(Status::new(api::Reason::Timeout, "the API server did not answer in time"))
+        })
+    }
+
+    /// Time between successful renewals. They are most of an idle cluster's disk writes, so every
+    /// other one is skipped if that leaves over half of the deadline for retries.
+    fn renew_interval(&self) -> Duration {
+        if self.retry < self.renew_deadline / 4 { self.retry * 2 } else { self.retry }
     }
 
     async fn try_take(
@@ -103,7 +123,8 @@ impl Election {
         let transitions = spec.lease_transitions.unwrap_or(0);
         let ours = holder == self.identity;
         let since = if ours { spec.acquire_time.map_or(now, |time| time.0) } else { now };
-        lease.spec = Some(self.spec(now, since, if ours { transitions } else { transitions + 1 }));
+        lease.spec =
+            Some(self.spec(now, since, if ours { transitions } else { transitions.saturating_add(1) }));
         match client.update(&lease).await {
             Ok(_) => Ok(true),
             Err(status) if status.reason == api::Reason::Conflict => Ok(false),
@@ -126,35 +147,49 @@ impl Election {
         self,
         client: &Client,
         now: impl Fn() -> Timestamp,
-        mut stopped: oneshot::Receiver<()>,
+        acquired: Instant,
+        stopped: oneshot::Receiver<()>,
         lost: oneshot::Sender<()>,
     ) {
-        let mut renewed = Instant::now();
-        loop {
-            tokio::select! {
-                _ = &mut stopped => return self.release(client).await,
-                () = tokio::time::sleep(self.retry) => {}
-            }
-            let mut seen = None;
-            let renewal = self.try_take(client, &mut seen, now());
-            match tokio::time::timeout(self.renew_deadline, renewal).await {
-                Ok(Ok(true)) => renewed = Instant::now(),
-                Ok(Ok(false)) => tracing::warn!(lease = %self.name, "the lease was changed by another"),
-                Ok(Err(status)) => tracing::warn!(lease = %self.name, error = %status, "cannot renew"),
-                Err(_) => tracing::warn!(lease = %self.name, "renewing takes too long"),
-            }
-            if renewed.elapsed() >= self.renew_deadline {
-                tracing::error!(lease = %self.name, "leadership lost");
+        tokio::select! {
+            _ = stopped => self.release(client).await,
+            () = self.renew(client, now, acquired) => {
+                tracing::warn!(lease = %self.name, "leadership lost");
                 // Nobody listening means that nobody acts as leader.
                 let _ = lost.send(());
+            }
+        }
+    }
+
+    /// Renews until the Lease is lost. The deadline counts from when a renewal was sent, since other
+    /// candidates may see it before its response arrives here.
+    async fn renew(&self, client: &Client, now: impl Fn() -> Timestamp, mut renewed: Instant) {
+        let mut next = renewed + self.renew_interval();
+        loop {
+            let deadline = renewed + self.renew_deadline;
+            tokio::time::sleep_until(next.min(deadline)).await;
+            let started = Instant::now();
+            if started >= deadline {
                 return;
+            }
+            next = started + self.retry / 2;
+            let (mut seen, time) = (None, now());
+            match self.try_until(deadline, client, &mut seen, time).await {
+                Ok(true) => (renewed, next) = (started, started + self.renew_interval()),
+                Ok(false) => {
+                    let holder = seen.and_then(|(spec, _)| spec?.holder_identity);
+                    if holder.is_some_and(|holder| holder != self.identity) {
+                        return;
+                    }
+                }
+                Err(status) => tracing::warn!(lease = %self.name, error = %status, "cannot renew"),
             }
         }
     }
 
     /// Gives the lease up, so that another need not wait.
     async fn release(&self, client: &Client) {
-        let released = async {
+        let release = || async {
             let Some(mut lease) = client.find::<Lease>(&self.namespace, &self.name).await? else {
                 return Ok(());
             };
@@ -165,6 +200,13 @@ impl Election {
             spec.holder_identity = Some(String::new());
             spec.lease_duration_seconds = Some(1);
             client.update(&lease).await.map(drop)
+        };
+        let released = async {
+            match release().await {
+                // A renewal that was cancelled in flight has landed.
+                Err(Status { reason: api::Reason::Conflict, .. }) => release().await,
+                result => result,
+            }
         };
         match tokio::time::timeout(Duration::from_secs(2), released).await {
             Ok(Ok(())) => {}

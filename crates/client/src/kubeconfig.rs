@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 
 use crate::material::Material;
 use crate::route::Route;
-use crate::transport::{ClientFiles, grpc_channel_among};
+use crate::transport::{ClientFiles, Selection, channel};
 use crate::trust::Trust;
 
 /// Why a kubeconfig cannot be used.
@@ -439,7 +439,7 @@ impl Session {
     pub fn channel(&self) -> Result<Channel, InvalidUri> {
         let file = self.servers_file.clone();
         let others = move || file.as_deref().map(crate::servers::read).unwrap_or_default();
-        Ok(grpc_channel_among(self.server.parse()?, others, self.files(), self.route.clone()))
+        Ok(channel(self.server.parse()?, others, self.files(), self.route.clone(), Selection::Ready))
     }
 
     /// The session of a kubeconfig file's current context.

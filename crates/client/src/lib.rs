@@ -13,6 +13,7 @@ mod material;
 pub mod members;
 pub mod route;
 pub mod servers;
+mod status;
 mod transport;
 mod trust;
 pub mod verbs;

@@ -13,13 +13,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tower::ServiceExt as _;
 
 use crate::material::Material;
 use crate::route::Route;
 use crate::trust::Trust;
 
-/// Time to open a connection, TLS included.
-const CONNECT: Duration = Duration::from_secs(5);
+/// Time to open a connection, TLS included. A host that is down fails sooner, after [`DIAL`], and
+/// failover does not wait for either: see [`HEAD_START`].
+const CONNECT: Duration = Duration::from_secs(30);
+/// Time to find a ready API server among several; then any that accepts a connection is used.
+const READINESS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for the TCP handshake.
+const DIAL: Duration = Duration::from_secs(15);
 /// How long a server may take before the next one is tried beside it.
 const HEAD_START: Duration = Duration::from_millis(300);
 /// After so many seconds of silence the kernel asks whether the other side still lives. A host that
@@ -92,6 +98,26 @@ pub fn grpc_channel_among(
     files: ClientFiles,
     route: Route,
 ) -> Channel {
+    channel(first, others, files, route, Selection::Reachable)
+}
+
+/// How one of several servers is chosen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Selection {
+    /// The first that accepts a connection.
+    Reachable,
+    /// The first whose `/readyz` passes. An API server that loses its quorum closes its
+    /// connections, and this keeps its clients from coming back.
+    Ready,
+}
+
+pub(crate) fn channel(
+    first: Uri,
+    others: impl Fn() -> Vec<Uri> + Send + 'static,
+    files: ClientFiles,
+    route: Route,
+    selection: Selection,
+) -> Channel {
     let endpoint = Endpoint::from(first.clone())
         .http2_keep_alive_interval(Duration::from_secs(20))
         .keep_alive_timeout(Duration::from_secs(10))
@@ -100,12 +126,43 @@ pub fn grpc_channel_among(
         .initial_connection_window_size(8 << 20);
     let connector = tower::service_fn(move |_: Uri| {
         let mut servers = others();
+        // A list of one names the only API server, perhaps by another address than `first`.
+        let checks_readiness = selection == Selection::Ready && servers.len() > 1;
         servers.retain(|server| server.authority() != first.authority());
         servers.insert(0, first.clone());
         let (files, route) = (files.clone(), route.clone());
-        async move { connect_among(&servers, &files, &route).await.map(TokioIo::new) }
+        async move {
+            if checks_readiness && let Some(ready) = first_ready(&servers, &files, &route).await {
+                servers.swap(0, ready);
+            }
+            connect_among(&servers, &files, &route).await.map(TokioIo::new)
+        }
     });
     endpoint.connect_with_connector_lazy(connector)
+}
+
+/// The index of the first server to report ready.
+async fn first_ready(servers: &[Uri], files: &ClientFiles, route: &Route) -> Option<usize> {
+    let checks = servers.iter().enumerate().zip(0..).map(|((index, server), place)| {
+        Box::pin(async move {
+            tokio::time::sleep(HEAD_START * place).await;
+            check_ready(server.clone(), files.clone(), route.clone()).await.map(|()| index)
+        })
+    });
+    let ready = tokio::time::timeout(READINESS_TIMEOUT, futures::future::select_ok(checks)).await;
+    ready.ok()?.ok().map(|(index, _)| index)
+}
+
+async fn check_ready(server: Uri, files: ClientFiles, route: Route) -> std::io::Result<()> {
+    let mut stream = Some(TokioIo::new(connect(&server, &files, &route).await?));
+    let connector = tower::service_fn(move |_: Uri| {
+        std::future::ready(stream.take().ok_or_else(|| other("the connection was closed")))
+    });
+    let channel = Endpoint::from(server).connect_with_connector_lazy(connector);
+    let request = http::Request::get("/readyz").body(tonic::body::Body::empty()).map_err(other)?;
+    let status = channel.oneshot(request).await.map_err(other)?.status();
+    // 401 and 403 say nothing about readiness.
+    if status.is_server_error() { Err(other(status.to_string())) } else { Ok(()) }
 }
 
 /// Connects to the first that answers; there is at least one.
@@ -155,7 +212,10 @@ async fn connect(uri: &Uri, files: &ClientFiles, route: &Route) -> std::io::Resu
 async fn open(host: &str, port: u16, uri: &Uri, route: &Route) -> std::io::Result<TcpStream> {
     let connected = match route.by_proxy(uri).await {
         Some(connected) => connected.map_err(other),
-        None => TcpStream::connect((host, port)).await,
+        None => {
+            let dialled = tokio::time::timeout(DIAL, TcpStream::connect((host, port))).await;
+            dialled.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
+        }
     };
     let stream = connected
         .map_err(|error| std::io::Error::new(error.kind(), format!("connect to {host}:{port}: {error}")))?;

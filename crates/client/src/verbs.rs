@@ -7,7 +7,6 @@ use api::openapi::{Metadata, Resource};
 use api::{Object, Reason, Status, metav1};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tonic::Code;
 use tonic::codegen::InterceptedService;
 use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 use tonic::service::Interceptor;
@@ -19,6 +18,8 @@ use wire::verdicts::verdicts_client::VerdictsClient;
 
 use crate::kubeconfig::Session;
 use crate::material::Material;
+pub use crate::status::{of_grpc, to_grpc};
+use crate::watch::Relists;
 
 /// The largest message that is taken from the server: a page, an object, or an
 /// OpenAPI document.
@@ -31,6 +32,9 @@ pub struct Client {
     node: NodeClient<InterceptedService<Channel, Credentials>>,
     service: InterceptedService<Channel, Credentials>,
     manager: std::sync::Arc<str>,
+    channel: Channel,
+    token: Option<Material>,
+    pub(crate) relists: Relists,
 }
 
 /// Puts the bearer token on each request.
@@ -151,61 +155,6 @@ pub fn target<K: Resource>(namespace: &str, name: &str) -> Target {
     }
 }
 
-/// A Kubernetes status as a gRPC one.
-#[must_use]
-pub fn to_grpc(status: &Status) -> tonic::Status {
-    let code = match status.reason {
-        Reason::Unauthorized => Code::Unauthenticated,
-        Reason::Forbidden => Code::PermissionDenied,
-        Reason::NotFound => Code::NotFound,
-        Reason::AlreadyExists => Code::AlreadyExists,
-        Reason::Conflict => Code::Aborted,
-        Reason::Gone | Reason::Expired => Code::OutOfRange,
-        Reason::BadRequest | Reason::Invalid | Reason::NotAcceptable | Reason::UnsupportedMediaType => {
-            Code::InvalidArgument
-        }
-        Reason::RequestEntityTooLarge | Reason::TooManyRequests => Code::ResourceExhausted,
-        Reason::MethodNotAllowed => Code::Unimplemented,
-        Reason::Timeout => Code::DeadlineExceeded,
-        Reason::ServiceUnavailable | Reason::ServerTimeout => Code::Unavailable,
-        _ => Code::Internal,
-    };
-    // The details carry all; the message is for people who see only gRPC.
-    let message: String = status.message.chars().take(1024).collect();
-    tonic::Status::with_details(code, message, status.to_bytes().into())
-}
-
-/// The Kubernetes status inside a gRPC one; transport errors become what REST
-/// clients would see.
-#[must_use]
-pub fn of_grpc(status: &tonic::Status) -> Status {
-    if !status.details().is_empty()
-        && let Some(found) =
-            serde_json::from_slice(status.details()).ok().as_ref().and_then(Status::from_json)
-    {
-        return found;
-    }
-    let reason = match status.code() {
-        Code::Unauthenticated => Reason::Unauthorized,
-        Code::PermissionDenied => Reason::Forbidden,
-        Code::Unavailable => Reason::ServiceUnavailable,
-        Code::DeadlineExceeded | Code::Cancelled => Reason::Timeout,
-        Code::ResourceExhausted => Reason::TooManyRequests,
-        Code::Unimplemented => Reason::MethodNotAllowed,
-        _ => Reason::Unknown,
-    };
-    let mut message = status.message().to_owned();
-    let mut source = std::error::Error::source(status);
-    while let Some(error) = source {
-        let text = error.to_string();
-        if !message.contains(&text) {
-            message = format!("{message}: {text}");
-        }
-        source = error.source();
-    }
-    Status::new(reason, message)
-}
-
 fn failed(status: tonic::Status) -> Status {
     of_grpc(&status)
 }
@@ -246,8 +195,23 @@ impl Client {
             .max_encoding_message_size(MAX_MESSAGE);
         let node = NodeClient::with_interceptor(channel.clone(), credentials.clone())
             .max_decoding_message_size(MAX_MESSAGE);
-        let service = InterceptedService::new(channel, credentials);
-        Self { objects, node, service, manager: manager.into() }
+        let token = credentials.token.clone();
+        let service = InterceptedService::new(channel.clone(), credentials);
+        Self { objects, node, service, manager: manager.into(), channel, token, relists: Relists::new(1) }
+    }
+
+    /// A client on the same connection that impersonates `user`.
+    ///
+    /// # Errors
+    /// The name is not a valid header value.
+    pub fn impersonating(&self, user: &str) -> Result<Self, Status> {
+        let value = user.parse().map_err(|_| Status::bad_request(format!("cannot impersonate {user:?}")))?;
+        let impersonation = [(AsciiMetadataKey::from_static("impersonate-user"), value)].into();
+        let credentials = Credentials { token: self.token.clone(), impersonation };
+        Ok(Self {
+            relists: self.relists.clone(),
+            ..Self::over(self.channel.clone(), credentials, &self.manager)
+        })
     }
 
     /// The server's version, such as `v1.36.0`.
@@ -572,20 +536,4 @@ impl Client {
 
 fn validation(options: &WriteOptions) -> i32 {
     if options.strict { pb::FieldValidation::Strict.into() } else { pb::FieldValidation::Unset.into() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_status_survives_grpc() {
-        let status = Status::not_found("apps", "deployments", "web");
-        assert_eq!(of_grpc(&to_grpc(&status)), status);
-    }
-
-    #[test]
-    fn a_transport_error_becomes_unavailable() {
-        assert_eq!(of_grpc(&tonic::Status::unavailable("down")).reason, Reason::ServiceUnavailable);
-    }
 }

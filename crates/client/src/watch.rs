@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::{Reason, Status};
 use bytes::Bytes;
+use tokio::sync::{broadcast, mpsc};
 use wire::objects::watch_event::Type;
 use wire::objects::{Target, WatchRequest};
 
@@ -55,9 +56,47 @@ pub struct Watched {
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_secs(5);
 
+/// How long [`Client::relist`] waits for slow lists.
+const RELIST_TIMEOUT: Duration = Duration::from_secs(60);
+/// [`Client::relist`] stops waiting for an informer whose backoff has grown to this: its resource
+/// may belong to an aggregated API that is down.
+const RELIST_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Asks a client's informers to list again; each drops the sender it received when it is done.
+pub(crate) type Relists = broadcast::Sender<mpsc::Sender<()>>;
+
+impl Client {
+    /// Brings every informer of this client and its clones up to date, and waits for that. Cached
+    /// objects stay, and subscribers see only the differences.
+    pub async fn relist(&self) {
+        let (pending, mut done) = mpsc::channel(1);
+        // Without informers there is nothing to wait for.
+        drop(self.relists.send(pending));
+        if tokio::time::timeout(RELIST_TIMEOUT, done.recv()).await.is_err() {
+            tracing::warn!("some informers did not list in time");
+        }
+    }
+}
+
 /// Follows until `take` returns `false`, reporting every step in order. Errors
 /// are logged and retried for ever.
 pub async fn follow(client: &Client, watched: &Watched, mut take: impl FnMut(Step) -> bool) {
+    let mut relists = client.relists.subscribe();
+    let mut pending = None;
+    loop {
+        tokio::select! {
+            () = list_and_watch(client, watched, pending.take(), &mut take) => return,
+            request = relists.recv() => pending = request.ok(),
+        }
+    }
+}
+
+async fn list_and_watch(
+    client: &Client,
+    watched: &Watched,
+    mut pending: Option<mpsc::Sender<()>>,
+    take: &mut impl FnMut(Step) -> bool,
+) {
     let mut revision = None;
     let mut delay = FIRST_DELAY;
     loop {
@@ -65,7 +104,9 @@ pub async fn follow(client: &Client, watched: &Watched, mut take: impl FnMut(Ste
         let outcome = {
             let mut noted = |step: Step| {
                 progressed = true;
-                take(step)
+                let goes_on = take(step);
+                drop(pending.take());
+                goes_on
             };
             once(client, watched, &mut revision, &mut noted).await
         };
@@ -87,6 +128,9 @@ pub async fn follow(client: &Client, watched: &Watched, mut take: impl FnMut(Ste
                 // Spread the herd: between half and all of the delay.
                 tokio::time::sleep(delay.mul_f64(rand::random_range(0.5..1.0))).await;
                 delay = (delay * 2).min(LONGEST_DELAY);
+                if delay >= RELIST_BACKOFF {
+                    drop(pending.take());
+                }
             }
         }
     }
