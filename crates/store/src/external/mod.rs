@@ -16,7 +16,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::watch as latest;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use wire::etcd::etcdserverpb as pb;
@@ -40,8 +39,8 @@ struct Client {
     channel: Channel,
     /// The last compaction that this client heard of.
     compacted: Arc<AtomicU64>,
-    /// The newest revision that anybody was told: watches must get there.
-    told: latest::Sender<u64>,
+    /// The newest revision that this client heard of.
+    newest: Arc<AtomicU64>,
 }
 
 impl External {
@@ -55,7 +54,7 @@ impl External {
         history: Duration,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, StoreError> {
-        let client = Client { channel, compacted: Arc::default(), told: latest::Sender::new(0) };
+        let client = Client { channel, compacted: Arc::default(), newest: Arc::default() };
         client.revision().await?;
         let closed = CancellationToken::new();
         if !history.is_zero() {
@@ -102,11 +101,7 @@ impl Client {
             pb::RangeRequest { key: FIRST_KEY.into(), count_only: true, ..pb::RangeRequest::default() };
         let answer = self.kv().range(nothing).await.map_err(|status| self.explain(&status, 0, false))?;
         let revision = answer.into_inner().header.map_or(0, |header| unsigned(header.revision));
-        self.told.send_if_modified(|told| {
-            let is_news = revision > *told;
-            *told = revision.max(*told);
-            is_news
-        });
+        self.newest.fetch_max(revision, Ordering::Relaxed);
         Ok(revision)
     }
 
@@ -124,7 +119,7 @@ impl Client {
                 StoreError::Compacted { requested, compacted: self.compacted.load(Ordering::Relaxed) }
             }
             StoreError::FutureRevision { .. } => {
-                StoreError::FutureRevision { requested, current: *self.told.borrow() }
+                StoreError::FutureRevision { requested, current: self.newest.load(Ordering::Relaxed) }
             }
             error => error,
         }
@@ -204,7 +199,7 @@ impl Store for External {
         Box::pin(async move {
             let client = self.check_open()?;
             let stream = WatchClient::new(client.channel.clone()).max_decoding_message_size(usize::MAX);
-            watch::open(stream, client.told.subscribe(), request, self.closed.clone()).await
+            watch::open(stream, request, self.closed.clone()).await
         })
     }
 

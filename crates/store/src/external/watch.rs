@@ -1,31 +1,30 @@
 //! Watching an etcd cluster.
 //!
-//! etcd tells how far a watch is only with its changes, or when asked. Whoever reads consistently
-//! waits until a watch has come to the revision that the cluster confirmed; so when a revision was
-//! told that this watch has not reached, it asks.
+//! A consistent read waits until a watch has reached the store's revision, so a watch must report
+//! revisions that changed other keys too. etcd's progress notifications cannot be used for that: before
+//! 3.4.31 and 3.5.13 they overtake events. Every revision changes some key, so this watches all keys and
+//! filters them here, which also exposes any gap.
 
 use super::convert::{bounds, event, failed, signed, unsigned};
+use crate::types::in_range;
 use crate::{StoreError, WatchBatch, WatchRequest, WatchStream};
 use futures::{StreamExt as _, stream};
-use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use wire::etcd::etcdserverpb as pb;
 use wire::etcd::etcdserverpb::watch_client::WatchClient;
 use wire::etcd::etcdserverpb::watch_request::RequestUnion;
 
-/// How long to wait for changes before asking how far the watch is.
-const PATIENCE: Duration = Duration::from_millis(20);
-
 struct Watcher {
-    requests: mpsc::Sender<pb::WatchRequest>,
+    /// Keeps the request stream open.
+    _requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
-    told: watch::Receiver<u64>,
     closed: CancellationToken,
-    requested: u64,
+    request: WatchRequest,
     /// All changes up to here were delivered.
     reached: u64,
 }
@@ -33,11 +32,10 @@ struct Watcher {
 /// Begins to watch; returns when the cluster has taken note.
 pub(super) async fn open(
     mut client: WatchClient<Channel>,
-    told: watch::Receiver<u64>,
     request: WatchRequest,
     closed: CancellationToken,
 ) -> Result<WatchStream, StoreError> {
-    let (key, range_end) = bounds(&request.start, &request.end);
+    let (key, range_end) = bounds(&bytes::Bytes::new(), &bytes::Bytes::new());
     let create = pb::WatchCreateRequest {
         key,
         range_end,
@@ -49,13 +47,20 @@ pub(super) async fn open(
     let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     // The channel was just made and has room.
     let _ = requests.try_send(create);
-    let responses = client.watch(ReceiverStream::new(outgoing)).await;
+    let mut call = tonic::Request::new(ReceiverStream::new(outgoing));
+    // A member that loses its leader then ends the watch instead of falling silent.
+    call.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+    let responses = client.watch(call).await;
     let mut responses = responses.map_err(|status| failed(&status, false))?.into_inner();
     let created = responses.message().await.map_err(|status| failed(&status, false))?;
+    if let Some(refusal) = created.as_ref().filter(|created| created.canceled) {
+        return Err(ended(refusal, request.from_revision));
+    }
     let now = created.and_then(|created| created.header).map_or(0, |header| unsigned(header.revision));
     let from = request.from_revision;
-    let reached = if from == 0 { now } else { from - 1 };
-    let watcher = Watcher { requests, responses, told, closed, requested: from, reached };
+    // Revision 1 is the empty store and has no event.
+    let reached = if from == 0 { now } else { (from - 1).max(1) };
+    let watcher = Watcher { _requests: requests, responses, closed, request, reached };
     let batches = stream::unfold(Some(watcher), |watcher| async move {
         let mut watcher = watcher?;
         match watcher.next_batch().await {
@@ -73,43 +78,31 @@ impl Watcher {
             let response = tokio::select! {
                 () = closed.cancelled() => return Err(StoreError::Closed),
                 response = self.responses.message() => response.map_err(|status| failed(&status, false))?,
-                () = is_behind(&mut self.told, self.reached) => {
-                    let ask = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-                    let ask = pb::WatchRequest { request_union: Some(ask) };
-                    self.requests.send(ask).await.map_err(|_| StoreError::Closed)?;
-                    continue;
-                }
             };
             let response =
                 response.ok_or_else(|| StoreError::Unavailable("etcd ended the watch".to_owned()))?;
             if response.canceled {
-                return Err(self.ended(&response));
+                return Err(ended(&response, self.reached + 1));
             }
-            let events: Vec<_> = response.events.into_iter().filter_map(event).collect();
-            let revision = match events.last() {
-                Some(last) => last.kv.mod_revision,
-                None => response.header.map_or(0, |header| unsigned(header.revision)),
-            };
-            if revision > self.reached {
-                self.reached = revision;
-                return Ok(WatchBatch { events, revision });
+            let mut events: Vec<_> = response.events.into_iter().filter_map(event).collect();
+            let Some((first, last)) = events.first().zip(events.last()) else { continue };
+            if first.kv.mod_revision > self.reached + 1 {
+                // Compaction removed a deletion at its own revision.
+                return Err(StoreError::Compacted {
+                    requested: self.reached + 1,
+                    compacted: first.kv.mod_revision,
+                });
             }
-        }
-    }
-
-    fn ended(&self, response: &pb::WatchResponse) -> StoreError {
-        match unsigned(response.compact_revision) {
-            0 => StoreError::Unavailable(response.cancel_reason.clone()),
-            compacted => StoreError::Compacted { requested: self.requested.max(self.reached), compacted },
+            self.reached = last.kv.mod_revision;
+            events.retain(|event| in_range(&event.kv.key, &self.request.start, &self.request.end));
+            return Ok(WatchBatch { events, revision: self.reached });
         }
     }
 }
 
-/// Returns when a revision was told that a watch which is at `reached` did not reach in time.
-async fn is_behind(told: &mut watch::Receiver<u64>, reached: u64) {
-    if told.wait_for(|told| *told > reached).await.is_err() {
-        // Nobody tells anything any more.
-        std::future::pending::<()>().await;
+fn ended(response: &pb::WatchResponse, requested: u64) -> StoreError {
+    match unsigned(response.compact_revision) {
+        0 => StoreError::Unavailable(format!("etcd cancelled the watch: {}", response.cancel_reason)),
+        compacted => StoreError::Compacted { requested, compacted },
     }
-    tokio::time::sleep(PATIENCE).await;
 }
