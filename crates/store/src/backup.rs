@@ -8,13 +8,14 @@
 use crate::apply::saver::Save;
 use crate::codec::Write as _;
 use crate::disk::{CheckedReader, Disk, DiskFile, FileSystem};
-use crate::engine::{Batch, Engine, PARTS};
+use crate::engine::{Engine, Import, PARTS};
 use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::mvcc::{MEMBERS_KEY, META_KEY, Meta, Pointer, RECORD};
 use crate::snapshot::{self, Dumped, MAGIC};
 use crate::{Embedded, StoreError};
 use bytes::Bytes;
+use daemon::{Clock as _, SystemClock};
 use futures::{Stream, stream};
 use sha2::{Digest as _, Sha256};
 use std::io::Write as _;
@@ -28,7 +29,8 @@ const LENGTH: u64 = 8;
 /// How far a restored store's revisions are ahead: clients that saw what came after the backup
 /// must never take a new revision for one that they know.
 const AHEAD: u64 = 1_000_000_000;
-const RESTORE_BATCH: usize = 4 << 20;
+/// Bytes between two reports of progress.
+const PROGRESS_STEP: usize = 4 << 20;
 
 /// A backup that is ready to be read.
 pub struct Backup {
@@ -160,7 +162,7 @@ pub fn restore(
     let mut done = 0;
     let mut records = 0;
     let mut kept = None;
-    let mut batch = Batch::default();
+    let mut import = Import::new(&engine);
     let mut size = 0;
     while let Some((key, value)) = next(&mut reader)? {
         done += (key.len() + value.len() + 8) as u64;
@@ -173,20 +175,19 @@ pub fn restore(
         }
         records += u64::from(key[0] == RECORD);
         size += key.len() + value.len();
-        batch.put(&key, value);
-        if size >= RESTORE_BATCH {
-            engine.apply(std::mem::take(&mut batch))?;
+        import.add(&key, value)?;
+        if size >= PROGRESS_STEP {
             size = 0;
             progress(done, total);
         }
     }
     let meta = kept.ok_or_else(|| StoreError::corrupt(backup, "it does not say where it stands"))?;
-    let newest = meta.revision.max(revision) + AHEAD;
+    // The time of day keeps a second restore of the same backup ahead of the first.
+    let now = u64::try_from(SystemClock.now().as_millisecond()).unwrap_or(0);
+    let newest = (meta.revision.max(revision) + AHEAD).max(now);
     let scrubbed = meta.scrubbed;
     let meta = Meta { applied: 1, term: 1, revision: newest, compacted: newest, scrubbed, settled: newest };
-    batch.put(META_KEY, meta.encode());
-    engine.apply(batch)?;
-    engine.checkpoint()?;
+    import.finish(Some((META_KEY, meta.encode())))?;
     std::fs::remove_file(&snapshot).map_err(failed)?;
     progress(total, total);
     Ok(Restored { revision, records })
@@ -199,6 +200,9 @@ fn unwrap(backup: &Path, snapshot: &Path) -> Result<(), StoreError> {
     let damaged = || StoreError::corrupt(backup, "it is no whole backup");
     let mut file = std::fs::File::open(backup).map_err(failed)?;
     let length = file.metadata().map_err(failed)?.len();
+    let mut magic = [0; MAGIC.len()];
+    DiskFile::read_exact_at(&file, &mut magic, 0).map_err(|_| damaged())?;
+    StoreError::check_version(backup, &magic, MAGIC)?;
     let content = length.checked_sub(DIGEST).filter(|content| content % BLOCK == 0 && *content >= LENGTH);
     let mut left = content.ok_or_else(damaged)?;
     let mut output =
@@ -246,7 +250,7 @@ fn choose(disk: &Arc<dyn Disk>, snapshot: &Path, until: Until) -> Result<u64, St
     let mut meta = Meta::default();
     while let Some((key, value)) = next(&mut reader)? {
         if key == META_KEY {
-            meta = Meta::decode(value.into()).unwrap_or_default();
+            meta = Meta::read(value.into(), snapshot)?;
         } else if let Some(mark) = mark(&key, &value) {
             marks.push(mark);
         }

@@ -42,6 +42,9 @@ pub struct Config {
     ///
     /// [`Store::compact`]: crate::Store::compact
     pub history: Duration,
+    /// Bytes of history, before compression, above which the oldest revisions are compacted early.
+    /// Zero sets no limit; neither does a zero `history`.
+    pub history_max_size: u64,
     /// Bytes of pages that sled may cache. Its real use runs above this.
     pub page_cache: u64,
     /// Bytes of recent events that are kept in memory for watchers and reads.
@@ -57,7 +60,8 @@ pub struct Config {
     pub kept_entries: u64,
     /// Raft's unit of time: heartbeats are sent each tick, elections start after eight without.
     pub tick: Duration,
-    /// How often the state machine is made durable so that the raft log can be cut.
+    /// How often the state machine is made durable so that the raft log can be cut. A nearly idle
+    /// store waits 60 times as long.
     pub checkpoint_interval: Duration,
     /// How long a call waits for a leader or for its outcome.
     pub request_timeout: Duration,
@@ -80,6 +84,7 @@ impl Config {
             peers: Vec::new(),
             joins: false,
             history: Duration::from_secs(3600),
+            history_max_size: 256 << 20,
             page_cache: 128 << 20,
             recent_events: 16 << 20,
             recent_log: 4 << 20,
@@ -95,7 +100,7 @@ impl Config {
     }
 }
 
-fn measure_free_space(path: &Path) -> std::io::Result<u64> {
+pub(crate) fn measure_free_space(path: &Path) -> std::io::Result<u64> {
     let disk = nix::sys::statvfs::statvfs(path)?;
     Ok(disk.blocks_available() as u64 * disk.fragment_size() as u64)
 }

@@ -7,12 +7,13 @@
 use crate::StoreError;
 use std::fmt::Debug;
 use std::io::Result;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A place for files.
 pub(crate) trait Disk: Send + Sync + Debug {
-    /// Creates a directory and those above it, if they are missing.
+    /// Durably creates a private directory, and those above it, if they are missing.
     fn create_dir(&self, dir: &Path) -> Result<()>;
     /// The files in a directory, in any order.
     fn list(&self, dir: &Path) -> Result<Vec<PathBuf>>;
@@ -48,7 +49,11 @@ pub(crate) struct FileSystem;
 
 impl Disk for FileSystem {
     fn create_dir(&self, dir: &Path) -> Result<()> {
-        std::fs::create_dir_all(dir)
+        let dir = std::path::absolute(dir)?;
+        let missing = dir.ancestors().take_while(|dir| !dir.exists()).count();
+        dir.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        dir.ancestors().skip(1).take(missing).try_for_each(|parent| self.sync_dir(parent))
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<PathBuf>> {
@@ -56,8 +61,13 @@ impl Disk for FileSystem {
     }
 
     fn create(&self, path: &Path) -> Result<Box<dyn DiskFile>> {
-        let options =
-            std::fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path);
+        let options = std::fs::OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path);
         Ok(Box::new(options?))
     }
 

@@ -108,6 +108,20 @@ impl StoreError {
         Self::Io { action, path, source: Arc::new(source) }
     }
 
+    /// Names a file of a later release. This is not damage: the remedy is to upgrade.
+    pub(crate) fn newer_format(file: impl Into<PathBuf>, version: &str) -> Self {
+        let why = format!("it has format version {version}, which needs a newer release");
+        Self::io("open", file, std::io::Error::new(std::io::ErrorKind::Unsupported, why))
+    }
+
+    /// Fails if `found` is `magic` with a higher version in its last byte.
+    pub(crate) fn check_version(file: &std::path::Path, found: &[u8], magic: &[u8; 8]) -> Result<(), Self> {
+        if found.starts_with(&magic[..7]) && found > &magic[..] {
+            return Err(Self::newer_format(file, &found.escape_ascii().to_string()));
+        }
+        Ok(())
+    }
+
     /// Names a damaged file and what is wrong with it.
     pub(crate) fn corrupt(file: impl Into<PathBuf>, what: impl Into<String>) -> Self {
         Self::Corrupt { file: file.into(), what: what.into() }

@@ -14,6 +14,8 @@ pub(crate) struct Status {
     committed: AtomicU64,
     size: AtomicU64,
     log_begins: AtomicU64,
+    /// Iterations of the raft loop.
+    steps: AtomicU64,
     /// What the leader knows of each member: entries that it lacks, and whether it was heard lately.
     progress: Mutex<Vec<(MemberId, u64, bool)>>,
     /// This member is the only one, leads, and has applied everything that was acknowledged.
@@ -68,6 +70,7 @@ impl Status {
     number!(leader, set_leader);
     number!(term, set_term);
     number!(committed, set_committed);
+    number!(steps, set_steps);
     number!(size, set_size);
     number!(log_begins, set_log_begins);
 

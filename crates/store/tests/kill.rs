@@ -11,16 +11,21 @@ const KILLS: u32 = 50;
 const KILLS_WHILE_OPENING: u32 = 40;
 
 /// The example next to this test's binary.
-fn target() -> PathBuf {
+fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let build = test.parent().and_then(Path::parent).unwrap();
-    let target = build.join("examples").join("kill_target");
+    let target = build.join("examples").join(name);
     assert!(target.exists(), "cargo builds examples with tests: {}", target.display());
     target
 }
 
 fn start(dir: &Path, mode: &str) -> Child {
-    Command::new(target()).arg(dir).arg(mode).stdout(Stdio::piped()).spawn().expect("the target starts")
+    Command::new(example("kill_target"))
+        .arg(dir)
+        .arg(mode)
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the target starts")
 }
 
 async fn open(dir: &Path) -> Embedded {
@@ -102,4 +107,11 @@ async fn kills_while_opening_leave_a_store_that_opens() {
         let found = store.range(RangeRequest::key(key.clone())).await.unwrap();
         assert_eq!(found.count, 1, "{key} was acknowledged and is lost");
     }
+}
+
+/// `tests/power-cuts` runs many more.
+#[test]
+fn power_cuts_lose_nothing_acknowledged() {
+    let output = Command::new(example("power_cuts")).args(["10", "1"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }

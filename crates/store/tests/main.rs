@@ -13,5 +13,6 @@ mod faults;
 #[path = "../src/simulation/history.rs"]
 mod history;
 mod kill;
+mod limits;
 
 use store::{Event, EventKind, KeyValue, LeaseId};

@@ -27,6 +27,10 @@ const SILENT_TICKS: u32 = 30;
 impl Driver {
     pub(super) fn tick(&mut self, now: Instant) -> Result<(), StoreError> {
         let tick = self.parts.config.tick;
+        let late = now.saturating_duration_since(self.next_tick);
+        if late >= super::STALL {
+            tracing::warn!(?late, "the raft loop stalled: slow disk, overloaded host or paused process");
+        }
         while now >= self.next_tick {
             self.next_tick += tick;
             self.ticks += 1;
@@ -53,7 +57,8 @@ impl Driver {
             self.tell_progress();
             if self.is_leader() {
                 self.end_leases(now);
-                self.cut_history();
+                self.cut_history(MARKS_PER_WINDOW);
+                self.may_mark_early = !self.proposals.is_waiting();
             }
         }
         Ok(())
@@ -150,8 +155,15 @@ impl Driver {
         }
     }
 
-    /// Marks the time, and compacts what is older than the window.
-    fn cut_history(&mut self) {
+    /// Adds a mark that is half due to a write, so that it needs no sync of its own.
+    pub(super) fn mark_early(&mut self) {
+        if self.proposals.is_waiting() && std::mem::take(&mut self.may_mark_early) && self.is_leader() {
+            self.cut_history(MARKS_PER_WINDOW * 2);
+        }
+    }
+
+    /// Marks the time, and compacts what is older than the window or beyond the size limit.
+    fn cut_history(&mut self, marks_per_window: u32) {
         if self.parts.config.history.is_zero() {
             return;
         }
@@ -164,13 +176,18 @@ impl Driver {
             (marks.newest(), marks.revision_at(now.saturating_sub(window)))
         };
         let monotonic = self.now();
-        let step = window / u64::from(MARKS_PER_WINDOW);
+        let step = window / u64::from(marks_per_window);
         let is_due =
             newest.is_none_or(|(time, marked)| marked < revision && time.saturating_add(step) <= now);
         if is_due {
             self.propose_own(Command::Mark { unix_millis: now }, monotonic);
         }
-        if let Some(revision) = old.filter(|revision| *revision > compacted) {
+        // While there are writes, compaction by age shares the mark's log entry and its sync.
+        let has_step_passed = newest.is_none_or(|(time, _)| now.abs_diff(time) >= step);
+        let old = old.filter(|_| has_step_passed);
+        let oversize =
+            self.parts.shared.mvcc.history().compaction_for(self.parts.config.history_max_size, compacted);
+        if let Some(revision) = old.max(oversize).filter(|revision| *revision > compacted) {
             self.propose_own(Command::Compact { revision }, monotonic);
         }
     }

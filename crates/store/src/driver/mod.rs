@@ -54,6 +54,8 @@ use std::time::{Duration, Instant};
 
 /// The pause after which a full disk is tried again.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(100);
+/// A sync or a pause of the loop that takes this long is logged.
+const STALL: Duration = Duration::from_secs(1);
 
 /// What the driver is asked or told.
 #[derive(Debug)]
@@ -103,6 +105,8 @@ pub(crate) struct Driver {
     own_term_from: u64,
     next_tick: Instant,
     next_housekeeping: Instant,
+    /// Whether the next proposals may take a time mark along; once between housekeepings.
+    may_mark_early: bool,
     closing: Option<Instant>,
     /// When leadership was last handed over for want of room.
     made_way: Option<Instant>,
@@ -181,6 +185,7 @@ impl Driver {
             own_term_from: 0,
             next_tick: now + parts.config.tick,
             next_housekeeping: now,
+            may_mark_early: false,
             closing: None,
             made_way: None,
             full: None,
@@ -247,6 +252,7 @@ impl Driver {
 
     /// Takes what arrived, and does all that can be done now; false when closed.
     pub(crate) fn step(&mut self, inputs: &mut Vec<Input>) -> Result<bool, StoreError> {
+        self.parts.status.set_steps(self.parts.status.steps() + 1);
         if self.unwritten.is_some() && !self.turn()? {
             self.wait_for_room(inputs);
             return Ok(!self.is_closed(self.now()));
@@ -258,6 +264,7 @@ impl Driver {
         if now >= self.next_tick {
             self.tick(now)?;
         }
+        self.mark_early();
         self.propose(now);
         self.ask(now);
         while self.raw.has_ready() {
@@ -444,7 +451,10 @@ impl Driver {
             return Ok(true);
         }
         let start = self.now();
-        match self.raw.mut_store().append(&mut turn.entries, hard.as_ref()) {
+        // raft-rs omits a commit index that it reported in a light ready. It must reach the disk all the
+        // same: it keeps a restarted member from campaigning with an outdated membership.
+        let hard = hard.unwrap_or_else(|| self.raw.store().hard_state().clone());
+        match self.raw.mut_store().append(&mut turn.entries, Some(&hard)) {
             Err(StoreError::DiskFull { path }) => {
                 tracing::error!(path = %path.display(), "the disk is full, waiting for room");
                 return Ok(false);
@@ -453,6 +463,9 @@ impl Driver {
         }
         let took = self.now().saturating_duration_since(start);
         self.parts.metrics.flush_seconds.observe(took.as_secs_f64());
+        if took >= STALL {
+            tracing::warn!(?took, "writes stalled: slow fdatasync of the raft log");
+        }
         self.pace.note(took, self.parts.config.tick);
         Ok(true)
     }

@@ -272,6 +272,11 @@ impl Embedded {
         self.status.log_begins()
     }
 
+    /// Iterations of the raft loop so far. It grows at every tick unless the loop is blocked.
+    pub fn raft_steps(&self) -> u64 {
+        self.status.steps()
+    }
+
     /// How many keys exist.
     pub fn live_keys(&self) -> u64 {
         self.shared.read().as_ref().map_or(0, |shared| shared.mvcc.live_keys())
@@ -340,12 +345,19 @@ impl Embedded {
             return Err(StoreError::Unavailable("too many requests are waiting".to_owned()));
         }
         let (reply, answer) = oneshot::channel();
-        let proposal = Proposal { command, size, since: self.host.clock.monotonic(), reply: Some(reply) };
+        let since = self.host.clock.monotonic();
+        let proposal = Proposal { command, size, since, reply: Some(reply) };
         self.inbox.push(Input::Propose(proposal), size).map_err(|_| self.stopped())?;
         match self.patiently(answer).await {
             Ok(Some(outcome)) => Ok(outcome),
             // A thread that ended may have written it before.
-            Ok(None) | Err(StoreError::Closed) => Err(StoreError::OutcomeUnknown),
+            Err(StoreError::Closed) => Err(StoreError::OutcomeUnknown),
+            Ok(None) | Err(StoreError::OutcomeUnknown) => {
+                let MemberStatus { leader, committed, applied, .. } = self.status();
+                let waited = self.host.clock.monotonic().saturating_duration_since(since);
+                tracing::warn!(?waited, leader, committed, applied, "a write stalled and timed out");
+                Err(StoreError::OutcomeUnknown)
+            }
             Err(error) => Err(error),
         }
     }

@@ -85,6 +85,7 @@ pub(super) fn open_files(config: &Config, host: &Host) -> Result<Opened, StoreEr
         recover(config, host, &mut log, (&engine, meta))?;
         let removed = host.disk.remove(&recovery);
         removed.map_err(|source| StoreError::io("remove", &recovery, source))?;
+        crate::disk::sync_dir(&*host.disk, dir)?;
     }
     let (index, history) = (Some(index_file(dir)), dir.join("history"));
     let files = Files { disk: host.disk.clone(), engine: state, history, index };
@@ -126,8 +127,7 @@ fn open_state(config: &Config, host: &Host, log: &Log, engine: &Engine) -> Resul
     let state = dir.join("state");
     let begins = log.begins();
     let mut meta = match engine.get(META_KEY)? {
-        Some(data) => Meta::decode(data)
-            .ok_or_else(|| StoreError::corrupt(&state, "the position of the state is unreadable"))?,
+        Some(data) => Meta::read(data, &state)?,
         None => nothing(),
     };
     let file = snapshot::file(dir, begins);

@@ -1,6 +1,6 @@
 //! The small interface to sled: get, scan, atomic batch, checkpoint.
 //!
-//! sled moves values above a quarter of a segment to files of their own, which it never syncs, and
+//! sled moves pages above a quarter of a segment to blob files, which it never syncs, and
 //! large segments make large bursts of writing that the raft log has to wait for. So segments are
 //! small here and large values are split: the record then holds a mark and the number of parts,
 //! and the parts have keys of their own. A value's first byte is below [`SPLIT`].
@@ -10,16 +10,21 @@
 //! behind the log's end. That is all that a [`Tree`] promises: sled keeps it, and so does the tree
 //! that simulations use.
 
+mod import;
+mod repack;
 mod sled_tree;
+mod write_through;
 
 use crate::StoreError;
 use bytes::Bytes;
+pub(crate) use import::Import;
 pub(crate) use sled_tree::SledTree;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The largest part of a value, well below a quarter of a segment.
-const PART: usize = 64 << 10;
+/// The largest part of a value. A page of sled has up to 17 values, or 20 after a merge, and must stay
+/// below 128 KiB. Parts of any size are read.
+const PART: usize = 5 << 10;
 /// The first byte of a record whose value is split.
 const SPLIT: u8 = 0x80;
 /// The prefix of the keys of parts.
@@ -55,10 +60,14 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Sets a key that is set once, or whose values are short. A value that was read as it is kept comes
-    /// to be kept so again.
+    /// Bytes of keys and values.
+    pub(crate) fn size(&self) -> usize {
+        self.changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum()
+    }
+
+    /// Sets a key. Only the records of revisions are split: they alone are large, and set once.
     pub(crate) fn put(&mut self, key: &[u8], value: Vec<u8>) {
-        if value.len() <= PART {
+        if value.len() <= PART || key.first() != Some(&crate::mvcc::RECORD) {
             self.changes.push((key.to_vec(), Some(value)));
             return;
         }
@@ -79,7 +88,7 @@ impl Batch {
 
     /// Removes a key and the parts of its value.
     pub(crate) fn delete_whole(&mut self, engine: &Engine, key: &[u8]) -> Result<(), StoreError> {
-        let parts = engine.tree.get(key)?.as_ref().map_or(0, split_parts);
+        let parts = engine.tree.get(key)?.as_deref().map_or(0, split_parts);
         for part in 0..parts {
             self.changes.push((part_key(key, part), None));
         }
@@ -97,7 +106,7 @@ fn part_key(key: &[u8], part: u32) -> Vec<u8> {
 }
 
 /// In how many parts the value of a record is kept; 0 if it is whole.
-fn split_parts(record: &Bytes) -> u32 {
+fn split_parts(record: &[u8]) -> u32 {
     match record.split_first() {
         Some((&SPLIT, count)) => count.try_into().map_or(0, u32::from_le_bytes),
         _ => 0,
@@ -119,32 +128,39 @@ impl Engine {
 
     /// Opens or creates a sled database in `path`. Blocks; waits a while for a dying process's lock.
     pub(crate) fn open(path: &Path, cache: u64) -> Result<Self, StoreError> {
+        repack::open(path, cache)
+    }
+
+    fn open_unchanged(path: &Path, cache: u64) -> Result<Self, StoreError> {
         Ok(Self::new(Arc::new(SledTree::open(path, cache)?), path))
     }
 
     /// The value of a key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.tree.get(key)? {
-            Some(record) => self.whole(key, record).map(Some),
+            Some(record) => self.whole(key, record),
             None => Ok(None),
         }
     }
 
-    /// Joins a value that is kept in parts.
-    fn whole(&self, key: &[u8], record: Bytes) -> Result<Bytes, StoreError> {
+    /// Joins a value that is kept in parts; `None` if compaction removes it meanwhile.
+    fn whole(&self, key: &[u8], record: Bytes) -> Result<Option<Bytes>, StoreError> {
         let parts = split_parts(&record);
         if parts == 0 {
-            return Ok(record);
+            return Ok(Some(record));
         }
         let mut value = Vec::with_capacity(parts as usize * PART);
-        for part in 0..parts {
-            let part = self
-                .tree
-                .get(&part_key(key, part))?
-                .ok_or_else(|| StoreError::corrupt(self.path.join("db"), "a part of a value is missing"))?;
-            value.extend_from_slice(&part);
+        let mut stored = self.tree.range(&part_key(key, 0), &part_key(key, parts));
+        for _ in 0..parts {
+            match stored.next().transpose()? {
+                Some((_, part)) => value.extend_from_slice(&part),
+                None if self.tree.get(key)?.is_none() => return Ok(None),
+                None => {
+                    return Err(StoreError::corrupt(self.path.join("db"), "a part of a value is missing"));
+                }
+            }
         }
-        Ok(value.into())
+        Ok(Some(value.into()))
     }
 
     /// Keys and values in `start..end`, ascending.
@@ -154,10 +170,9 @@ impl Engine {
         end: &[u8],
     ) -> impl Iterator<Item = Result<(Bytes, Bytes), StoreError>> + use<> {
         let engine = self.clone();
-        self.scan_raw(start, end).map(move |item| {
-            let (key, record) = item?;
-            let value = engine.whole(&key, record)?;
-            Ok((key, value))
+        self.scan_raw(start, end).filter_map(move |item| {
+            item.and_then(|(key, record)| Ok(engine.whole(&key, record)?.map(|value| (key, value))))
+                .transpose()
         })
     }
 

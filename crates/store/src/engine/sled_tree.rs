@@ -1,10 +1,10 @@
 //! sled as a [`Tree`].
 //!
-//! Its own flush does not sync the disk, so a checkpoint syncs its file through a descriptor of
-//! its own.
+//! sled syncs too little by itself: see [`super::write_through`] for its log, and [`sync_side_files`].
 
 use super::{Changes, Records, Tree};
 use crate::StoreError;
+use crate::disk::{Disk as _, FileSystem};
 use bytes::Bytes;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -36,8 +36,7 @@ impl Drop for SledTree {
 impl SledTree {
     /// Opens or creates the database in `path`. Blocks; waits a while for a dying process's lock.
     pub(crate) fn open(path: &Path, cache: u64) -> Result<Self, StoreError> {
-        std::fs::create_dir_all(path)
-            .map_err(|source| StoreError::io("create the directory", path, source))?;
+        FileSystem.create_dir(path).map_err(|source| StoreError::io("create the directory", path, source))?;
         remove_unfinished_snapshots(path)?;
         let config = sled::Config::new()
             .path(path)
@@ -55,6 +54,9 @@ impl SledTree {
                 Err(error) => return Err(store_error("open", path, error)),
             }
         };
+        super::write_through::enable(&tree, &path.join("db"))
+            .and_then(|()| sync_side_files(path))
+            .map_err(|source| StoreError::io("enable synchronous writes in", path, source))?;
         Ok(Self { tree, path: path.to_owned(), has_failed: AtomicBool::new(false) })
     }
 
@@ -91,10 +93,7 @@ impl Tree for SledTree {
 
     fn checkpoint(&self) -> Result<(), StoreError> {
         self.tree.flush().map_err(|error| self.failed("flush", error))?;
-        let file = self.path.join("db");
-        File::open(&file)
-            .and_then(|database| database.sync_data())
-            .map_err(|source| StoreError::io("sync", file, source))
+        sync_blobs(&self.path).map_err(|source| StoreError::io("sync the blobs of", &self.path, source))
     }
 
     fn size_on_disk(&self) -> u64 {
@@ -104,6 +103,25 @@ impl Tree for SledTree {
     fn clear(&self) -> Result<(), StoreError> {
         self.tree.clear().map_err(|error| self.failed("clear", error))
     }
+}
+
+/// sled syncs neither its configuration file nor the directory in which it renames its snapshot.
+fn sync_side_files(path: &Path) -> std::io::Result<()> {
+    File::open(path.join("conf"))?.sync_all()?;
+    File::open(path)?.sync_all()
+}
+
+/// There are blobs only in a database that could not be repacked yet.
+fn sync_blobs(path: &Path) -> std::io::Result<()> {
+    let dir = path.join("blobs");
+    let blobs = FileSystem.list(&dir)?;
+    for blob in &blobs {
+        match File::open(blob) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            file => file?.sync_data()?,
+        }
+    }
+    if blobs.is_empty() { Ok(()) } else { FileSystem.sync_dir(&dir) }
 }
 
 /// A process killed while sled writes its recovery snapshot leaves a file that sled takes for

@@ -44,8 +44,11 @@ impl Log {
             log.segments.push_back(segment);
             log.replay_segment(at + 1 == sequences.len())?;
         }
-        if log.segments.is_empty() {
-            check_free(&log.options)?;
+        match log.segments.back() {
+            // A killed process may have left its last frame in the page cache only, and raft takes
+            // whatever it finds here for durable.
+            Some(last) => last.sync().and_then(|()| crate::disk::sync_dir(&*disk, &log.options.dir))?,
+            None => check_free(&log.options)?,
         }
         if log.segments.is_empty() {
             log.open_segment(log.base, None)?;

@@ -115,6 +115,7 @@ impl Segment {
         let word =
             |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("eight bytes are eight bytes"));
         let stored = u32::from_le_bytes(head[32..36].try_into().expect("four bytes"));
+        StoreError::check_version(&path, &head[0..8], MAGIC)?;
         let is_plain = &head[0..8] == PLAIN;
         let is_known = is_plain || &head[0..8] == MAGIC;
         if !is_known || stored != crc32fast::hash(&head[0..32]) || word(8) != sequence {
@@ -260,7 +261,7 @@ impl Segment {
         self.sync()
     }
 
-    fn sync(&self) -> Result<(), StoreError> {
+    pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.file.sync().map_err(|source| StoreError::io("sync the log segment", &self.path, source))
     }
 

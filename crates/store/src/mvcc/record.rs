@@ -136,6 +136,14 @@ impl Meta {
         data
     }
 
+    /// Decodes what `file` holds, and tells a newer format from damage.
+    pub(crate) fn read(data: Bytes, file: &Path) -> Result<Self, StoreError> {
+        if let Some(form) = data.first().filter(|form| **form > IN_FILES) {
+            return Err(StoreError::newer_format(file, &form.to_string()));
+        }
+        Self::decode(data).ok_or_else(|| StoreError::corrupt(file, "the position of the state is unreadable"))
+    }
+
     pub(crate) fn decode(data: Bytes) -> Option<Self> {
         let mut reader = Reader::new(data);
         let form = reader.u8().filter(|form| [WHOLE, IN_FILES].contains(form))?;

@@ -15,7 +15,7 @@ mod source;
 use crate::StoreError;
 use crate::codec::{Reader, Write};
 use crate::disk::{CheckedReader, Disk, sync_dir};
-use crate::engine::{Batch, Engine};
+use crate::engine::{Batch, Engine, Import};
 use crate::members::Members;
 use crate::mvcc::{META_KEY, Meta};
 use bytes::Bytes;
@@ -26,7 +26,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) const MAGIC: &[u8; 8] = b"CORTNSN1";
-const RESTORE_BATCH: usize = 4 << 20;
 
 /// What raft carries of a snapshot: where to get it, and what the receiver must know before.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +91,9 @@ fn remove(disk: &dyn Disk, data_dir: &Path, prefixes: &[&str]) -> Result<(), Sto
 pub(crate) fn restore(engine: &Engine, disk: &Arc<dyn Disk>, file: &Path) -> Result<Meta, StoreError> {
     let mut reader = CheckedReader::open(disk, file)?;
     let damaged = || StoreError::corrupt(file, "it is no snapshot");
-    if reader.take(MAGIC.len())? != MAGIC {
+    let magic = reader.take(MAGIC.len())?;
+    StoreError::check_version(file, &magic, MAGIC)?;
+    if magic != MAGIC {
         return Err(damaged());
     }
     let mut removal = Batch::default();
@@ -101,8 +102,7 @@ pub(crate) fn restore(engine: &Engine, disk: &Arc<dyn Disk>, file: &Path) -> Res
     engine.checkpoint()?;
     engine.clear()?;
     let mut meta = None;
-    let mut batch = Batch::default();
-    let mut size = 0;
+    let mut import = Import::new(engine);
     loop {
         let key = reader.bytes()?;
         if key.is_empty() {
@@ -113,18 +113,11 @@ pub(crate) fn restore(engine: &Engine, disk: &Arc<dyn Disk>, file: &Path) -> Res
             meta = Some(value);
             continue;
         }
-        size += key.len() + value.len();
-        batch.put(&key, value);
-        if size >= RESTORE_BATCH {
-            engine.apply(std::mem::take(&mut batch))?;
-            size = 0;
-        }
+        import.add(&key, value)?;
     }
     let meta = meta.ok_or_else(damaged)?;
-    batch.put(META_KEY, meta.clone());
-    engine.apply(batch)?;
-    engine.checkpoint()?;
-    Meta::decode(meta.into()).ok_or_else(damaged)
+    import.finish(Some((META_KEY, meta.clone())))?;
+    Meta::read(meta.into(), file)
 }
 
 /// Gives a gathered snapshot its final name, durably.

@@ -19,9 +19,9 @@ pub(super) enum Cleaning {
 }
 
 impl Saver {
-    /// What the last compaction gave up and is still there.
-    pub(super) fn next_cleaning(&self) -> Option<Cleaning> {
-        let (history, compacted) = (self.parts.shared.mvcc.history(), self.durable.compacted);
+    /// What a compaction at `compacted` gives up and is still there.
+    pub(super) fn next_cleaning(&self, compacted: u64) -> Option<Cleaning> {
+        let history = self.parts.shared.mvcc.history();
         let to = compacted.min(self.durable.settled);
         if self.meta.scrubbed < to {
             return Some(Cleaning::Engine { next: Pointer::first_of(self.meta.scrubbed), to });
@@ -36,13 +36,15 @@ impl Saver {
             // It begins again after the next checkpoint.
             return Ok(());
         }
-        self.is_dirty = true;
+        (self.is_dirty, self.frees_space) = (true, true);
         match cleaning {
             Cleaning::Engine { next, to } => self.clean_engine(next, to),
             Cleaning::File(mut settling) => {
                 let (engine, history) = (&self.parts.engine, self.parts.shared.mvcc.history());
                 if settling.step(history, engine)? {
                     (self.meta.settled, self.meta.scrubbed) = (settling.to, settling.to);
+                    // At once: at one file per interval, a backlog would never shrink under load.
+                    self.checkpoint()?;
                 } else {
                     self.cleaning = Some(Cleaning::File(settling));
                 }

@@ -15,7 +15,7 @@ use crate::engine::{Batch, Engine};
 use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
-use crate::mvcc::{Appender, Change, Changes, META_KEY, Meta, PendingIndex};
+use crate::mvcc::{Appender, Change, Changes, MEMBERS_KEY, META_KEY, Meta, PendingIndex};
 use crate::snapshot::{self, Dumped};
 use crate::status::Status;
 use crate::transport::{Letter, Transport};
@@ -38,6 +38,11 @@ const INDEX_PAUSE: Duration = Duration::from_secs(15);
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(100);
 /// With less room on the disk the engine is left alone: it does not get over a write that fails.
 const ENGINE_ROOM: u64 = 8 << 20;
+/// A checkpoint rewrites several pages however little has changed, and the raft log has those changes
+/// already. So a nearly idle store waits this many intervals ...
+const IDLE_INTERVALS: u32 = 60;
+/// ... unless its changes amount to this fraction of a history file.
+const IDLE_FRACTION: u64 = 16;
 
 /// One change for the disk.
 #[derive(Debug)]
@@ -122,6 +127,10 @@ pub(crate) struct Saver {
     others: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Whether something came since the last checkpoint.
     is_dirty: bool,
+    /// The bytes that came since then.
+    dirty_bytes: u64,
+    /// Whether a clean-up waits for the next checkpoint.
+    frees_space: bool,
     last_checkpoint: Instant,
     cleaning: Option<Cleaning>,
     snapshots: Snapshots,
@@ -145,6 +154,8 @@ impl Saver {
             unsaved: VecDeque::new(),
             others: BTreeMap::new(),
             is_dirty: false,
+            dirty_bytes: 0,
+            frees_space: false,
             last_checkpoint: now,
             cleaning: None,
             snapshots: Snapshots::default(),
@@ -152,7 +163,8 @@ impl Saver {
             pending_index: None,
             last_index: now,
         };
-        saver.cleaning = saver.next_cleaning();
+        saver.cleaning = saver.next_cleaning(meta.compacted);
+        saver.report_size();
         saver
     }
 
@@ -241,7 +253,12 @@ impl Saver {
     }
 
     fn until_checkpoint(&self, now: Instant) -> Duration {
-        self.parts.checkpoint_interval.saturating_sub(now.saturating_duration_since(self.last_checkpoint))
+        let is_idle = self.dirty_bytes < self.parts.history_file_size / IDLE_FRACTION
+            && !self.frees_space
+            && !self.others.contains_key(MEMBERS_KEY);
+        let interval =
+            self.parts.checkpoint_interval.saturating_mul(if is_idle { IDLE_INTERVALS } else { 1 });
+        interval.saturating_sub(now.saturating_duration_since(self.last_checkpoint))
     }
 
     /// Makes durable what came so far; false if the disk has no room for that.
@@ -264,7 +281,7 @@ impl Saver {
         batch.put(META_KEY, self.meta.encode());
         self.parts.engine.apply(batch)?;
         self.parts.engine.checkpoint()?;
-        self.is_dirty = false;
+        (self.is_dirty, self.dirty_bytes, self.frees_space) = (false, 0, false);
         self.durable = self.meta;
         let (mvcc, history) = (&self.parts.shared.mvcc, self.parts.shared.mvcc.history());
         mvcc.saved(self.durable.revision);
@@ -272,12 +289,18 @@ impl Saver {
             history.forget(self.durable.settled)?;
         }
         if self.cleaning.is_none() {
-            self.cleaning = self.next_cleaning();
+            self.cleaning = self.next_cleaning(self.durable.compacted);
         }
         self.parts.metrics.checkpoint_seconds.observe((self.now() - start).as_secs_f64());
         self.parts.status.set_durable(self.durable.applied);
-        self.parts.status.set_size(self.parts.engine.size_on_disk() + history.size_on_disk());
+        self.report_size();
         Ok(true)
+    }
+
+    fn report_size(&self) {
+        self.parts
+            .status
+            .set_size(self.parts.engine.size_on_disk() + self.parts.shared.mvcc.history().size_on_disk());
     }
 
     /// Whether the engine may write.
@@ -346,6 +369,10 @@ impl Saver {
                 Saved::Put(key, value) => drop(self.others.insert(key, Some(value))),
                 Saved::Delete(key) => drop(self.others.insert(key, None)),
             }
+        }
+        self.dirty_bytes += weight as u64;
+        if batch.meta.compacted > self.meta.compacted {
+            self.frees_space |= self.next_cleaning(batch.meta.compacted).is_some();
         }
         self.meta = Meta { scrubbed: self.meta.scrubbed, settled: self.meta.settled, ..batch.meta };
         self.is_dirty = true;

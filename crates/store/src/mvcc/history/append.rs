@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// A block is closed when it has so many bytes. A read takes a whole block; larger ones shrink better.
 const BLOCK: usize = 32 << 10;
+/// Records that compress better than this end their file early, as only whole files are removed.
+const MOST_COMPRESSION: u64 = 8;
 
 /// The only one who adds to the files.
 pub(crate) struct Appender {
@@ -28,6 +30,7 @@ pub(crate) struct Appender {
 struct Open {
     file: Arc<HistoryFile>,
     end: u64,
+    uncompressed: u64,
     is_synced: bool,
     /// Whether its name is durable.
     is_known: bool,
@@ -77,7 +80,7 @@ impl Appender {
             sync_dir(&*self.history.disk, &self.history.dir)?;
             open.is_known = true;
         }
-        if open.end >= self.file_size {
+        if open.end.max(open.uncompressed / MOST_COMPRESSION) >= self.file_size {
             self.file = None;
         }
         Ok(())
@@ -94,6 +97,7 @@ impl Appender {
     fn write_first(&mut self) -> Result<(), StoreError> {
         let Some(builder) = self.blocks.front() else { return Ok(()) };
         let (first, last) = builder.revisions();
+        let size = builder.size();
         let bytes = builder.seal(&mut self.compress);
         let open = match &mut self.file {
             Some(open) => open,
@@ -106,10 +110,11 @@ impl Appender {
             return Err(StoreError::io("write", &file.path, source));
         }
         open.end += bytes.len() as u64;
+        open.uncompressed += size as u64;
         open.is_synced = false;
         self.written = last;
         self.blocks.pop_front();
-        let block = Block { file, position, length: bytes.len(), first, last };
+        let block = Block { file, position, length: bytes.len(), size, first, last };
         self.history.state.write().blocks.push_back(block);
         Ok(())
     }
@@ -118,5 +123,11 @@ impl Appender {
 fn create(history: &History, first: u64) -> Result<Open, StoreError> {
     let path = history.dir.join(file_name(first));
     let file = history.disk.create(&path).map_err(|source| StoreError::io("create", &path, source))?;
-    Ok(Open { file: Arc::new(HistoryFile { path, file }), end: 0, is_synced: false, is_known: false })
+    Ok(Open {
+        file: Arc::new(HistoryFile { path, file }),
+        end: 0,
+        uncompressed: 0,
+        is_synced: false,
+        is_known: false,
+    })
 }

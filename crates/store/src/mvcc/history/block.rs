@@ -20,7 +20,7 @@ pub(super) struct Header {
     /// The length of the whole block.
     pub(super) length: usize,
     /// The length of its records.
-    size: usize,
+    pub(super) size: usize,
     /// The first and the last revision that it has.
     pub(super) first: u64,
     pub(super) last: u64,

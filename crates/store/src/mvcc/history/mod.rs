@@ -49,6 +49,8 @@ struct Block {
     file: Arc<HistoryFile>,
     position: u64,
     length: usize,
+    /// The bytes of its records, uncompressed.
+    size: usize,
     /// The first and the last revision that it has; a revision is never in two blocks.
     first: u64,
     last: u64,
@@ -97,6 +99,23 @@ impl History {
     /// The bytes of the files.
     pub(crate) fn size_on_disk(&self) -> u64 {
         self.state.read().blocks.iter().map(|block| block.length as u64).sum()
+    }
+
+    /// The revision to compact at if the records after `compacted` exceed `limit` bytes. It leaves three
+    /// quarters of the limit, so that compactions are not back to back.
+    pub(crate) fn compaction_for(&self, limit: u64, compacted: u64) -> Option<u64> {
+        let state = self.state.read();
+        let (mut size, mut cut) = (0, None);
+        for block in state.blocks.iter().rev().take_while(|block| limit > 0 && block.last > compacted) {
+            size += block.size as u64;
+            if size > limit / 4 * 3 {
+                cut.get_or_insert(block.last);
+            }
+            if size > limit {
+                return cut;
+            }
+        }
+        None
     }
 
     /// A record, if it is here.
@@ -202,7 +221,14 @@ fn read_blocks(
             return Err(StoreError::corrupt(&file.path, what));
         };
         let (length, first, last) = (header.length, header.first, header.last);
-        blocks.push_back(Block { file: file.clone(), position: position as u64, length, first, last });
+        blocks.push_back(Block {
+            file: file.clone(),
+            position: position as u64,
+            length,
+            size: header.size,
+            first,
+            last,
+        });
         position += length;
         next = last + 1;
     }

@@ -6,6 +6,9 @@ use crate::engine::{Batch, Engine};
 use crate::mvcc::record::{Change, Pointer};
 use std::collections::BTreeSet;
 
+/// Bytes of changes that are gathered for one batch, since each batch costs a synchronous write.
+const BATCH: usize = 256 << 10;
+
 /// A file on its way to the engine. It is read from its end: so whatever replaced a record is seen before
 /// the record.
 pub(crate) struct Settling {
@@ -17,6 +20,8 @@ pub(crate) struct Settling {
     settled: u64,
     /// Records of the file that were replaced in it.
     replaced: BTreeSet<Pointer>,
+    /// Changes that the engine does not have yet.
+    batch: Batch,
 }
 
 impl Settling {
@@ -25,14 +30,20 @@ impl Settling {
     pub(crate) fn begin(history: &History, compacted: u64) -> Option<Self> {
         let blocks = history.passed(compacted)?;
         let to = blocks.last()?.last;
-        Some(Self { blocks, to, settled: history.settled(), replaced: BTreeSet::new() })
+        Some(Self {
+            blocks,
+            to,
+            settled: history.settled(),
+            replaced: BTreeSet::new(),
+            batch: Batch::default(),
+        })
     }
 
     /// Moves one block; true when the file is done. It is removed by [`History::forget`], once it is
     /// durable that the engine has everything up to [`Settling::to`].
     pub(crate) fn step(&mut self, history: &History, engine: &Engine) -> Result<bool, StoreError> {
         let Some(next) = self.blocks.pop() else { return Ok(true) };
-        let mut batch = Batch::default();
+        let batch = &mut self.batch;
         let records: Vec<_> = block::split(&history.read(&next)?).collect();
         for (at, record) in records.into_iter().rev() {
             let change = Change::decode(at, record.clone(), &next.file.path)?;
@@ -48,7 +59,9 @@ impl Settling {
                 batch.put(&at.engine_key(), record.into());
             }
         }
-        engine.apply(batch)?;
+        if self.blocks.is_empty() || batch.size() >= BATCH {
+            engine.apply(std::mem::take(batch))?;
+        }
         Ok(self.blocks.is_empty())
     }
 }
