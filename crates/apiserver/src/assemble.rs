@@ -135,6 +135,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     if let Some(flow) = &flow {
         flow::start(flow, &gate, shell.shutdown.clone()).await?;
     }
+    persistence.maintain(&cache, flags, shell, &doorway);
     doorway.open(front);
     Ok(Running { address, serving, store: persistence.store(), audit })
 }

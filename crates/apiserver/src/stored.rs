@@ -103,6 +103,11 @@ pub(crate) fn is_stored(value: &[u8]) -> bool {
     Layout::of(value).is_ok()
 }
 
+/// The format version of a value, if this release does not know it.
+pub(crate) fn unknown_format(value: &[u8]) -> Option<u8> {
+    value.first().copied().filter(|format| ![FORMAT, STALE].contains(format))
+}
+
 /// Marks a stored value as one to be written anew.
 pub(crate) fn mark_stale(value: &mut [u8]) {
     if let Some(first) = value.first_mut().filter(|first| **first == FORMAT) {
@@ -399,7 +404,8 @@ pub fn store_failed(error: &StoreError) -> Status {
         }
         StoreError::OutcomeUnknown => Status::new(
             api::Reason::Timeout,
-            "the leader changed while the change was under way: it may or may not have happened",
+            "the write stalled: the store did not commit it in time (slow disk, overloaded host or \
+             lost quorum); it may still take effect",
         ),
         StoreError::DiskFull { .. } | StoreError::Corrupt { .. } | StoreError::Unreadable { .. } => {
             Status::internal(error)

@@ -9,10 +9,13 @@ mod change;
 mod follow;
 mod resource;
 mod rounds;
+#[cfg(test)]
+mod tests;
 mod topics;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use store::{Store, StoreError};
@@ -30,11 +33,27 @@ pub struct WatchCache {
     store: Arc<dyn Store>,
     resources: RwLock<HashMap<String, Arc<Resource>>>,
     revision: latest::Sender<u64>,
+    /// Counts the batches, pages and retries of the task that follows the store.
+    steps: AtomicU64,
 }
 
 impl WatchCache {
     fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, resources: RwLock::default(), revision: latest::Sender::new(0) }
+        Self {
+            store,
+            resources: RwLock::default(),
+            revision: latest::Sender::new(0),
+            steps: AtomicU64::new(0),
+        }
+    }
+
+    /// A counter that stands still only while the cache is idle or stuck.
+    pub(crate) fn steps(&self) -> u64 {
+        self.steps.load(Ordering::Relaxed)
+    }
+
+    fn count_step(&self) {
+        self.steps.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The objects of a stored resource, by its group and plural name.
@@ -117,20 +136,4 @@ fn split(key: &str) -> Option<(&str, &str)> {
     let resource_end = after_root[group_end + 1..].find('/')?;
     let at = ROOT.len() + group_end + 1 + resource_end + 1;
     Some(key.split_at(at))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_split_where_they_were_joined() {
-        assert_eq!(split(&key("", "pods", "n", "p")), Some(("/registry/core/pods/", "n/p")));
-        assert_eq!(
-            split(&key("apps", "deployments", "n", "d")),
-            Some(("/registry/apps/deployments/", "n/d"))
-        );
-        assert_eq!(split(&key("", "nodes", "", "w")), Some(("/registry/core/nodes/", "w")));
-        assert_eq!(split("/other/x"), None);
-    }
 }

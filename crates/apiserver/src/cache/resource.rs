@@ -19,9 +19,11 @@ const REMEMBERED: usize = 16_384;
 /// Bytes of JSON that those may hold together.
 const REMEMBERED_BYTES: usize = 64 << 20;
 
+/// By `namespace/name`, or `name` for cluster-scoped objects.
+pub(super) type Objects = BTreeMap<Box<str>, Arc<Stored>>;
+
 struct State {
-    /// By `namespace/name`, or `name` for cluster-scoped objects.
-    objects: BTreeMap<Box<str>, Arc<Stored>>,
+    objects: Objects,
     /// Bytes of JSON of all of them.
     held: usize,
     changes: VecDeque<Arc<Change>>,
@@ -96,7 +98,7 @@ impl Resource {
         };
         let everything = selected.labels.is_everything() && selected.fields.is_everything();
         let mut found = Vec::with_capacity(if limit > 0 {
-            limit
+            limit.min(state.objects.len())
         } else if scope.is_empty() {
             state.objects.len()
         } else {
@@ -219,9 +221,16 @@ impl Resource {
         }
     }
 
-    /// Puts an object that was there before the remembered past.
-    pub(super) fn load(&self, rest: &str, object: Arc<Stored>) {
-        self.state.write().insert(rest, &object);
+    /// Replaces the content with a list taken at `revision`. Watches from before it expire.
+    pub(super) fn replace(&self, objects: Objects, revision: u64) {
+        let mut state = self.state.write();
+        state.held = objects.values().map(|object| object.json.len()).sum();
+        state.objects = objects;
+        state.changes.clear();
+        state.bytes = 0;
+        state.complete_after = revision;
+        self.touched.lock().extend(state.topics.expire(revision));
+        self.last.store(revision, Ordering::Release);
     }
 
     /// Tells those who watch of the changes up to a revision.
@@ -363,7 +372,7 @@ mod tests {
     fn pages() {
         let resource = Resource::new(0);
         for name in ["a", "b", "c"] {
-            resource.load(&format!("n/{name}"), stored(name, "x", 1));
+            resource.put(&format!("n/{name}"), stored(name, "x", 1));
         }
         let names =
             |found: Vec<Arc<Stored>>| found.iter().map(|object| object.name().to_owned()).collect::<Vec<_>>();
@@ -372,6 +381,9 @@ mod tests {
         assert_eq!((names(page), remaining), (vec!["a".to_owned(), "b".to_owned()], Some(1)));
         let (page, remaining) = resource.list(&everything, 2, Some("n/b"));
         assert_eq!((names(page), remaining), (vec!["c".to_owned()], Some(0)));
+        for limit in [1_000_000_000_000, usize::MAX] {
+            assert_eq!(names(resource.list(&everything, limit, None).0), ["a", "b", "c"]);
+        }
         let one = Selected {
             namespace: "n".into(),
             fields: FieldSelector::parse("metadata.name=b").expect("valid"),

@@ -65,6 +65,15 @@ impl Topics {
         self.all.entry(topic).or_insert_with(made).changed.subscribe()
     }
 
+    /// Forgets all changes up to `revision`, and returns the watchers to wake.
+    pub(super) fn expire(&mut self, revision: u64) -> impl Iterator<Item = latest::Sender<u64>> {
+        self.all.values_mut().map(move |topic| {
+            topic.revisions.clear();
+            topic.complete_after = revision;
+            topic.changed.clone()
+        })
+    }
+
     /// Notes a change; gives those to be woken for it.
     pub(super) fn touch(&mut self, change: &Change) -> Vec<latest::Sender<u64>> {
         let revision = change.object.revision;

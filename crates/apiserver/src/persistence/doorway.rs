@@ -19,7 +19,8 @@ use tokio::sync::watch;
 use tower_service::Service as _;
 use wire::raft::raft_transport_server::RaftTransportServer;
 
-use super::MEMBERS;
+use super::health::StoreHealth;
+use super::{EtcdServices, MEMBERS};
 use crate::authn::is_certified_for;
 use crate::body::Answer;
 use crate::front::Front;
@@ -35,18 +36,29 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct Doorway {
     members: OnceLock<RaftTransportServer<RaftService>>,
     front: watch::Sender<Option<Arc<Front>>>,
+    health: OnceLock<Arc<StoreHealth>>,
     shutdown: Shutdown,
 }
 
 impl Doorway {
     pub(crate) fn new(shutdown: Shutdown) -> Arc<Self> {
-        Arc::new(Self { members: OnceLock::new(), front: watch::Sender::new(None), shutdown })
+        Arc::new(Self {
+            members: OnceLock::new(),
+            front: watch::Sender::new(None),
+            health: OnceLock::new(),
+            shutdown,
+        })
     }
 
     /// Lets members of the store in.
     pub(super) fn serve_members(&self, service: RaftTransportServer<RaftService>) {
         // There is one store.
         let _ = self.members.set(service);
+    }
+
+    /// Refuses API requests whenever `health` says so.
+    pub(super) fn guard_with(&self, health: Arc<StoreHealth>) {
+        self.health.get_or_init(|| health);
     }
 
     /// Lets everybody in.
@@ -91,8 +103,26 @@ fn refused(status: &Status) -> Response<Answer> {
     to_grpc(status).into_http::<tonic::body::Body>().map(|body| body.map_err(Into::into).boxed_unsync())
 }
 
-fn starting() -> Response<Answer> {
-    let status = Status::unavailable("the API server is starting");
+/// Whether a path is served without a quorum: what an operator needs to diagnose and recover.
+fn works_without_quorum(path: &str) -> bool {
+    let first = path.split('/').nth(1).unwrap_or_default();
+    ["livez", "readyz", "healthz", "metrics", "version"].contains(&first)
+        || EtcdServices::is_administration(path)
+}
+
+fn is_watch(uri: &http::Uri) -> bool {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    uri.path().ends_with("/Watch")
+        || uri.path().contains("/watch/")
+        || parameters.any(|one| one.starts_with("watch="))
+}
+
+/// A 503 in the protocol of the request.
+fn unavailable(request: &http::HeaderMap, status: &Status) -> Response<Answer> {
+    let content_type = request.get(http::header::CONTENT_TYPE);
+    if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+        return refused(status);
+    }
     let body = http_body_util::Full::new(bytes::Bytes::from(status.to_bytes()));
     let mut response = Response::new(body.map_err(|never| match never {}).boxed_unsync());
     *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
@@ -110,10 +140,18 @@ impl Service for Doorway {
         if request.uri().path().starts_with(RAFT) {
             return Box::pin(self.member(request, &peer)).await;
         }
-        match tokio::time::timeout(PATIENCE, self.standing()).await {
-            // On the heap: a request is deep enough on the stack.
-            Ok(Some(front)) => Box::pin(front.answer(request, peer)).await,
-            _ => starting(),
+        let patience = if request.uri().path() == "/readyz" { Duration::ZERO } else { PATIENCE };
+        let Ok(Some(front)) = tokio::time::timeout(patience, self.standing()).await else {
+            peer.drain();
+            return unavailable(request.headers(), &Status::unavailable("the API server is starting"));
+        };
+        if let Some(health) = self.health.get()
+            && !works_without_quorum(request.uri().path())
+            && let Err(status) = health.admit(&peer, is_watch(request.uri())).await
+        {
+            return unavailable(request.headers(), &status);
         }
+        // On the heap: a request is deep enough on the stack.
+        Box::pin(front.answer(request, peer)).await
     }
 }

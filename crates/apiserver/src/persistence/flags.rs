@@ -2,12 +2,16 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use client::{ClientFiles, Material, Route, Trust, grpc_channel_among};
 use http::Uri;
 use tonic::transport::{Channel, Endpoint};
+
+/// Interval and timeout of keepalive pings to etcd, which allows one every five seconds.
+const ETCD_PING: Duration = Duration::from_secs(10);
 
 /// Flags about the store.
 #[derive(Clone, Debug, Default, Args)]
@@ -46,6 +50,31 @@ pub struct StoreFlags {
     /// Key of that certificate, PEM.
     #[arg(long, value_name = "FILE", requires = "etcd_certfile")]
     pub etcd_keyfile: Option<PathBuf>,
+    /// Prefix of all keys in the external etcd [default: /registry].
+    #[arg(long, value_name = "PREFIX", value_parser = etcd_prefix, requires = "etcd_servers")]
+    pub etcd_prefix: Option<String>,
+    /// How long an Event is kept after its last update; 0 keeps Events for ever.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::durations::duration)]
+    pub event_ttl: Duration,
+    /// Size limit of the embedded store's history, before compression; 0 for no limit. Older revisions
+    /// are compacted even if they are within --history.
+    #[arg(long, value_name = "QUANTITY", default_value = "256Mi", value_parser = history_size)]
+    pub history_max_size: u64,
+}
+
+/// Normalizes to one leading slash and no trailing one.
+fn etcd_prefix(text: &str) -> Result<String, String> {
+    match text.trim_matches('/') {
+        "" => Err("must be a path such as /corten".to_owned()),
+        path => Ok(format!("/{path}")),
+    }
+}
+
+fn history_size(text: &str) -> Result<u64, String> {
+    let bytes = text.parse::<api::Quantity>().ok().and_then(|size| u64::try_from(size.units()).ok());
+    bytes
+        .filter(|bytes| *bytes == 0 || *bytes >= 1 << 20)
+        .ok_or_else(|| "must be 0, or a quantity of at least 1Mi".to_owned())
 }
 
 impl StoreFlags {
@@ -56,7 +85,15 @@ impl StoreFlags {
     pub(super) fn etcd_channel(&self) -> anyhow::Result<Channel> {
         if self.etcd_servers.iter().all(|server| server.starts_with("http://")) {
             let endpoints = self.etcd_servers.iter().map(|server| {
-                Endpoint::from_shared(server.clone()).with_context(|| format!("--etcd-servers {server:?}"))
+                // Without pings, a watch on a host that vanished would wait for ever.
+                Endpoint::from_shared(server.clone())
+                    .map(|endpoint| {
+                        endpoint
+                            .connect_timeout(ETCD_PING)
+                            .http2_keep_alive_interval(ETCD_PING)
+                            .keep_alive_timeout(ETCD_PING)
+                    })
+                    .with_context(|| format!("--etcd-servers {server:?}"))
             });
             return Ok(Channel::balance_list(endpoints.collect::<anyhow::Result<Vec<_>>>()?.into_iter()));
         }

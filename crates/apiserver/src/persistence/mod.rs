@@ -6,9 +6,12 @@
 mod alarms;
 mod doorway;
 mod etcd;
+mod event_ttl;
 pub mod flags;
+mod health;
 mod history;
 mod join;
+mod prefixed;
 mod restore;
 
 use std::net::SocketAddr;
@@ -26,6 +29,7 @@ use tokio::net::TcpListener;
 use wire::raft::raft_transport_server::RaftTransportServer;
 
 use crate::bootstrap::Servers;
+use crate::cache::WatchCache;
 use crate::config::Flags;
 use crate::gate::Gate;
 
@@ -46,7 +50,7 @@ pub(crate) enum Persistence {
     /// In this process, and in those of the other members.
     Embedded(Arc<Embedded>),
     /// With an etcd cluster.
-    External(Arc<External>),
+    External(Arc<dyn Store>),
 }
 
 impl Persistence {
@@ -62,6 +66,7 @@ impl Persistence {
         }
         let mut config = store::Config::new(&flags.data_dir);
         config.history = flags.history;
+        config.history_max_size = flags.store.history_max_size;
         config.cluster = 0;
         config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);
         config.address =
@@ -93,6 +98,12 @@ impl Persistence {
         Ok(Self::Embedded(embedded))
     }
 
+    /// Starts the health checks and the expiry of Events.
+    pub(crate) fn maintain(&self, cache: &Arc<WatchCache>, flags: &Flags, shell: &Shell, doorway: &Doorway) {
+        doorway.guard_with(health::StoreHealth::start(self.store(), self.member(), Arc::clone(cache), shell));
+        event_ttl::start(self.clone(), cache, flags.store.event_ttl, shell);
+    }
+
     /// Tells of what is wrong with it, until shutdown.
     pub(crate) fn start_alarms(&self, gate: &Arc<Gate>, shutdown: Shutdown) {
         if let Self::Embedded(store) = self {
@@ -104,7 +115,7 @@ impl Persistence {
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         match self {
             Self::Embedded(store) => Arc::clone(store) as Arc<dyn Store>,
-            Self::External(store) => Arc::clone(store) as Arc<dyn Store>,
+            Self::External(store) => Arc::clone(store),
         }
     }
 
@@ -193,7 +204,10 @@ async fn external(flags: &Flags, clock: Arc<dyn Clock>) -> anyhow::Result<Persis
     match tokio::time::timeout(PATIENCE, connecting).await {
         Ok(connected) => {
             let connected = connected.with_context(|| format!("use etcd at {}", servers.join(", ")))?;
-            Ok(Persistence::External(Arc::new(connected)))
+            Ok(Persistence::External(match &flags.store.etcd_prefix {
+                Some(prefix) => Arc::new(prefixed::PrefixedStore::new(Arc::new(connected), prefix)),
+                None => Arc::new(connected),
+            }))
         }
         Err(_) => bail!("etcd at {} does not answer in {} seconds", servers.join(", "), PATIENCE.as_secs()),
     }
