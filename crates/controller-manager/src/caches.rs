@@ -59,6 +59,8 @@ type Shared<K> = OnceLock<Arc<Cache<K>>>;
 #[derive(Default)]
 pub struct Caches {
     client: Option<Client>,
+    /// For each cache in use, what removes its subscribers.
+    unsubscribers: parking_lot::Mutex<Vec<Box<dyn Fn() + Send>>>,
     attributes_classes: Shared<VolumeAttributesClass>,
     autoscalers: Shared<HorizontalPodAutoscaler>,
     bootstrap_tokens: Shared<Secret>,
@@ -188,6 +190,11 @@ impl Caches {
         Self { client: Some(client), ..Self::default() }
     }
 
+    /// Removes the subscribers of every cache.
+    pub(crate) fn unsubscribe_all(&self) {
+        self.unsubscribers.lock().iter().for_each(|unsubscribe| unsubscribe());
+    }
+
     fn of<K: Cached>(
         &self,
         shared: &Shared<K>,
@@ -203,9 +210,14 @@ impl Caches {
         scope: Scope,
         empty: impl FnOnce() -> Cache<K>,
     ) -> Arc<Cache<K>> {
-        let cache = shared.get_or_init(|| match &self.client {
-            Some(client) => empty().follow(client, scope),
-            None => Arc::new(empty()),
+        let cache = shared.get_or_init(|| {
+            let cache = match &self.client {
+                Some(client) => empty().follow(client, scope),
+                None => Arc::new(empty()),
+            };
+            let subscribed = Arc::clone(&cache);
+            self.unsubscribers.lock().push(Box::new(move || subscribed.unsubscribe_all()));
+            cache
         });
         Arc::clone(cache)
     }

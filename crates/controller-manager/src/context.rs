@@ -37,6 +37,14 @@ impl Context {
         Self { flags, caches, root_ca, client, clock, inventory: OnceLock::new() }
     }
 
+    /// Detaches stopped controllers from the caches, which stay in sync.
+    pub(crate) fn unsubscribe_all(&self) {
+        self.caches.unsubscribe_all();
+        if let Some(inventory) = self.inventory.get() {
+            inventory.unsubscribe_all();
+        }
+    }
+
     /// The metadata of all objects, followed from the first call on.
     #[must_use]
     pub fn inventory(&self) -> Arc<Inventory> {

@@ -185,12 +185,21 @@ impl Inventory {
         &self,
         subscriber: impl Fn(Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + Sync + 'static,
     ) {
+        let subscriber = move |old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>| {
+            // A panic is logged and counted, and costs this subscriber one event.
+            let _ = daemon::panics::contain("event-handler", || subscriber(old, new));
+        };
         let mut subscribers = self.subscribers.lock();
         let present: Vec<Arc<Entry>> = self.state.read().entries.values().cloned().collect();
         for entry in &present {
             subscriber(None, Some(entry));
         }
         subscribers.push(Box::new(subscriber));
+    }
+
+    /// Removes every subscriber.
+    pub(crate) fn unsubscribe_all(&self) {
+        self.subscribers.lock().clear();
     }
 
     /// Whether every kind was listed.

@@ -10,6 +10,7 @@ pub mod admission_policy_status;
 pub mod answers;
 pub mod attach_detach;
 pub mod attributes_class_protection;
+mod batch;
 pub mod bootstrap_signer;
 pub mod caches;
 pub mod certificate_approval;
@@ -33,6 +34,7 @@ pub mod ephemeral_volume;
 pub mod flags;
 pub mod garbage_collector;
 pub mod horizontal_autoscaler;
+mod identities;
 pub mod inventory;
 pub mod job;
 pub mod legacy_token_cleaner;
@@ -88,10 +90,10 @@ use caches::Caches;
 use context::Context;
 use flags::Flags;
 
-/// Runs the daemon until shutdown, or until leadership is lost.
+/// Runs the daemon until shutdown.
 ///
 /// # Errors
-/// Flags that name unreadable files or unknown controllers; lost leadership.
+/// Flags that name unreadable files or unknown controllers.
 pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let session: Session = Kubeconfig::load(&flags.kubeconfig)?.session(None)?;
     let client = Client::new(&session, "kube-controller-manager")?;
@@ -109,23 +111,35 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         return Ok(());
     }
     let identity = format!("{}_{:x}", host_name(), shell.clock.now().as_nanosecond());
-    let clock = Arc::clone(&shell.clock);
     let election = Election::new("kube-controller-manager", &identity);
-    let mut leadership = tokio::select! {
-        () = shell.shutdown.begun() => return Ok(()),
-        leadership = election.lead(&client, move || clock.now()) => leadership,
-    };
-    let stop = shell.shutdown.clone();
-    let ended = async {
-        tokio::select! {
-            () = stop.begun() => {}
-            () = leadership.lost() => {}
-        }
-    };
-    control(flags, root_ca.into(), client, &shell, metrics, ended).await;
-    anyhow::ensure!(shell.shutdown.has_begun(), "leadership lost");
-    leadership.give_up().await;
+    let (runtime, context) = prepare(flags, root_ca.into(), client.clone(), &shell, metrics);
+    campaign(&election, &client, &runtime, &context, &shell).await;
     Ok(())
+}
+
+/// Runs the controllers whenever this process holds the Lease, until shutdown.
+///
+/// Each term gets new controllers over the same caches: what a controller remembers, such as when
+/// it last saw a Node's heartbeat, would be wrong after a pause.
+async fn campaign(election: &Election, client: &Client, runtime: &Runtime, context: &Context, shell: &Shell) {
+    loop {
+        let clock = Arc::clone(&shell.clock);
+        let mut leadership = tokio::select! {
+            () = shell.shutdown.begun() => return,
+            leadership = election.clone().lead(client, move || clock.now()) => leadership,
+        };
+        let term = async {
+            // The caches must show all that the previous leader wrote.
+            tokio::select! {
+                () = shell.shutdown.begun() => {}
+                () = client.relist() => runtime.run(build(context), shell.shutdown.begun()).await,
+            }
+        };
+        tokio::select! {
+            () = term => return leadership.give_up().await,
+            () = leadership.lost() => context.unsubscribe_all(),
+        }
+    }
 }
 
 fn host_name() -> String {
@@ -143,6 +157,17 @@ pub async fn control(
     metrics: Metrics,
     stop: impl Future<Output = ()>,
 ) {
+    let (runtime, context) = prepare(flags, root_ca, client, shell, metrics);
+    runtime.run(build(&context), stop).await;
+}
+
+fn prepare(
+    flags: Flags,
+    root_ca: Arc<str>,
+    client: Client,
+    shell: &Shell,
+    metrics: Metrics,
+) -> (Runtime, Context) {
     let time = |clock: &Arc<dyn Clock>| {
         let clock = Arc::clone(clock);
         move || clock.now()
@@ -152,12 +177,12 @@ pub async fn control(
     let runtime = Runtime::new(client.clone(), recorder, time(&shell.clock), metrics);
     let caches = Caches::following(client.clone());
     let context = Context::new(flags, caches, root_ca, Some(client), Arc::clone(&shell.clock));
-    runtime.run(build(&context), stop).await;
+    (runtime, context)
 }
 
 /// The wanted controllers, wired.
 #[must_use]
 pub fn build(context: &Context) -> Vec<Loop> {
     let wanted = controllers::ALL.iter().filter(|(name, _)| context.flags.wants(name));
-    wanted.map(|(_, start)| start(context)).collect()
+    wanted.map(|(name, start)| identities::assign(start(context), name, context)).collect()
 }

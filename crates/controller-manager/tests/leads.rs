@@ -2,7 +2,7 @@
 //! and gives the lease up when told to stop.
 
 use api::types::coordination::v1::Lease;
-use api::types::core::v1::ServiceAccount;
+use api::types::core::v1::{Namespace, ServiceAccount};
 use clap::Parser as _;
 use controller_manager::flags::Flags;
 use daemon::Shell;
@@ -11,6 +11,28 @@ use testkit::{ControlPlane, eventually};
 async fn holder(client: &client::Client) -> Option<String> {
     let lease = client.find::<Lease>("kube-system", "kube-controller-manager").await.ok()??;
     lease.spec?.holder_identity
+}
+
+async fn lose_and_regain_the_lease(client: &client::Client) -> anyhow::Result<()> {
+    let hand_to = async |holder: &str| {
+        let patch = client::Patch::Merge(serde_json::json!({"spec": {"holderIdentity": holder}}));
+        client.patch::<Lease>("kube-system", "kube-controller-manager", &patch).await
+    };
+    // A leader gives each new Namespace a ServiceAccount.
+    for attempt in 0..30 {
+        hand_to(&format!("another-{attempt}")).await?;
+        let name = format!("namespace-{attempt}");
+        client
+            .create::<Namespace>(&serde_json::from_value(serde_json::json!({"metadata": {"name": name}}))?)
+            .await?;
+        let has_account = || async { client.get::<ServiceAccount>(&name, "default").await.is_ok() };
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        if !has_account().await {
+            hand_to("").await?;
+            return eventually("it acts on what it missed", has_account).await;
+        }
+    }
+    anyhow::bail!("it goes on acting without the Lease")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,6 +65,7 @@ async fn the_lease_is_held_while_it_runs_and_given_up_at_the_end() -> anyhow::Re
     eventually("it acts", || async { client.get::<ServiceAccount>("default", "default").await.is_ok() })
         .await?;
     assert!(shell.health.metrics_text().contains("workqueue_depth"));
+    lose_and_regain_the_lease(&client).await?;
     shell.shutdown.begin();
     running.await??;
     assert_eq!(holder(&client).await.unwrap_or_default(), "", "the lease is free for another");

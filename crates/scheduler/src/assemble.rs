@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use client::election::Election;
 use client::{Cache, Client, Recorder, Session};
 use daemon::{Shell, tasks};
@@ -15,7 +15,7 @@ use crate::extender::extenders;
 use crate::metrics::Metrics;
 use crate::news::{Caches, living_pods};
 use crate::profile::Profile;
-use crate::queue::Queue;
+use crate::queue::{Backoff, Queue};
 use crate::run::{Loop, Parts};
 use crate::search::Search;
 use crate::telling::Audience;
@@ -25,7 +25,7 @@ use crate::verdicts::Verdicts;
 pub struct Running {
     /// What the nodes said about pods that fit nowhere.
     pub verdicts: Verdicts,
-    running: JoinHandle<anyhow::Result<()>>,
+    running: JoinHandle<()>,
 }
 
 /// Starts the scheduler.
@@ -46,7 +46,7 @@ pub async fn assemble(settings: &Settings, shell: &Shell) -> anyhow::Result<Runn
 /// The configuration cannot be done.
 pub fn start(
     client: Client,
-    audience: Audience,
+    mut audience: Audience,
     election: Option<Election>,
     configuration: &Configuration,
     shell: &Shell,
@@ -56,7 +56,7 @@ pub fn start(
     for profile in &mut profiles {
         profile.has_extenders = !extenders.is_empty();
     }
-    let queue = Queue::new(configuration.backoff());
+    let backoff = configuration.backoff();
     let metrics = shell.health.metrics(Metrics::register);
     let caches = Arc::new(Caches::start(&client));
     let nodes = caches.nodes();
@@ -84,54 +84,72 @@ pub fn start(
     let shell = shell.clone();
     let running = tasks::spawn("schedule", async move {
         tokio::select! {
-            () = shell.shutdown.begun() => return Ok(()),
+            () = shell.shutdown.begun() => return,
             () = caches.synced() => {}
         }
         shell.ready();
-        let work = |shell: Shell| async move {
-            // Only who decides knows verdicts: one that stands by must not say that there are none.
-            let verdicts = parts.verdicts.clone();
-            tokio::select! {
-                () = audience.tell(&verdicts) => {}
-                () = Loop::new(parts, queue, &caches).run(shell.shutdown) => {}
-            }
-        };
         match election {
-            Some(election) => lead(&client, election, &shell, work).await,
+            Some(election) => campaign(&election, parts, backoff, &caches, &mut audience, &shell).await,
             None => {
-                work(shell).await;
-                Ok(())
+                let verdicts = parts.verdicts.clone();
+                let mut scheduling = Loop::new(parts, Queue::new(backoff), &caches);
+                work(&mut scheduling, &mut audience, &verdicts, &shell).await;
             }
         }
     });
     Ok(Running { verdicts, running })
 }
 
-async fn lead<Working: Future<Output = ()>>(
-    client: &Client,
-    election: Election,
+/// Schedules whenever this process holds the Lease, until shutdown. Each term has its own queue and
+/// assumed Pods; the caches are kept.
+async fn campaign(
+    election: &Election,
+    mut parts: Parts,
+    backoff: Backoff,
+    caches: &Caches,
+    audience: &mut Audience,
     shell: &Shell,
-    work: impl FnOnce(Shell) -> Working,
-) -> anyhow::Result<()> {
-    let clock = Arc::clone(&shell.clock);
-    let mut leadership = tokio::select! {
-        () = shell.shutdown.begun() => return Ok(()),
-        leadership = election.lead(client, move || clock.now()) => leadership,
-    };
-    tokio::select! {
-        () = work(shell.clone()) => {}
-        () = leadership.lost() => bail!("another scheduler took over the lease"),
+) {
+    let (client, verdicts) = (parts.client.clone(), parts.verdicts.clone());
+    let mut has_led = false;
+    loop {
+        let clock = Arc::clone(&shell.clock);
+        let mut leadership = tokio::select! {
+            () = shell.shutdown.begun() => return,
+            leadership = election.clone().lead(&client, move || clock.now()) => leadership,
+        };
+        if std::mem::replace(&mut has_led, true) {
+            // The outage that cost the Lease may have left the caches behind.
+            tokio::select! {
+                () = shell.shutdown.begun() => return leadership.give_up().await,
+                () = leadership.lost() => continue,
+                () = client.relist() => {}
+            }
+        }
+        let mut scheduling = Loop::new(parts, Queue::new(backoff), caches);
+        tokio::select! {
+            biased;
+            () = leadership.lost() => caches.unsubscribe_all(),
+            () = work(&mut scheduling, audience, &verdicts, shell) => return leadership.give_up().await,
+        }
+        parts = scheduling.end_term();
     }
-    leadership.give_up().await;
-    Ok(())
+}
+
+async fn work(scheduling: &mut Loop, audience: &mut Audience, verdicts: &Verdicts, shell: &Shell) {
+    // Only the leader has verdicts: a standby must not report that there are none.
+    tokio::select! {
+        () = audience.tell(verdicts) => {}
+        () = scheduling.schedule_until(&shell.shutdown) => {}
+    }
 }
 
 impl Running {
     /// Waits until the scheduler has ended.
     ///
     /// # Errors
-    /// It lost the lease, or ended badly.
+    /// Its task panicked.
     pub async fn finished(self) -> anyhow::Result<()> {
-        self.running.await.context("the scheduler ended badly")?
+        self.running.await.context("the scheduler ended badly")
     }
 }

@@ -153,6 +153,12 @@ impl Caches {
         self.pods.is_synced() && self.others.iter().all(|one| one.is_synced())
     }
 
+    /// Undoes [`Self::tell`]; the caches stay in sync.
+    pub(crate) fn unsubscribe_all(&self) {
+        self.pods.unsubscribe_all();
+        self.others.iter().for_each(|one| one.unsubscribe_all());
+    }
+
     /// Tells of everything that is, and of every change.
     pub fn tell(&self, to: &Teller) {
         for one in &self.others {
@@ -160,7 +166,8 @@ impl Caches {
         }
         let teller = to.clone();
         self.pods.subscribe(move |Change { old, new, .. }| {
-            let new = new.map(|pod| Arc::new(PodInfo::new(Arc::clone(pod))));
+            let read = || new.map(|pod| Arc::new(PodInfo::new(Arc::clone(pod))));
+            let Ok(new) = daemon::panics::contain("event-handler", read) else { return };
             let _ = teller.send(News::Pod(old.cloned(), new));
         });
     }
@@ -171,6 +178,7 @@ trait Followed: Send + Sync {
     fn synced(&self) -> BoxFuture<'_, ()>;
     fn is_synced(&self) -> bool;
     fn tell(&self, to: &Teller);
+    fn unsubscribe_all(&self);
 }
 
 struct Feed<K> {
@@ -185,6 +193,10 @@ impl<K: Cached> Followed for Feed<K> {
 
     fn is_synced(&self) -> bool {
         self.cache.is_synced()
+    }
+
+    fn unsubscribe_all(&self) {
+        self.cache.unsubscribe_all();
     }
 
     fn tell(&self, to: &Teller) {

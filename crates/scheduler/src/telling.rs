@@ -39,7 +39,7 @@ impl Drop for Listener {
 
 impl Audience {
     /// Answers them for as long as this runs.
-    pub(crate) async fn tell(mut self, verdicts: &Verdicts) {
+    pub(crate) async fn tell(&mut self, verdicts: &Verdicts) {
         let mut listeners: BTreeMap<String, Listener> = BTreeMap::new();
         loop {
             let mut servers = self.servers.borrow_and_update().clone();

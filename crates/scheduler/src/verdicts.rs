@@ -57,6 +57,11 @@ impl Verdicts {
         Self { kept: Arc::default(), find: Arc::new(find) }
     }
 
+    /// Forgets every verdict.
+    pub(crate) fn clear(&self) {
+        *self.kept.lock() = Kept::default();
+    }
+
     /// Keeps a verdict; an older one on the same pod goes.
     pub fn keep(&self, pod: &Arc<PodInfo>, diagnosis: Diagnosis, eviction: Option<Eviction>, at: Timestamp) {
         let mut kept = self.kept.lock();

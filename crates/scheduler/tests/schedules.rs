@@ -356,3 +356,25 @@ async fn a_gang_has_nodes_together_or_not_at_all() -> anyhow::Result<()> {
     .await?;
     working.stop().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stops_without_the_lease_and_campaigns_again() -> anyhow::Result<()> {
+    let working = Working::start().await?;
+    let client = &working.client;
+    let hand_to = async |holder: &str| {
+        let patch = Patch::Merge(json!({"spec": {"holderIdentity": holder}}));
+        client.patch::<api::types::coordination::v1::Lease>("kube-system", "kube-scheduler", &patch).await
+    };
+    // Only a leader has verdicts.
+    client.create(&pod("unfit", &json!({"nodeSelector": {"no": "node"}}))).await?;
+    let leads = || working.running.verdicts.explain(&ObjectKey::new("default", "unfit")).is_some();
+    eventually("it leads", || async { leads() }).await?;
+    hand_to("another").await?;
+    eventually("it stands by", || async { !leads() }).await?;
+    client.create(&pod("a", &json!({}))).await?;
+    hand_to("a-third").await?;
+    assert_eq!(node_of(client, "a").await, None);
+    hand_to("").await?;
+    eventually("a is bound", || async { node_of(client, "a").await.is_some() }).await?;
+    working.stop().await
+}

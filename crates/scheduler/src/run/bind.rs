@@ -7,7 +7,6 @@ use anyhow::ensure;
 use api::ObjectKey;
 use api::types::resource::v1::ResourceClaim;
 use client::{Client, Recorder};
-use daemon::tasks;
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -92,7 +91,7 @@ impl Loop {
             self.preparing.insert(binding.pod.uid.clone(), Arc::clone(&binding.preparation));
         }
         let tell = self.tell.clone();
-        tasks::spawn("bind", async move {
+        self.spawn("bind", async move {
             let (written, outcome) = binding.carry_out().await;
             let Binding { pod, node, volumes, devices, .. } = binding;
             // Fails only when the loop has ended.
@@ -177,7 +176,7 @@ impl Loop {
             }
         };
         let client = self.parts.client.clone();
-        tasks::spawn("release-devices", async move { release(&client, &claim, is_leftover).await });
+        self.spawn("release-devices", async move { release(&client, &claim, is_leftover).await });
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use api::types::scheduling::v1alpha2::PodGroup;
 use api::{ObjectKey, Reason};
 use client::Patch;
-use daemon::tasks;
 use serde_json::json;
 
 use super::Loop;
@@ -123,7 +122,7 @@ impl Loop {
             "lastTransitionTime": api::time::format(self.parts.clock.now()),
         });
         let patch = Patch::Strategic(json!({"status": {"conditions": [condition]}}));
-        tasks::spawn("say-of-group", async move {
+        self.spawn("say-of-group", async move {
             match client.patch_status::<PodGroup>(&group.namespace, &group.name, &patch).await {
                 Err(error) if error.reason != Reason::NotFound => {
                     let (namespace, name) = (&group.namespace, &group.name);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Client, Recorder};
+use daemon::panics::{contain, contain_future};
 use daemon::{Clock, Shutdown, tasks};
 use tokio::sync::mpsc;
 
@@ -24,6 +25,7 @@ use crate::evict::MakingRoom;
 use crate::explanation::Eviction;
 use crate::extender::{self, Extender};
 use crate::gangs::Gangs;
+use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::news::{Caches, News, Teller};
 use crate::pod_info::PodInfo;
@@ -69,6 +71,8 @@ pub struct Loop {
     preparing: HashMap<String, Arc<Preparation>>,
     news: mpsc::UnboundedReceiver<News>,
     tell: Teller,
+    /// Cancels the writes in flight when leadership is lost.
+    term_end: Shutdown,
 }
 
 impl Loop {
@@ -85,14 +89,38 @@ impl Loop {
             preparing: HashMap::new(),
             news,
             tell,
+            term_end: Shutdown::new(),
         }
     }
 
     /// Schedules until shutdown.
     pub async fn run(mut self, shutdown: Shutdown) {
+        self.schedule_until(&shutdown).await;
+    }
+
+    /// Cancels bindings and preemptions in flight, and returns what the next term's loop is made of.
+    pub(crate) fn end_term(self) -> Parts {
+        self.term_end.begin();
+        self.parts.verdicts.clear();
+        self.parts
+    }
+
+    /// Starts a write that must not outlive this scheduler's leadership.
+    fn spawn(&self, name: &'static str, write: impl Future<Output = ()> + Send + 'static) {
+        let term_end = self.term_end.clone();
+        tasks::spawn_contained(name, async move {
+            tokio::select! {
+                biased;
+                () = term_end.begun() => {}
+                () = write => {}
+            }
+        });
+    }
+
+    pub(crate) async fn schedule_until(&mut self, shutdown: &Shutdown) {
         while !shutdown.has_begun() {
             while let Ok(news) = self.news.try_recv() {
-                self.take(news);
+                self.take_contained(news);
             }
             let now = self.now();
             self.queue.advance(now);
@@ -106,9 +134,16 @@ impl Loop {
             let rest = self.queue.next_due().map_or(TICK, |due| due.saturating_duration_since(now)).min(TICK);
             tokio::select! {
                 () = shutdown.begun() => return,
-                Some(news) = self.news.recv() => self.take(news),
+                Some(news) = self.news.recv() => self.take_contained(news),
                 () = tokio::time::sleep(rest) => {}
             }
+        }
+    }
+
+    /// A panic loses this one event. Restarting would not help: the same object would come again.
+    fn take_contained(&mut self, news: News) {
+        if contain("event-handler", || self.take(news)).is_err() {
+            self.parts.search.memory = Memory::default();
         }
     }
 
@@ -149,8 +184,15 @@ impl Loop {
         }
     }
 
-    /// The decision, with what extenders have to say.
+    /// One scheduling cycle. A panic fails this Pod's attempt, which is retried with backoff.
     async fn decide(&mut self, pod: &PodInfo, profile: usize) -> anyhow::Result<Decision> {
+        let decided = contain_future("scheduling-cycle", self.run_plugins(pod, profile)).await;
+        // A cycle only reads the cluster's state, but it writes the cached plugin results.
+        decided.inspect_err(|_| self.parts.search.memory = Memory::default())?
+    }
+
+    /// The decision, with what extenders have to say.
+    async fn run_plugins(&mut self, pod: &PodInfo, profile: usize) -> anyhow::Result<Decision> {
         let Parts { profiles, search, extenders, .. } = &mut self.parts;
         let (profile, snapshot) = (&profiles[profile], self.cluster.snapshot());
         if extenders.is_empty() {
@@ -234,7 +276,7 @@ impl Loop {
         self.queue.hold(&pod.uid);
         let (client, recorder) = (self.parts.client.clone(), self.recorder(pod).clone());
         let (tell, now) = (self.tell.clone(), self.parts.clock.now());
-        tasks::spawn("make-room", async move {
+        self.spawn("make-room", async move {
             let was_made = making.carry_out(&client, &recorder, now).await;
             // Fails only when the loop has ended.
             let _ = tell.send(News::RoomMade { uid: making.pod.uid.clone(), was_made });
@@ -245,7 +287,7 @@ impl Loop {
     fn say(&self, pod: &Arc<PodInfo>, verdict: Verdict) {
         writes::announce_failed(self.recorder(pod), pod, &verdict.message);
         let (client, pod, now) = (self.parts.client.clone(), Arc::clone(pod), self.parts.clock.now());
-        tasks::spawn("say-refused", async move { writes::say(&client, &pod, &verdict, now).await });
+        self.spawn("say-refused", async move { writes::say(&client, &pod, &verdict, now).await });
     }
 
     fn recorder(&self, pod: &PodInfo) -> &Recorder {
