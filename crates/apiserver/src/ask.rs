@@ -26,20 +26,38 @@ pub struct Target {
 }
 
 impl Target {
-    /// What a request asks that does `verb` to this.
+    /// The authorization attributes of `verb` on this target. A collection verb ignores the name,
+    /// as its execution does; a Namespace is inside itself.
     #[must_use]
     pub fn asks(&self, verb: &str) -> Attributes {
+        let name = if is_collection_verb(verb) { "" } else { &self.name };
+        let is_namespace =
+            self.group.is_empty() && self.resource == "namespaces" && self.namespace.is_empty();
         Attributes {
             verb: verb.to_owned(),
             group: self.group.clone(),
             version: self.version.clone(),
             resource: self.resource.clone(),
             subresource: self.subresource.clone(),
-            namespace: self.namespace.clone(),
-            name: self.name.clone(),
+            namespace: if is_namespace { name } else { &self.namespace }.to_owned(),
+            name: name.to_owned(),
             ..Attributes::default()
         }
     }
+
+    /// The authorization attributes of a collection verb. A list or watch has a name only if its
+    /// field selector restricts it to that name.
+    #[must_use]
+    pub fn selects(&self, verb: &str, labels: &LabelSelector, fields: &FieldSelector) -> Attributes {
+        let name = fields.required("metadata.name").filter(|_| verb != "deletecollection");
+        let name = name.unwrap_or_default().to_owned();
+        Attributes { name, labels: labels.clone(), fields: fields.clone(), ..self.asks(verb) }
+    }
+}
+
+/// Whether a verb acts on every object that its selectors match.
+pub(crate) fn is_collection_verb(verb: &str) -> bool {
+    matches!(verb, "list" | "watch" | "deletecollection")
 }
 
 /// What a request wants to do.
@@ -68,6 +86,11 @@ pub struct Attributes {
 }
 
 impl Attributes {
+    /// The attributes of a non-resource request.
+    pub(crate) fn non_resource(verb: &str, path: &str) -> Self {
+        Self { verb: verb.to_owned(), path: path.to_owned(), ..Self::default() }
+    }
+
     /// The status for a refusal, in upstream's words.
     #[must_use]
     pub fn forbidden(&self, user: &User, why: &str) -> Status {

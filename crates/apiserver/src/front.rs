@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use api::Status;
 use client::to_grpc;
+use daemon::panics::contain_future;
 use daemon::server::{Peer, Service};
+use futures::FutureExt as _;
 use http::{HeaderMap, Request, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -12,14 +14,16 @@ use tower_service::Service as _;
 
 use crate::ask::Attributes;
 use crate::audit;
-use crate::authn::User;
+use crate::authn::{User, is_certified_for};
+use crate::authz;
 use crate::body::{Answer, MAX_BODY};
 use crate::deadline::late;
 use crate::entry::Sender;
+use crate::flow::Reading;
 use crate::gate::Gate;
-use crate::grpc::Services;
+use crate::grpc::{Services, admit};
 use crate::persistence::{EtcdServices, MEMBERS};
-use crate::rest::Rest;
+use crate::rest::{Rest, failure};
 
 /// gRPC's code for it, as it travels.
 const OUT_OF_RANGE: &[u8] = b"11";
@@ -53,12 +57,21 @@ impl Front {
             }
         };
         if EtcdServices::is_administration(path) {
-            return Box::pin(self.administration(&user, request.map(tonic::body::Body::new))).await;
+            let answered =
+                Box::pin(self.administration(&user, peer, request.map(tonic::body::Body::new))).await;
+            return answered.unwrap_or_else(|status| refused(&status));
         }
-        match Sender::new(user, request.headers_mut()) {
-            Ok(sender) => request.extensions_mut().insert(sender),
+        let sender = match Sender::new(user, request.headers_mut()) {
+            Ok(sender) => sender,
             Err(status) => return refused(&status),
         };
+        if request.uri().path().starts_with("/corten.history.") {
+            let attributes = Attributes::non_resource("get", request.uri().path());
+            if let Err(status) = admit(&self.gate, &sender, &attributes, Reading::default()).await {
+                return status.into_http::<tonic::body::Body>().map(boxed);
+            }
+        }
+        request.extensions_mut().insert(sender);
         let request = request.map(tonic::body::Body::new);
         // The generated services never fail: errors are answers.
         let answered = if request.uri().path().starts_with("/corten.node.") {
@@ -82,25 +95,35 @@ impl Front {
 }
 
 impl Front {
-    /// Members of the store and backups of it, for those who may post to these paths.
-    async fn administration(&self, user: &User, request: Request<tonic::body::Body>) -> Response<Answer> {
+    /// Membership and maintenance of the store, for those who may `post` to the method's path.
+    async fn administration(
+        &self,
+        user: &Arc<User>,
+        peer: &Peer,
+        request: Request<tonic::body::Body>,
+    ) -> Result<Response<Answer>, Status> {
+        let attributes = Attributes::non_resource("post", request.uri().path());
+        audit::begin(user, &attributes).await?;
         if request.headers().contains_key("impersonate-user") {
-            return refused(&Status::bad_request("members and backups cannot be asked for as somebody else"));
+            return Err(Status::bad_request("members and backups cannot be asked for as somebody else"));
         }
-        let Some(services) = &self.services.etcd else {
-            return refused(&Status::unavailable("this server has no store of its own"));
-        };
-        let path = request.uri().path().to_owned();
-        let asked = Attributes { verb: "post".to_owned(), path, ..Attributes::default() };
-        let allowed = match user.is_in(MEMBERS) {
-            // A server that joins has itself taken in.
-            true => Ok(()),
-            false => self.gate.authorizer().check(user, &asked).await,
-        };
-        match allowed {
-            Ok(()) => services.answer(request).await,
-            Err(status) => refused(&status),
+        // A joining server adds itself. Only its certificate counts: a token can claim any group.
+        if attributes.path.starts_with("/etcdserverpb.Cluster/") && is_certified_for(peer, MEMBERS) {
+            audit::annotate("authorization.k8s.io/decision", || "allow".to_owned());
+            authz::request::record_allowed(user, &attributes);
+        } else {
+            self.gate.authorize(user, &attributes).await?;
         }
+        let services = self
+            .services
+            .etcd
+            .as_ref()
+            .ok_or_else(|| Status::unavailable("this server has no store of its own"))?;
+        let response = services.answer(request).await;
+        if let Some(status) = grpc_error(response.headers()) {
+            audit::failed(&client::of_grpc(&status));
+        }
+        Ok(response)
     }
 
     async fn route(&self, request: Request<Incoming>, peer: &Peer, is_grpc: bool) -> Response<Answer> {
@@ -109,6 +132,28 @@ impl Front {
         }
         Arc::clone(&self.rest).answer(request, peer).await
     }
+}
+
+/// Answers 500 for a handler that panics, or that succeeds without having authorized its request.
+fn guarded(
+    handler: impl Future<Output = Response<Answer>>,
+    is_grpc: bool,
+) -> impl Future<Output = Response<Answer>> {
+    authz::request::scope(contain_future("request", handler)).map(move |outcome| {
+        let is_error = |response: &Response<Answer>| {
+            response.status().as_u16() >= 400 || grpc_error(response.headers()).is_some()
+        };
+        let status = match outcome {
+            (Ok(response), is_authorized) if is_authorized || is_error(&response) => return response,
+            (Ok(_), _) => Status::internal("the route did not authorize this request"),
+            (Err(_), _) => Status::internal("the request caused a panic; see the API server's log"),
+        };
+        if is_grpc { refused(&status) } else { failure(&status) }
+    })
+}
+
+fn grpc_error(headers: &HeaderMap) -> Option<tonic::Status> {
+    tonic::Status::from_header_map(headers).filter(|status| status.code() != tonic::Code::Ok)
 }
 
 fn refused(status: &Status) -> Response<Answer> {
@@ -134,11 +179,37 @@ impl Service for Front {
         let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
         let is_grpc = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
         let Some(audit) = self.gate.doors().audit.clone() else {
-            return self.route(request, &peer, is_grpc).await;
+            return guarded(self.route(request, &peer, is_grpc), is_grpc).await;
         };
         let headers = request.headers().clone();
         let uri = request.uri().path_and_query().filter(|_| !is_grpc).map(ToString::to_string);
-        let answering = self.route(request, &peer, is_grpc);
+        let answering = guarded(self.route(request, &peer, is_grpc), is_grpc);
         audit.follow(&headers, &uri.unwrap_or_default(), peer.address, answering).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::body::full;
+
+    #[tokio::test]
+    async fn only_an_authorized_request_succeeds() {
+        let handler = |authorizes: bool| async move {
+            if authorizes {
+                authz::request::record_allowed(&Arc::default(), &Attributes::default());
+            }
+            Response::new(full("secret"))
+        };
+        assert_eq!(guarded(handler(true), false).await.status(), 200);
+        assert_eq!(guarded(handler(false), false).await.status(), 500);
+        assert!(grpc_error(guarded(handler(false), true).await.headers()).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_panic_becomes_an_internal_error() {
+        assert_eq!(guarded(async { panic!("a bug") }, false).await.status(), 500);
+        let status = grpc_error(guarded(async { panic!("a bug") }, true).await.headers()).expect("an error");
+        assert_eq!(client::of_grpc(&status).code, 500);
     }
 }

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use resources::descriptor::ScalePaths;
 use resources::{Descriptor, Part, Subresource};
 
-use crate::ask::{Address, Attributes, Caller, Target};
+use crate::ask::{Address, Attributes, Caller, Target, is_collection_verb};
 use crate::audit;
 use crate::authn::{Authenticator, User};
-use crate::authz::Authorizer;
+use crate::authz::{Authorizer, UpdateAuthorizer, request};
 use crate::doors::Doors;
 use crate::registry::{
     BodyKind, CreateOptions, Decoded, DeleteOptions, Deleted, FieldValidation, ListQuery, Listed, MediaType,
@@ -133,16 +133,15 @@ impl Gate {
         self.allow_as(user, &target.asks(verb), target).await
     }
 
-    /// [`Self::allow`] for what is selected only.
-    async fn allow_selection(
-        &self,
-        user: &User,
-        verb: &str,
-        target: &Target,
-        (labels, fields): (&LabelSelector, &api::FieldSelector),
-    ) -> Result<Allowed, Status> {
-        let asked = Attributes { labels: labels.clone(), fields: fields.clone(), ..target.asks(verb) };
-        self.allow_as(user, &asked, target).await
+    /// The one authorization of a request, which each front makes before routing it.
+    pub(crate) async fn authorize(&self, user: &Arc<User>, attributes: &Attributes) -> Result<(), Status> {
+        self.authorizer.check(user, attributes).await?;
+        request::record_allowed(user, attributes);
+        Ok(())
+    }
+
+    fn update_authorizer(&self, verb: &str, target: &Target) -> UpdateAuthorizer {
+        UpdateAuthorizer { authorizer: Arc::clone(&self.authorizer), request: target.asks(verb) }
     }
 
     async fn allow_as(&self, user: &User, asked: &Attributes, target: &Target) -> Result<Allowed, Status> {
@@ -159,7 +158,7 @@ impl Gate {
             name => Some(kind.subresource(name).cloned().ok_or_else(Status::no_such_resource)?),
         };
         if kind.namespaced == target.namespace.is_empty()
-            && !(kind.namespaced && is_collection_read(verb, target))
+            && !(kind.namespaced && is_collection_verb(verb) && subresource.is_none())
         {
             return Err(Status::no_such_resource());
         }
@@ -167,7 +166,8 @@ impl Gate {
         if !verbs.iter().any(|one| one == verb) {
             return Err(Status::method_not_supported(&kind.group, &kind.resource, verb));
         }
-        let address = Address { kind, namespace: target.namespace.clone(), name: target.name.clone() };
+        let name = if is_collection_verb(verb) { String::new() } else { target.name.clone() };
+        let address = Address { kind, namespace: target.namespace.clone(), name };
         Ok(Allowed { address, subresource })
     }
 
@@ -247,10 +247,8 @@ impl Gate {
         target: &Target,
         query: &ListQuery,
     ) -> Result<(Arc<Descriptor>, Listed), Status> {
-        let target = with_named(target, &query.fields);
-        let selected = (&query.labels, &query.fields);
-        let allowed = self.allow_selection(user, "list", &target, selected).await?;
-        let address = Address { name: String::new(), ..allowed.address };
+        let attributes = target.selects("list", &query.labels, &query.fields);
+        let address = self.allow_as(user, &attributes, target).await?.address;
         let listed = self.registry.list(&address, query).await?;
         audit::response_object(200, || list_json(&address.kind, &listed));
         Ok((address.kind, listed))
@@ -266,10 +264,8 @@ impl Gate {
         target: &Target,
         query: &WatchQuery,
     ) -> Result<(Arc<Descriptor>, Watch), Status> {
-        let target = with_named(target, &query.fields);
-        let selected = (&query.labels, &query.fields);
-        let allowed = self.allow_selection(user, "watch", &target, selected).await?;
-        let address = Address { name: String::new(), ..allowed.address };
+        let attributes = target.selects("watch", &query.labels, &query.fields);
+        let address = self.allow_as(user, &attributes, target).await?.address;
         let watch = self.registry.watch(&address, query).await?;
         Ok((address.kind, watch))
     }
@@ -306,6 +302,9 @@ impl Gate {
                 .await;
         }
         let kind = &allowed.address.kind;
+        if !target.name.is_empty() {
+            return Err(Status::method_not_supported(&kind.group, &kind.resource, "create"));
+        }
         if !kind.is_stored() {
             let json = self.answer_review(caller, &allowed.address, decoded.object).await?;
             return Ok(Written {
@@ -315,9 +314,7 @@ impl Gate {
                 created: true,
             });
         }
-        if !target.name.is_empty() {
-            return Err(Status::method_not_supported(&kind.group, &kind.resource, "create"));
-        }
+        self.refresh_roles(&caller.user, &allowed.address).await?;
         self.guard_escalation(&caller.user, &allowed.address, &decoded.object)?;
         let options = CreateOptions { dry_run, ..CreateOptions::default() };
         self.registry
@@ -373,12 +370,18 @@ impl Gate {
         let body_kind = allowed.body_kind();
         let decoded = decode(&allowed.address.kind, &body_kind, body.media, body.bytes, body.validation)?;
         audit::request_object(&decoded.object);
-        let options =
-            UpdateOptions { dry_run, field_validation: body.validation, ..UpdateOptions::default() };
+        let authorizer = Some(self.update_authorizer("update", target));
+        let options = UpdateOptions {
+            dry_run,
+            field_validation: body.validation,
+            authorizer,
+            ..UpdateOptions::default()
+        };
         if allowed.is_scale() {
             let wanted = |_: Object| Ok(decoded.object.clone());
             return self.update_scale(caller, &allowed, &wanted, &options).await.inspect(tell);
         }
+        self.refresh_roles(&caller.user, &allowed.address).await?;
         self.guard_escalation(&caller.user, &allowed.address, &decoded.object)?;
         let part = allowed.part();
         self.registry
@@ -401,7 +404,10 @@ impl Gate {
     ) -> Result<Written, Status> {
         let allowed = self.allow(&caller.user, "patch", target).await?;
         audit::request_patch(patch);
-        self.patch_allowed(caller, &allowed, (kind, patch), options).await.inspect(tell)
+        self.refresh_roles(&caller.user, &allowed.address).await?;
+        let options =
+            UpdateOptions { authorizer: Some(self.update_authorizer("patch", target)), ..options.clone() };
+        self.patch_allowed(caller, &allowed, (kind, patch), &options).await.inspect(tell)
     }
 
     async fn patch_allowed(
@@ -483,8 +489,8 @@ impl Gate {
         query: &ListQuery,
         options: &DeleteOptions,
     ) -> Result<(Arc<Descriptor>, Vec<Bytes>), Status> {
-        let selected = (&query.labels, &query.fields);
-        let allowed = self.allow_selection(&caller.user, "deletecollection", target, selected).await?;
+        let attributes = target.selects("deletecollection", &query.labels, &query.fields);
+        let allowed = self.allow_as(&caller.user, &attributes, target).await?;
         audit::request_options(options);
         let items = self.registry.delete_collection(caller, &allowed.address, query, options).await?;
         Ok((allowed.address.kind, items))
@@ -519,19 +525,6 @@ fn tell(written: &Written) {
 fn scale_of(written: Written, paths: &ScalePaths) -> Result<Written, Status> {
     let object = Object::from_slice(&written.json).map_err(Status::internal)?;
     Ok(Written { json: scale::of(&object, paths).to_vec().into(), ..written })
-}
-
-fn is_collection_read(verb: &str, target: &Target) -> bool {
-    matches!(verb, "list" | "watch" | "deletecollection") && target.subresource.is_empty()
-}
-
-/// A list or watch of one name is authorized for that name.
-fn with_named(target: &Target, fields: &api::FieldSelector) -> Target {
-    let mut target = target.clone();
-    if target.name.is_empty() {
-        fields.required("metadata.name").unwrap_or_default().clone_into(&mut target.name);
-    }
-    target
 }
 
 /// Reads a label selector of a query.

@@ -18,7 +18,7 @@ use x509_parser::prelude::FromDer as _;
 
 use super::{Operation, Plugin, Request};
 use crate::ask::Attributes;
-use crate::authn::{MASTERS, User};
+use crate::authn::{MASTERS, STORE_MEMBERS, User};
 use crate::authz::Authorizer;
 
 const GROUP: &str = "certificates.k8s.io";
@@ -26,7 +26,7 @@ const RESOURCE: &str = "certificatesigningrequests";
 /// The signer whose certificates the API server takes from anybody.
 const API_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
 
-/// Fills in who asked; not a plugin of upstream's, so nothing turns it off.
+/// Fills in the requester, and refuses the group of store members. It cannot be disabled.
 pub(super) struct Requester;
 
 /// Only who may approve for a signer does.
@@ -92,6 +92,22 @@ impl Plugin for Requester {
                 && let Some(object) = &mut request.object
             {
                 stamp(object, &request.caller.user);
+            }
+            Ok(())
+        })
+    }
+
+    fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(async move {
+            // Updates too: a request from before this rule must not be approved or signed.
+            let is_step =
+                is_create(request) || is_update(request, "approval") || is_update(request, "status");
+            let subject = request.object.as_ref().filter(|_| is_step).and_then(subject);
+            if subject.is_some_and(|subject| subject.organizations.iter().any(|group| group == STORE_MEMBERS))
+            {
+                return Err(
+                    request.forbidden(&format!("the group {STORE_MEMBERS} is reserved for API servers"))
+                );
             }
             Ok(())
         })

@@ -47,7 +47,8 @@ pub(crate) fn start(aggregation: &Arc<Aggregation>, gate: &Arc<Gate>, shutdown: 
             if let Err(error) = local::register(&gate).await {
                 tracing::warn!(%error, "cannot register what is served here");
             }
-            aggregation.look(&gate).await;
+            // A panic is logged, and the next round tries again.
+            let _ = daemon::panics::contain_future("api-services", aggregation.look(&gate)).await;
             tokio::select! {
                 () = shutdown.begun() => return,
                 _ = services.changed(), if aggregation.has_remotes() => {}

@@ -51,7 +51,7 @@ impl Aggregation {
         let stream = self.outward.open(to, self.identity.clone(), remote.trust).await.map_err(failed)?;
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = handshake.map_err(|error| failed(error.to_string()))?;
-        tasks::spawn("aggregated", async move {
+        tasks::spawn_contained("aggregated", async move {
             if let Err(error) = connection.with_upgrades().await {
                 tracing::debug!(%error, "a connection to an extension API server ended");
             }
@@ -73,7 +73,7 @@ impl Aggregation {
             && let Some(client) = client
         {
             let server = hyper::upgrade::on(&mut response);
-            tasks::spawn("aggregated-upgrade", async move {
+            tasks::spawn_contained("aggregated-upgrade", async move {
                 if let (Ok(client), Ok(server)) = tokio::join!(client, server) {
                     let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
                     if let Err(error) = tokio::io::copy_bidirectional(&mut client, &mut server).await {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::{ArgAction, Args};
 use daemon::Clock;
 use parking_lot::Mutex;
@@ -162,8 +162,15 @@ impl AuditFlags {
             count: self.audit_log_maxbackup,
             compresses: self.audit_log_compress,
         };
-        let file = LogFile::open(path, rotation, Arc::clone(clock))
-            .with_context(|| format!("open the audit log {}", path.display()))?;
+        let file = LogFile::open(path, rotation, Arc::clone(clock)).map_err(|error| {
+            let hint = match error.kind() {
+                std::io::ErrorKind::ReadOnlyFilesystem => {
+                    " (add its directory to ReadWritePaths= with `systemctl edit kube-apiserver`)"
+                }
+                _ => "",
+            };
+            anyhow::Error::new(error).context(format!("open the audit log {}{hint}", path.display()))
+        })?;
         let how = batching(
             ("log", &self.audit_log_mode),
             (self.audit_log_batch_buffer_size, self.audit_log_batch_max_size),

@@ -41,6 +41,8 @@ pub const NODES: &str = "system:nodes";
 pub const ANONYMOUS: &str = "system:anonymous";
 /// The group that may do everything.
 pub const MASTERS: &str = "system:masters";
+/// The group in the client certificate with which API servers replicate the store.
+pub(crate) const STORE_MEMBERS: &str = "corten:store-members";
 
 /// An authenticated user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

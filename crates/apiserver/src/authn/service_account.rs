@@ -15,11 +15,14 @@ use tokio::sync::mpsc;
 use super::token_keys::{TokenKeys, VerifyingKey};
 use super::{AUTHENTICATED, User};
 use crate::cache::WatchCache;
+use crate::stored::Stored;
 
 /// The type of secrets that keep tokens.
 const KEPT: &str = "kubernetes.io/service-account-token";
 /// Verified signatures remembered, by the token's digest.
 const REMEMBERED: usize = 4096;
+/// How long a token outlives the `deletionTimestamp` of an object that it is bound to, as upstream.
+const DELETION_LEEWAY: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 
 /// Why a token is refused; for the log only.
 #[derive(Debug, thiserror::Error)]
@@ -277,9 +280,10 @@ impl Tokens {
 
     fn bindings(&self, claims: &Claims) -> Result<(), TokenError> {
         let of = &claims.kubernetes;
+        let now = self.clock.now();
         let check = |what: &'static str, resource: &str, bound: &Bound| {
             let found = self.cache.resource("", resource).get(&of.namespace, &bound.name);
-            if found.is_some_and(|object| object.uid() == bound.uid) {
+            if found.is_some_and(|object| object.uid() == bound.uid && !is_deleted(&object, now)) {
                 Ok(())
             } else {
                 Err(TokenError::Unbound { what, name: format!("{}/{}", of.namespace, bound.name) })
@@ -290,7 +294,7 @@ impl Tokens {
         // A pod's token is good as long as its pod; one of a node alone, as long as the node.
         if let (None, Some(node)) = (&of.pod, &of.node) {
             let found = self.cache.resource("", "nodes").get("", &node.name);
-            if found.is_none_or(|object| object.uid() != node.uid) {
+            if found.is_none_or(|object| object.uid() != node.uid || is_deleted(&object, now)) {
                 return Err(TokenError::Unbound { what: "node", name: node.name.clone() });
             }
         }
@@ -323,4 +327,14 @@ fn user(claims: &Claims) -> User {
         ],
         extra,
     }
+}
+
+/// Whether only finalizers keep an object, so that its tokens are no longer valid.
+fn is_deleted(object: &Stored, now: jiff::Timestamp) -> bool {
+    // Every request comes here: decode only an object that may be terminating.
+    if std::str::from_utf8(&object.json).is_ok_and(|json| !json.contains("\"deletionTimestamp\"")) {
+        return false;
+    }
+    let deleted = object.object().ok().and_then(|object| api::time::parse(object.deletion_timestamp()?));
+    deleted.is_some_and(|at| now.duration_since(at) > DELETION_LEEWAY)
 }

@@ -4,8 +4,11 @@
 
 mod abac;
 mod config;
+mod coverage;
 mod node;
 mod rbac;
+pub(crate) mod request;
+mod resource_claims;
 pub(crate) mod selectors;
 mod webhook;
 
@@ -21,7 +24,9 @@ use crate::authn::{MASTERS, User};
 use crate::cache::WatchCache;
 
 pub use config::AuthorizationFlags;
-pub use rbac::{Rule, escalation};
+pub use coverage::escalation;
+pub use rbac::Rule;
+pub use request::UpdateAuthorizer;
 
 /// What an authorizer says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -181,6 +186,9 @@ impl Authorizer {
     /// # Errors
     /// The refusal.
     pub async fn check(&self, user: &User, attributes: &Attributes) -> Result<(), Status> {
+        if request::is_allowed(user, attributes) {
+            return Ok(());
+        }
         let verdict = self.decide(user, attributes).await;
         audit::annotate("authorization.k8s.io/decision", || {
             if verdict.is_allowed() { "allow" } else { "forbid" }.to_owned()

@@ -38,13 +38,23 @@ impl NodeAuthorizer {
     pub(super) fn allows(&self, node: &str, ask: &Attributes) -> Result<(), String> {
         let verb = ask.verb.as_str();
         let reads = matches!(verb, "get" | "list" | "watch");
+        let is_own_object =
+            verb == "create" || matches!(verb, "get" | "update" | "patch" | "delete") && ask.name == node;
+        let related = |is_related: bool| is_related.then_some(()).ok_or_else(|| unrelated(node, ask));
         match (ask.group.as_str(), ask.resource.as_str(), ask.subresource.as_str()) {
-            ("", "secrets" | "configmaps" | "persistentvolumeclaims", "")
-            | ("resource.k8s.io", "resourceclaims", "") => self.allows_referenced(node, ask, reads),
+            ("", "secrets" | "configmaps", "") => self.allows_referenced(node, ask, reads),
+            ("", "persistentvolumeclaims", "") | ("resource.k8s.io", "resourceclaims", "") => {
+                self.allows_referenced(node, ask, verb == "get")
+            }
             ("", "persistentvolumeclaims", "status") => {
                 self.allows_referenced(node, ask, matches!(verb, "update" | "patch"))
             }
-            ("", "persistentvolumes", "") => (verb == "get").then_some(()).ok_or_else(only_read),
+            ("", "persistentvolumes", "") if verb == "get" => related(self.uses_volume(node, &ask.name)),
+            ("storage.k8s.io", "volumeattachments", "") if verb == "get" => {
+                // The kubelet waits for an attachment while it is NotFound.
+                let attachment = self.read("storage.k8s.io", "volumeattachments", "", &ask.name);
+                related(attachment.is_none_or(|attachment| attachment["spec"]["nodeName"] == node))
+            }
             // Its annotations may say how images are pulled.
             ("", "serviceaccounts", "" | "token") => {
                 let allowed = if ask.subresource.is_empty() { "get" } else { "create" };
@@ -52,61 +62,61 @@ impl NodeAuthorizer {
                     && self.any_pod(node, &ask.namespace, |pod| pod.service_account == ask.name);
                 used.then_some(()).ok_or_else(|| unrelated(node, ask))
             }
-            ("", "nodes", "" | "status") => match verb {
-                "create" => Ok(()),
-                "get" | "list" | "watch" if ask.name == node => Ok(()),
-                "get" | "list" | "watch" if ask.name.is_empty() => {
-                    Err(format!("node '{node}' cannot read all nodes, only its own Node object"))
-                }
-                "get" | "list" | "watch" => {
-                    Err(format!("node '{node}' cannot read '{}', only its own Node object", ask.name))
-                }
-                "update" | "patch" if ask.name == node => Ok(()),
-                _ => Err(format!("node {node:?} cannot modify node {:?}", ask.name)),
-            },
-            ("", "pods", "") if verb == "create" => Ok(()),
-            ("", "pods", "") if reads => {
-                if ask.fields.required("spec.nodeName") == Some(node) {
-                    return Ok(());
-                }
-                if ask.name.is_empty() {
-                    return Err("can only list/watch pods with spec.nodeName field selector".to_owned());
-                }
-                let allowed = match self.cache.resource("", "pods").get(&ask.namespace, &ask.name) {
-                    Some(pod) => pod.field("spec.nodeName") == Some(node),
-                    // Not found says nothing; but a watch would see what comes.
-                    None => verb == "get",
-                };
-                if allowed { Ok(()) } else { Err(unrelated(node, ask)) }
-            }
-            ("", "pods", "" | "status" | "eviction" | "resize")
-                if matches!(verb, "update" | "patch" | "delete" | "create") =>
+            ("", "nodes", _) => allows_node(node, ask),
+            ("", "pods", _) => self.allows_pod(node, ask),
+            ("", "services", "") if reads => Ok(()),
+            ("", "endpoints", "") if verb == "get" => Ok(()),
+            // The addresses of the API servers, for failover.
+            ("discovery.k8s.io", "endpointslices", "")
+                if reads && ask.namespace == "default" && ask.name == "kubernetes" =>
             {
-                let pod = self.cache.resource("", "pods").get(&ask.namespace, &ask.name);
-                match pod {
-                    Some(pod) if pod.field("spec.nodeName") == Some(node) => Ok(()),
-                    None => Ok(()),
-                    Some(_) => Err(format!("node {node:?} can only modify pods that are bound to it")),
-                }
+                Ok(())
             }
-            ("", "services" | "namespaces", "") if reads => Ok(()),
             ("", "events", "") | ("events.k8s.io", "events", "") => {
                 matches!(verb, "create" | "patch" | "update").then_some(()).ok_or_else(only_read)
             }
             ("coordination.k8s.io", "leases", "") => {
-                let own = ask.namespace == "kube-node-lease" && (ask.name == node || verb == "create");
+                let own = ask.namespace == "kube-node-lease" && is_own_object;
                 own.then_some(()).ok_or_else(|| format!("node {node:?} can only access its own lease"))
             }
             ("resource.k8s.io", "resourceslices", "") => self.allows_slice(node, ask),
             ("node.k8s.io", "runtimeclasses", "") if reads => Ok(()),
-            ("storage.k8s.io", "csidrivers" | "volumeattachments", "") if reads => Ok(()),
-            ("storage.k8s.io", "csinodes", "") if ask.name == node || verb == "create" || reads => Ok(()),
+            ("storage.k8s.io", "csidrivers", "") if reads => Ok(()),
+            ("storage.k8s.io", "csinodes", "") if is_own_object => Ok(()),
             ("certificates.k8s.io", "clustertrustbundles", "") if reads => Ok(()),
             ("certificates.k8s.io", "certificatesigningrequests", "") => {
                 matches!(verb, "create" | "get" | "list" | "watch").then_some(()).ok_or_else(only_read)
             }
             ("authentication.k8s.io", "tokenreviews", "")
-            | ("authorization.k8s.io", "subjectaccessreviews" | "localsubjectaccessreviews", "") => Ok(()),
+            | ("authorization.k8s.io", "subjectaccessreviews" | "localsubjectaccessreviews", "")
+                if verb == "create" =>
+            {
+                Ok(())
+            }
+            _ => Err(String::new()),
+        }
+    }
+
+    fn allows_pod(&self, node: &str, ask: &Attributes) -> Result<(), String> {
+        let pod = self.cache.resource("", "pods").get(&ask.namespace, &ask.name);
+        let is_own = pod.map(|pod| pod.field("spec.nodeName") == Some(node));
+        match (ask.subresource.as_str(), ask.verb.as_str()) {
+            ("", "create") => Ok(()),
+            ("", "list" | "watch")
+                if ask.fields.required("spec.nodeName") == Some(node) || is_own == Some(true) =>
+            {
+                Ok(())
+            }
+            ("", "list" | "watch") if ask.name.is_empty() => {
+                Err("can only list/watch pods with spec.nodeName field selector".to_owned())
+            }
+            // NotFound tells the kubelet that a Pod is gone, or that a mirror Pod is missing.
+            ("", "get") if is_own != Some(false) => Ok(()),
+            ("", "get" | "list" | "watch") => Err(unrelated(node, ask)),
+            ("", "delete") | ("status", "update" | "patch") | ("eviction", "create") => match is_own {
+                Some(false) => Err(format!("node {node:?} can only modify pods that are bound to it")),
+                _ => Ok(()),
+            },
             _ => Err(String::new()),
         }
     }
@@ -148,8 +158,10 @@ impl NodeAuthorizer {
             };
             names.contains(&ask.name)
         });
-        let used =
-            used || ask.resource == "secrets" && self.any_volume_needs(node, &ask.namespace, &ask.name);
+        let used = used
+            || ask.resource == "secrets"
+                && !ask.namespace.is_empty()
+                && self.any_volume_needs(node, &ask.namespace, &ask.name);
         used.then_some(()).ok_or_else(|| unrelated(node, ask))
     }
 
@@ -165,13 +177,29 @@ impl NodeAuthorizer {
         })
     }
 
-    fn volume_of(&self, namespace: &str, claim: &str) -> Option<Value> {
-        let read = |stored: Arc<Stored>| serde_json::from_slice::<Value>(&stored.json).ok();
-        let claim = read(self.cache.resource("", "persistentvolumeclaims").get(namespace, claim)?)?;
-        read(self.cache.resource("", "persistentvolumes").get("", claim["spec"]["volumeName"].as_str()?)?)
+    /// The PersistentVolume bound to a claim. Any claim can name a volume; `claimRef` decides.
+    fn volume_of(&self, namespace: &str, name: &str) -> Option<Value> {
+        let claim = self.read("", "persistentvolumeclaims", namespace, name)?;
+        let volume = self.read("", "persistentvolumes", "", claim["spec"]["volumeName"].as_str()?)?;
+        (bound_claim(&volume) == Some((namespace, name))).then_some(volume)
+    }
+
+    fn uses_volume(&self, node: &str, name: &str) -> bool {
+        let volume = self.read("", "persistentvolumes", "", name);
+        volume.as_ref().and_then(bound_claim).is_some_and(|(namespace, claim)| {
+            self.any_pod(node, namespace, |pod| pod.claims.iter().any(|used| used == claim))
+        })
+    }
+
+    fn read(&self, group: &str, resource: &str, namespace: &str, name: &str) -> Option<Value> {
+        api::nesting::decode(&self.cache.resource(group, resource).get(namespace, name)?.json).ok()
     }
 
     fn any_pod(&self, node: &str, namespace: &str, matches: impl Fn(&References) -> bool) -> bool {
+        // An empty namespace would select all of them.
+        if namespace.is_empty() {
+            return false;
+        }
         let selected = Selected { namespace: namespace.to_owned(), ..Selected::default() };
         let (pods, _) = self.cache.resource("", "pods").list(&selected, 0, None);
         let own = pods.iter().filter(|pod| pod.field("spec.nodeName") == Some(node));
@@ -185,7 +213,7 @@ impl NodeAuthorizer {
         {
             return Arc::clone(references);
         }
-        let read = serde_json::from_slice(&pod.json).map(|pod| find_references(&pod)).unwrap_or_default();
+        let read = api::nesting::decode(&pod.json).map(|pod| find_references(&pod)).unwrap_or_default();
         let references = Arc::new(read);
         if known.len() >= REMEMBERED {
             known.clear();
@@ -193,6 +221,29 @@ impl NodeAuthorizer {
         known.insert(pod.uid().to_owned(), (pod.revision, Arc::clone(&references)));
         references
     }
+}
+
+fn allows_node(node: &str, ask: &Attributes) -> Result<(), String> {
+    match (ask.subresource.as_str(), ask.verb.as_str()) {
+        ("", "create") => Ok(()),
+        ("", "get" | "list" | "watch") | ("" | "status", "update" | "patch") if ask.name == node => Ok(()),
+        ("", "get" | "list" | "watch") if ask.name.is_empty() => {
+            Err(format!("node '{node}' cannot read all nodes, only its own Node object"))
+        }
+        ("", "get" | "list" | "watch") => {
+            Err(format!("node '{node}' cannot read '{}', only its own Node object", ask.name))
+        }
+        ("" | "status", "update" | "patch" | "delete") => {
+            Err(format!("node {node:?} cannot modify node {:?}", ask.name))
+        }
+        _ => Err(String::new()),
+    }
+}
+
+/// Namespace and name of a PersistentVolume's claim.
+fn bound_claim(volume: &Value) -> Option<(&str, &str)> {
+    let claim = &volume["spec"]["claimRef"];
+    claim["namespace"].as_str().zip(claim["name"].as_str())
 }
 
 fn only_read() -> String {

@@ -37,7 +37,7 @@ pub struct Rule {
     pub non_resource_urls: Vec<String>,
 }
 
-fn has(list: &[String], wanted: &str) -> bool {
+pub(super) fn has(list: &[String], wanted: &str) -> bool {
     list.iter().any(|one| one == "*" || one == wanted)
 }
 
@@ -49,20 +49,24 @@ impl Rule {
             return false;
         }
         if attributes.resource.is_empty() {
-            return self.non_resource_urls.iter().any(|pattern| match pattern.strip_suffix('*') {
-                Some(prefix) => attributes.path.starts_with(prefix),
-                None => *pattern == attributes.path,
-            });
+            return self.covers_path(&attributes.path);
         }
         has(&self.api_groups, &attributes.group)
             && self.covers(&attributes.resource, &attributes.subresource)
             && (self.resource_names.is_empty() || self.resource_names.contains(&attributes.name))
     }
 
-    fn covers(&self, resource: &str, subresource: &str) -> bool {
+    pub(super) fn covers_path(&self, path: &str) -> bool {
+        self.non_resource_urls.iter().any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => path.starts_with(prefix),
+            None => pattern == path,
+        })
+    }
+
+    pub(super) fn covers(&self, resource: &str, subresource: &str) -> bool {
         self.resources.iter().any(|one| match one.split_once('/') {
             None => one == "*" || (subresource.is_empty() && one == resource),
-            Some((of, sub)) => sub == subresource && (of == resource || of == "*"),
+            Some((of, sub)) => !sub.is_empty() && sub == subresource && (of == resource || of == "*"),
         })
     }
 }
@@ -70,7 +74,7 @@ impl Rule {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Role {
-    rules: Vec<Rule>,
+    rules: Option<Vec<Rule>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -204,7 +208,7 @@ fn compile(
     for role in cluster_roles.all().iter().chain(&roles.all()) {
         let read: Role = read(role);
         let key = (role.namespace().to_owned(), role.name().to_owned());
-        rules.insert(key, read.rules.into_iter().map(Arc::new).collect());
+        rules.insert(key, read.rules.into_iter().flatten().map(Arc::new).collect());
     }
     let mut compiled = Compiled { version, ..Compiled::default() };
     for stored in cluster_bindings.all().iter().chain(&bindings.all()) {
@@ -228,41 +232,6 @@ fn compile(
         }
     }
     compiled
-}
-
-/// The first of `wanted` that `held` does not cover: nobody may give away
-/// rights that they do not have.
-#[must_use]
-pub fn escalation<'a>(held: &[Arc<Rule>], wanted: &'a [Rule]) -> Option<&'a Rule> {
-    wanted.iter().find(|rule| !pieces(rule).all(|piece| held.iter().any(|one| one.allows(&piece))))
-}
-
-/// Every single right that a rule gives, as a request for it.
-fn pieces(rule: &Rule) -> impl Iterator<Item = Attributes> + '_ {
-    let names: Vec<String> =
-        if rule.resource_names.is_empty() { vec![String::new()] } else { rule.resource_names.clone() };
-    let mut all = Vec::new();
-    for verb in &rule.verbs {
-        for path in &rule.non_resource_urls {
-            all.push(Attributes { verb: verb.clone(), path: path.clone(), ..Attributes::default() });
-        }
-        for group in &rule.api_groups {
-            for resource in &rule.resources {
-                let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
-                for name in &names {
-                    all.push(Attributes {
-                        verb: verb.clone(),
-                        group: group.clone(),
-                        resource: resource.to_owned(),
-                        subresource: subresource.to_owned(),
-                        name: name.clone(),
-                        ..Attributes::default()
-                    });
-                }
-            }
-        }
-    }
-    all.into_iter()
 }
 
 #[cfg(test)]
@@ -310,18 +279,5 @@ mod tests {
             let attributes = Attributes { verb: "get".into(), path: path.into(), ..Attributes::default() };
             assert_eq!(paths.allows(&attributes), allowed, "{path}");
         }
-    }
-
-    #[test]
-    fn nobody_gives_more_than_they_have() {
-        let held =
-            [Arc::new(rule(serde_json::json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]})))];
-        let same = [rule(
-            serde_json::json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"], "resourceNames": ["x"]}),
-        )];
-        let more =
-            [rule(serde_json::json!({"verbs": ["get", "delete"], "apiGroups": [""], "resources": ["pods"]}))];
-        assert!(escalation(&held, &same).is_none());
-        assert!(escalation(&held, &more).is_some());
     }
 }

@@ -1,12 +1,13 @@
 //! The roles and bindings that every cluster has, from `roles.yaml`.
 //!
-//! What is missing in a role or binding is added at each start; what somebody added
-//! stays. An annotation says that a role is looked after by hand.
+//! What is missing in a role or binding is added at each start, and retired rules are removed; what
+//! somebody added stays. An annotation says that a role is looked after by hand.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use api::{Object, Reason};
+use futures::future::try_join_all;
 use serde_json::{Value, json};
 
 use super::{create, name_of};
@@ -15,24 +16,68 @@ use crate::gate::Gate;
 use crate::registry::UpdateOptions;
 
 const ROLES: &str = include_str!("roles.yaml");
+const CONTROLLER_ROLES: &str = include_str!("controller-roles.yaml");
+const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
+const LEGACY: &str = "corten:legacy-controller-manager";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Makes the roles and bindings that are missing, and completes the others.
 pub(super) async fn ensure(gate: &Gate) -> anyhow::Result<()> {
-    for object in built_in()? {
-        ensure_one(gate, &object).await?;
+    let mut file = declarations()?;
+    gate.registry().cache().refreshed().await.context("read the stored roles")?;
+    if has_legacy_rules(gate, &file) {
+        // The controller manager of a control plane that is not upgraded yet may be the leader.
+        file[LEGACY]["subjects"] = file[CONTROLLER_MANAGER]["subjects"].clone();
+    }
+    let retired = |object: &Value| {
+        file[name_of(object)]["retired"].as_array().into_iter().flatten().map(rule).collect::<Vec<_>>()
+    };
+    // Rules are taken away only after their replacements exist.
+    let (shrinking, others): (Vec<Value>, Vec<Value>) =
+        objects(&file).into_iter().partition(|object| !retired(object).is_empty());
+    for objects in [others, shrinking] {
+        // Concurrent writes share one disk sync.
+        try_join_all(objects.iter().map(|object| ensure_one(gate, object, retired(object)))).await?;
     }
     Ok(())
 }
 
-/// The roles and bindings of the file, as objects.
-fn built_in() -> anyhow::Result<Vec<Value>> {
-    let file = api::yaml::parse(ROLES).context("parse the built-in roles")?;
+/// The entries of both files, by role name.
+fn declarations() -> anyhow::Result<Value> {
+    let mut file = api::yaml::parse(ROLES).context("parse the built-in roles")?;
+    let controllers = api::yaml::parse(CONTROLLER_ROLES).context("parse the controllers' roles")?;
+    let mut accounts = Vec::new();
+    for (account, entry) in controllers.as_object().into_iter().flatten() {
+        let mut entry = entry.clone();
+        entry["subjects"] = json!([format!("serviceaccount:kube-system:{account}")]);
+        file[format!("system:controller:{account}")] = entry;
+        accounts.push(account);
+    }
+    file["controller-impersonator"] = json!({
+        "namespace": "kube-system", "subjects": file[CONTROLLER_MANAGER]["subjects"],
+        "rules": [{"verbs": ["impersonate"], "groups": [""], "resources": ["serviceaccounts"], "names": accounts}],
+    });
+    file[CONTROLLER_MANAGER]["retired"] = file[LEGACY]["rules"].clone();
+    Ok(file)
+}
+
+/// Whether the controller manager's role still has the wildcard rule of release 0.1.0.
+fn has_legacy_rules(gate: &Gate, file: &Value) -> bool {
+    let role = gate.registry().cache().resource(RBAC, "clusterroles").get("", CONTROLLER_MANAGER);
+    let Some(role) = role.and_then(|stored| stored.object().ok()) else { return false };
+    let wildcard = rule(&file[LEGACY]["rules"][0]);
+    role.annotation(AUTOUPDATE) == Some("true")
+        && role.get("rules").and_then(Value::as_array).is_some_and(|rules| rules.contains(&wildcard))
+}
+
+/// The declared roles and bindings, as objects.
+fn objects(file: &Value) -> Vec<Value> {
     let entries: BTreeMap<&String, &Value> = file.as_object().into_iter().flatten().collect();
     let mut objects = Vec::new();
     for (name, entry) in &entries {
         let (role, binding) = match entry["namespace"].as_str() {
+            Some(_) if name.starts_with("system:") => ("Role", (*name).clone()),
             Some(_) => ("Role", format!("system::{name}")),
             None => ("ClusterRole", (*name).clone()),
         };
@@ -54,7 +99,7 @@ fn built_in() -> anyhow::Result<Vec<Value>> {
             }));
         }
     }
-    Ok(objects)
+    objects
 }
 
 /// The label by which a role's rules become those of another.
@@ -121,17 +166,24 @@ fn subject(text: &str) -> Value {
     }
 }
 
-async fn ensure_one(gate: &Gate, object: &Value) -> anyhow::Result<()> {
+async fn ensure_one(gate: &Gate, object: &Value, retired: Vec<Value>) -> anyhow::Result<()> {
     let resource = format!("{}s", object["kind"].as_str().unwrap_or_default().to_lowercase());
     let kind = gate.registry().kinds().find(RBAC, "v1", &resource).context("RBAC is not in the catalogue")?;
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let address = Address { kind, namespace, name: name_of(object).to_owned() };
+    let stored = gate.registry().cache().resource(RBAC, &resource).get(&address.namespace, &address.name);
+    if stored
+        .and_then(|stored| stored.object().ok())
+        .is_some_and(|current| completed(&current, object, &retired) == current)
+    {
+        return Ok(());
+    }
     match create(gate, RBAC, &resource, &address.namespace, object).await {
         Ok(()) => return Ok(()),
         Err(status) if status.reason == Reason::AlreadyExists => {}
         Err(status) => return Err(status).with_context(|| format!("create {resource} {:?}", address.name)),
     }
-    let transform = |current: &Object| Ok((completed(current, object), Vec::new()));
+    let transform = |current: &Object| Ok((completed(current, object, &retired), Vec::new()));
     gate.registry()
         .change(&Caller::server(), &address, resources::Part::Main, &UpdateOptions::default(), &transform)
         .await
@@ -140,7 +192,7 @@ async fn ensure_one(gate: &Gate, object: &Value) -> anyhow::Result<()> {
 }
 
 /// A role or binding with all that it should have, and what it has beyond that.
-fn completed(current: &Object, wanted: &Value) -> Object {
+fn completed(current: &Object, wanted: &Value, retired: &[Value]) -> Object {
     let mut new = current.clone();
     if current.annotation(AUTOUPDATE) != Some("true") {
         return new;
@@ -159,6 +211,7 @@ fn completed(current: &Object, wanted: &Value) -> Object {
     for field in lists {
         let missing: Vec<Value> = wanted[*field].as_array().cloned().unwrap_or_default();
         let mut all = current.get(field).and_then(Value::as_array).cloned().unwrap_or_default();
+        all.retain(|rule| !retired.contains(rule));
         all.extend(missing.into_iter().filter(|one| !all.contains(one)).collect::<Vec<_>>());
         if !all.is_empty() {
             new.set(field, all);
@@ -178,7 +231,7 @@ mod tests {
 
     #[test]
     fn the_roles_read() {
-        let objects = built_in().expect("reads");
+        let objects = objects(&declarations().expect("reads"));
         assert!(
             objects.iter().any(|one| one["kind"] == "ClusterRoleBinding" && name_of(one) == "cluster-admin")
         );
@@ -192,7 +245,7 @@ mod tests {
 
     #[test]
     fn the_roles_of_people_gather_theirs_from_others() {
-        let objects = built_in().expect("reads");
+        let objects = objects(&declarations().expect("reads"));
         let of = |name: &str| role(&objects, name)["rules"].as_array().expect("rules").clone();
         let (view, edit, admin) = (of("view"), of("edit"), of("admin"));
         assert!(view.iter().all(|rule| edit.contains(rule)));
@@ -211,8 +264,8 @@ mod tests {
         }))
         .expect("an object");
         let rules = json!([{"verbs": ["delete"]}, {"verbs": ["get"]}, {"verbs": ["list"]}]);
-        assert_eq!(completed(&current, &wanted).get("rules"), Some(&rules));
+        assert_eq!(completed(&current, &wanted, &[]).get("rules"), Some(&rules));
         current.set_at(&["metadata", "annotations", AUTOUPDATE], "false");
-        assert_eq!(completed(&current, &wanted), current);
+        assert_eq!(completed(&current, &wanted, &[]), current);
     }
 }

@@ -3,7 +3,7 @@
 # With `namespace` it is a Role, and its binding is called `system::` and its name.
 # Rules are written as: verbs, groups, resources (and names or paths).
 # A role with `gathers: NAME` has the rules of all roles that are labelled for NAME;
-# `for` labels a role so.
+# `for` labels a role so. `retired` rules were granted by an earlier release, and are removed.
 cluster-admin:
   subjects: ["group:system:masters"]
   rules:
@@ -13,6 +13,7 @@ system:discovery:
   subjects: ["group:system:authenticated"]
   rules:
     - {verbs: [get], paths: [/api, "/api/*", /apis, "/apis/*", /healthz, /livez, /openapi, "/openapi/*", /readyz, /version, /version/]}
+    - {verbs: [get], paths: [/corten.history.v1.History/RevisionAt]}
 extension-apiserver-authentication-reader:
   namespace: kube-system
   subjects: ["user:system:kube-controller-manager", "user:system:kube-scheduler"]
@@ -82,13 +83,20 @@ system:node-proxier:
     - {verbs: [list, watch], groups: [discovery.k8s.io], resources: [endpointslices]}
     - {verbs: [list, watch], groups: [networking.k8s.io], resources: [networkpolicies, servicecidrs]}
     - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+    # Renewal of its own client certificate.
+    - {verbs: [create, get], groups: [certificates.k8s.io], resources: [certificatesigningrequests]}
+    - {verbs: [create], groups: [certificates.k8s.io], resources: [certificatesigningrequests/selfproxyclient]}
 system:kube-dns:
   subjects: ["user:system:kube-dns", "serviceaccount:kube-system:kube-dns"]
-  rules:
+  retired:
     - {verbs: [list, watch], groups: [""], resources: [endpoints, services, pods, namespaces]}
+  rules:
+    - {verbs: [list, watch], groups: [""], resources: [endpoints, services, namespaces]}
     - {verbs: [list, watch], groups: [discovery.k8s.io], resources: [endpointslices]}
 system:kube-scheduler:
   subjects: ["user:system:kube-scheduler"]
+  retired:
+    - {verbs: [get, list, watch, update, patch], groups: [resource.k8s.io], resources: [resourceclaims/status, resourceslices, deviceclasses]}
   rules:
     - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
     - {verbs: [create, get, list, update, watch], groups: [coordination.k8s.io], resources: [leases]}
@@ -105,13 +113,28 @@ system:kube-scheduler:
     - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups, priorityclasses]}
     - {verbs: [patch, update], groups: [scheduling.k8s.io], resources: [podgroups/status]}
     - {verbs: [create, delete, get, list, watch, update, patch], groups: [resource.k8s.io], resources: [resourceclaims]}
-    - {verbs: [get, list, watch, update, patch], groups: [resource.k8s.io], resources: [resourceclaims/status, resourceslices, deviceclasses]}
+    - {verbs: [get, patch, update], groups: [resource.k8s.io], resources: [resourceclaims/status, resourceclaims/binding]}
+    - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceslices, deviceclasses]}
     - {verbs: [create], groups: [authentication.k8s.io], resources: [tokenreviews]}
     - {verbs: [create], groups: [authorization.k8s.io], resources: [subjectaccessreviews]}
-# One daemon runs all controllers under one identity: the rules are the union of
-# what they need. Garbage collection and namespace deletion reach every kind.
+# The shared informers, and the reads of the autoscaler and the disruption controller.
+# Writes are made as the ServiceAccounts of controller-roles.yaml.
 system:kube-controller-manager:
   subjects: ["user:system:kube-controller-manager"]
+  rules:
+    - {verbs: [list, watch], groups: ["*"], resources: ["*"]}
+    - {verbs: [get], groups: ["*"], resources: ["*/scale"]}
+    - {verbs: [get], groups: [metrics.k8s.io, custom.metrics.k8s.io, external.metrics.k8s.io], resources: ["*"]}
+    - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+leader-locking-kube-controller-manager:
+  namespace: kube-system
+  subjects: ["user:system:kube-controller-manager"]
+  rules:
+    - {verbs: [create], groups: [coordination.k8s.io], resources: [leases]}
+    - {verbs: [get, update], groups: [coordination.k8s.io], resources: [leases], names: [kube-controller-manager]}
+# The rules of system:kube-controller-manager in release 0.1.0, which are recognised by their exact
+# text. Bound during an upgrade, or by hand for --use-service-account-credentials=false.
+corten:legacy-controller-manager:
   rules:
     - {verbs: [get, list, watch, patch, update, delete, deletecollection], groups: ["*"], resources: ["*"]}
     - {verbs: [get], paths: ["*"]}

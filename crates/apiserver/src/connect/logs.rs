@@ -60,7 +60,7 @@ pub(super) async fn answer(
     let chunks = node.logs(wanted).await.map_err(|status| client::of_grpc(&status))?.into_inner();
     if let Some(agreed) = upgrade {
         let session = agreed.session;
-        tasks::spawn("logs", async move {
+        tasks::spawn_contained("logs", async move {
             let _session = session;
             over_web_socket(agreed.connection, agreed.protocol, chunks).await;
         });

@@ -81,12 +81,14 @@ impl Connector {
             Method::DELETE => "delete",
             _ => "get",
         };
-        let mut named = target.clone();
-        if target.subresource == "proxy" {
-            // `scheme:name:port` is how a proxy names a port.
-            proxy::split_name(&target.name).1.clone_into(&mut named.name);
+        let mut allowed = gate.allow(&user, verb, &target).await?;
+        match target.subresource.as_str() {
+            // `scheme:name:port` is how a proxy names a port, and how roles name it too.
+            "proxy" => proxy::split_name(&target.name).1.clone_into(&mut allowed.address.name),
+            "log" => {}
+            // A WebSocket opens with GET, which a read-only role allows.
+            _ => gate.authorizer().check(&user, &target.asks("create")).await?,
         }
-        let allowed = gate.allow(&user, verb, &named).await?;
         if target.subresource != "log" {
             let query = Query::parse(request.uri().query().unwrap_or_default());
             let caller = Caller { user, field_manager: String::new() };

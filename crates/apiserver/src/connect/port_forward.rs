@@ -56,7 +56,7 @@ pub(super) fn answer(located: Located, mut request: Request<Incoming>) -> Result
     let ports = if is_channels { ports_of(&query)? } else { Vec::new() };
     let pod = PodPorts { pod: located.reference(""), node: located.node };
     let session = agreed.session;
-    tasks::spawn("port-forward", async move {
+    tasks::spawn_contained("port-forward", async move {
         let _session = session;
         match agreed.connection.await {
             Err(error) => tracing::debug!(%error, "an upgrade failed"),
@@ -141,7 +141,9 @@ impl PodPorts {
                     let is_data = stream.header("streamtype") == "data";
                     let (data, error) = if is_data { (stream, other.stream) } else { (other.stream, stream) };
                     let pod = self.clone();
-                    tasks::spawn("port-forward-pair", async move { pod.forward(port, data, error).await });
+                    tasks::spawn_contained("port-forward-pair", async move {
+                        pod.forward(port, data, error).await
+                    });
                 }
             }
         }
@@ -204,7 +206,7 @@ impl PodPorts {
                 }
                 Ok(Connection { to_pod, mut from_pod }) => {
                     let said = said.clone();
-                    tasks::spawn("port-forward-channel", async move {
+                    tasks::spawn_contained("port-forward-channel", async move {
                         while let Some(bytes) = received(&mut from_pod).await {
                             if said.send((data, bytes)).await.is_err() {
                                 return;

@@ -230,7 +230,7 @@ async fn to_pod(
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| refused(error.to_string()))?;
-    tasks::spawn("proxy-connection", async move {
+    tasks::spawn_contained("proxy-connection", async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a proxied connection ended");
         }

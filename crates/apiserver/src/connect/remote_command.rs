@@ -82,7 +82,7 @@ pub(super) fn answer(
     let agreed = upgrade::agree(&mut request, &OFFER)?;
     let command = RemoteCommand { node: located.node, start, is_attach, protocol: agreed.protocol };
     let session = agreed.session;
-    tasks::spawn("exec", async move {
+    tasks::spawn_contained("exec", async move {
         let _session = session;
         match agreed.connection.await {
             Ok(upgraded) => match agreed.carrier {
@@ -270,7 +270,7 @@ async fn pass_outputs(
 }
 
 fn pump_stdin(sender: StreamSender, mut received: mpsc::Receiver<Bytes>, input: mpsc::Sender<ExecInput>) {
-    tasks::spawn("exec-stdin", async move {
+    tasks::spawn_contained("exec-stdin", async move {
         while let Some(data) = received.recv().await {
             if input.send(ExecInput { input: Some(Input::Stdin(data)) }).await.is_err() {
                 return;
@@ -283,7 +283,7 @@ fn pump_stdin(sender: StreamSender, mut received: mpsc::Receiver<Bytes>, input: 
 }
 
 fn pump_resize(mut received: mpsc::Receiver<Bytes>, input: mpsc::Sender<ExecInput>) {
-    tasks::spawn("exec-resize", async move {
+    tasks::spawn_contained("exec-resize", async move {
         let mut buffer = Vec::new();
         while let Some(data) = received.recv().await {
             buffer.extend_from_slice(&data);

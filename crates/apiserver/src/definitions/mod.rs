@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Object, Status};
+use daemon::panics::{contain, contain_future};
 use daemon::{Shutdown, tasks};
 use resources::kinds::custom_resource_definition::CLEANUP;
 use resources::{Descriptor, Part};
@@ -49,7 +50,8 @@ impl Known {
     fn read(mut definition: Object, revision: u64) -> Self {
         let mut kinds = Vec::new();
         if names::is_true(&definition, "Established") {
-            match resources::custom::descriptors(&definition) {
+            let compile = || resources::custom::descriptors(&definition);
+            match contain("crd", compile).unwrap_or_else(|_| Ok(Vec::new())) {
                 Ok(made) => kinds.extend(made.into_iter().map(Arc::new)),
                 Err(error) => tracing::error!(name = definition.name(), %error, "cannot serve a definition"),
             }
@@ -87,7 +89,8 @@ impl Definitions {
             let due: Vec<String> =
                 self.known.iter().filter(|(_, one)| one.is_due()).map(|(name, _)| name.clone()).collect();
             for name in due {
-                match self.settle(&name).await {
+                let settled = contain_future("crd", self.settle(&name)).await;
+                match settled.unwrap_or_else(|panicked| Err(Status::internal(panicked))) {
                     Ok(()) => {
                         if let Some(known) = self.known.get_mut(&name) {
                             known.is_settled = true;

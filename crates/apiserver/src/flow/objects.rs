@@ -62,7 +62,8 @@ impl Following {
                     self.control.adjust();
                 }
             }
-            self.digest().await;
+            // A panic is logged, and the next round tries again.
+            let _ = daemon::panics::contain_future("flow-control", self.digest()).await;
         }
     }
 

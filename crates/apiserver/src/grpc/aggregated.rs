@@ -102,6 +102,19 @@ impl Others {
         Some(Other { aggregation: &self.0, remote, user, target })
     }
 
+    /// The verb to authorize. An aggregated server is called over REST, where the presence of a
+    /// name decides between one object and the collection.
+    pub(super) fn executed_verb<'a>(&self, verb: &'a str, target: &Target) -> &'a str {
+        let by_path = match (verb, target.name.is_empty()) {
+            ("get", true) => "list",
+            ("delete", true) => "deletecollection",
+            ("list" | "watch", false) => "get",
+            ("deletecollection", false) => "delete",
+            _ => return verb,
+        };
+        if self.0.serving(&target.group, &target.version).is_some() { by_path } else { verb }
+    }
+
     /// Adds what others answer to the aggregated discovery document.
     pub(super) fn add_to(&self, document: &mut Value) {
         crate::rest::add_remotes(document, &self.0, &self.0.remotes());

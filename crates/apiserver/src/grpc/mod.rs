@@ -16,9 +16,11 @@ use wire::objects::objects_server::ObjectsServer;
 use wire::verdicts::verdicts_server::VerdictsServer;
 
 use crate::aggregation::Aggregation;
+use crate::ask::Attributes;
 use crate::body::MAX_BODY;
 use crate::connect::Connector;
-use crate::entry::Sender;
+use crate::entry::{Entered, Sender};
+use crate::flow::Reading;
 use crate::gate::Gate;
 use crate::persistence::{EtcdServices, HistoryFront};
 
@@ -75,4 +77,22 @@ impl Services {
 fn sender_of<T>(request: &tonic::Request<T>) -> Result<Sender, tonic::Status> {
     let sender = request.extensions().get::<Sender>().cloned();
     sender.ok_or_else(|| tonic::Status::internal("the request was not authenticated"))
+}
+
+/// The filters of every gRPC call: audit, impersonation, flow control, authorization.
+pub(crate) async fn admit(
+    gate: &Gate,
+    sender: &Sender,
+    attributes: &Attributes,
+    reading: Reading,
+) -> Result<Entered, tonic::Status> {
+    let entered = gate.enter(sender, attributes, reading).await.map_err(|turned| refused(turned.into()))?;
+    gate.authorize(&entered.user, attributes).await.map_err(refused)?;
+    Ok(entered)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "fits map_err")]
+fn refused(status: api::Status) -> tonic::Status {
+    crate::audit::failed(&status);
+    client::to_grpc(&status)
 }

@@ -3,8 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use api::{Object, Status};
-use client::to_grpc;
+use api::Object;
 use futures::{Stream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,9 +14,8 @@ use wire::node::{
     StatsRequest, exec_input, port_forward_data,
 };
 
-use super::sender_of;
+use super::{admit, refused, sender_of};
 use crate::ask::{Caller, Target};
-use crate::audit;
 use crate::connect::{Connector, Located};
 use crate::entry::Sender;
 use crate::flow::Reading;
@@ -33,12 +31,6 @@ type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
 pub struct NodeFront {
     gate: Arc<Gate>,
     connector: Arc<Connector>,
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "fits map_err")]
-fn refused(status: Status) -> tonic::Status {
-    audit::failed(&status);
-    to_grpc(&status)
 }
 
 impl NodeFront {
@@ -63,8 +55,7 @@ impl NodeFront {
             namespace: pod.namespace.clone(),
             name: pod.name.clone(),
         };
-        let entered = self.gate.enter(sender, &target.asks(verb), Reading::default()).await;
-        let entered = entered.map_err(|turned| refused(turned.into()))?;
+        let entered = admit(&self.gate, sender, &target.asks(verb), Reading::default()).await?;
         let allowed = self.gate.allow(&entered.user, verb, &target).await.map_err(refused)?;
         if subresource != "log" {
             let caller = Caller { user: Arc::clone(&entered.user), field_manager: String::new() };
@@ -115,7 +106,7 @@ fn exec_options(start: &ExecStart) -> Object {
 /// The client's stream with its first message replaced; it ends when either side does.
 fn onward<T: Send + 'static>(first: T, mut rest: Streaming<T>) -> ReceiverStream<T> {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    daemon::tasks::spawn("node-input", async move {
+    daemon::tasks::spawn_contained("node-input", async move {
         let mut next = Some(first);
         while let Some(message) = next {
             if sender.send(message).await.is_err() {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Reason, Status};
-use client::to_grpc;
 use daemon::Shutdown;
 use futures::{Stream, StreamExt as _, stream};
 use http::Method;
@@ -14,11 +13,9 @@ use tonic::{Request, Response};
 use wire::objects as pb;
 use wire::objects::objects_server::Objects;
 
-use super::aggregated::{Other, Others, With};
-use super::sender_of;
+use super::aggregated::{Others, With};
+use super::{admit, refused, sender_of};
 use crate::ask::{Attributes, Caller, Target};
-use crate::audit;
-use crate::authn::User;
 use crate::cache::ChangeKind;
 use crate::entry::{Entered, Sender};
 use crate::flow::Reading;
@@ -49,64 +46,55 @@ impl ObjectsFront {
         Self { gate, others, shutdown, documents: rest::Documents::default() }
     }
 
-    async fn enter(&self, sender: &Sender, ask: &Attributes) -> Result<Entered, tonic::Status> {
-        self.enter_reading(sender, ask, Reading::default()).await
+    /// Admits a call about one object.
+    async fn enter(&self, sender: &Sender, verb: &str, target: &Target) -> Result<Entered, tonic::Status> {
+        let attributes = target.asks(self.others.executed_verb(verb, target));
+        let entered = admit(&self.gate, sender, &attributes, Reading::default()).await?;
+        // A permission for pods/log or nodes/proxy is none to read or change the object itself.
+        if target.group.is_empty() && crate::deadline::is_long_running(&attributes) {
+            return Err(refused(Status::method_not_supported("", &target.subresource, verb)));
+        }
+        Ok(entered)
     }
 
-    /// Lets in what reads many objects.
-    async fn enter_reading(
+    /// Admits a call about a collection. An invalid selector narrows nothing, and is refused later.
+    async fn enter_collection(
         &self,
         sender: &Sender,
-        ask: &Attributes,
+        verb: &str,
+        target: &Target,
+        (labels, fields): (&str, &str),
         reading: Reading,
     ) -> Result<Entered, tonic::Status> {
-        self.gate.enter(sender, ask, reading).await.map_err(|turned| refused(turned.into()))
+        if self.others.executed_verb(verb, target) != verb {
+            return self.enter(sender, verb, target).await;
+        }
+        let (labels, fields) =
+            (label_selector(labels).unwrap_or_default(), field_selector(fields).unwrap_or_default());
+        admit(&self.gate, sender, &target.selects(verb, &labels, &fields), reading).await
     }
 
-    /// Whoever else answers for a target, if the user may ask that.
-    async fn other<'a>(
-        &'a self,
-        user: &'a User,
-        target: &'a Target,
-        ask: Attributes,
-    ) -> Result<Option<Other<'a>>, tonic::Status> {
-        let Some(other) = self.others.find(user, target) else { return Ok(None) };
-        self.gate.authorizer().check(user, &ask).await.map_err(refused)?;
-        Ok(Some(other))
-    }
-
-    /// Lets a read of a path in.
+    /// Admits a call as a GET of the REST path with the same answer.
     async fn enter_path<T>(&self, request: &Request<T>, path: &str) -> Result<Entered, tonic::Status> {
-        let ask = Attributes { verb: "get".to_owned(), path: path.to_owned(), ..Attributes::default() };
-        self.enter(&sender_of(request)?, &ask).await
+        admit(&self.gate, &sender_of(request)?, &Attributes::non_resource("get", path), Reading::default())
+            .await
     }
 }
 
+/// The target of a call, which must be one that a REST path can express.
 fn target(target: Option<pb::Target>) -> Result<Target, tonic::Status> {
     let target = target.ok_or_else(|| tonic::Status::invalid_argument("the request has no target"))?;
-    Ok(Target {
-        group: target.group,
-        version: target.version,
-        resource: target.resource,
-        subresource: target.subresource,
-        namespace: target.namespace,
-        name: target.name,
-    })
-}
-
-/// What a request asks that selects objects.
-fn selecting(target: &Target, verb: &str, labels: &str, fields: &str) -> Result<Attributes, tonic::Status> {
-    Ok(Attributes {
-        labels: label_selector(labels).map_err(refused)?,
-        fields: field_selector(fields).map_err(refused)?,
-        ..target.asks(verb)
-    })
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "fits map_err")]
-fn refused(status: Status) -> tonic::Status {
-    audit::failed(&status);
-    to_grpc(&status)
+    let pb::Target { group, version, resource, subresource, namespace, name } = target;
+    if resource.is_empty() || name.is_empty() && !subresource.is_empty() {
+        return Err(refused(Status::no_such_resource()));
+    }
+    if [&namespace, &resource, &name]
+        .iter()
+        .any(|part| part.contains('/') || matches!(part.as_str(), "." | ".."))
+    {
+        return Err(refused(Status::not_found(&group, &resource, &name)));
+    }
+    Ok(Target { group, version, resource, subresource, namespace, name })
 }
 
 fn validation(value: i32) -> FieldValidation {
@@ -153,8 +141,8 @@ impl Objects for ObjectsFront {
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target)?;
-        let entered = self.enter(&sender, &target.asks("get")).await?;
-        if let Some(other) = self.other(&entered.user, &target, target.asks("get")).await? {
+        let entered = self.enter(&sender, "get", &target).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::form(request.form, false).and("resourceVersion", &request.resource_version);
             return other.object(Method::GET, with).await.map(Response::new).map_err(refused);
         }
@@ -175,9 +163,9 @@ impl Objects for ObjectsFront {
         let target = target(request.target)?;
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
         let reading = Reading { limit, ..Reading::default() };
-        let entered = self.enter_reading(&sender, &target.asks("list"), reading).await?;
-        let ask = selecting(&target, "list", &request.label_selector, &request.field_selector)?;
-        if let Some(other) = self.other(&entered.user, &target, ask).await? {
+        let selectors = (request.label_selector.as_str(), request.field_selector.as_str());
+        let entered = self.enter_collection(&sender, "list", &target, selectors, reading).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let count = if request.limit > 0 { request.limit.to_string() } else { String::new() };
             let with = With::form(request.form, true)
                 .and("labelSelector", &request.label_selector)
@@ -222,9 +210,9 @@ impl Objects for ObjectsFront {
         let sends_initial =
             request.send_initial_events || matches!(request.resource_version.as_str(), "" | "0");
         let reading = Reading { sends_initial, ..Reading::default() };
-        let entered = self.enter_reading(&sender, &target.asks("watch"), reading).await?;
-        let ask = selecting(&target, "watch", &request.label_selector, &request.field_selector)?;
-        if let Some(other) = self.other(&entered.user, &target, ask).await? {
+        let selectors = (request.label_selector.as_str(), request.field_selector.as_str());
+        let entered = self.enter_collection(&sender, "watch", &target, selectors, reading).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let seconds = request.timeout_seconds;
             let seconds = if seconds > 0 { seconds.to_string() } else { String::new() };
             let with = With::form(request.form, false)
@@ -268,8 +256,8 @@ impl Objects for ObjectsFront {
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target)?;
-        let entered = self.enter(&sender, &target.asks("create")).await?;
-        if let Some(other) = self.other(&entered.user, &target, target.asks("create")).await? {
+        let entered = self.enter(&sender, "create", &target).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::body("application/json", request.json).writing(
                 request.dry_run,
                 &request.field_manager,
@@ -290,8 +278,8 @@ impl Objects for ObjectsFront {
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target)?;
-        let entered = self.enter(&sender, &target.asks("update")).await?;
-        if let Some(other) = self.other(&entered.user, &target, target.asks("update")).await? {
+        let entered = self.enter(&sender, "update", &target).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::body("application/json", request.json).writing(
                 request.dry_run,
                 &request.field_manager,
@@ -331,8 +319,8 @@ impl Objects for ObjectsFront {
             }
         };
         let target = target(request.target)?;
-        let entered = self.enter(&sender, &target.asks("patch")).await?;
-        if let Some(other) = self.other(&entered.user, &target, target.asks("patch")).await? {
+        let entered = self.enter(&sender, "patch", &target).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let media = match kind {
                 PatchKind::Json => "application/json-patch+json",
                 PatchKind::Merge => "application/merge-patch+json",
@@ -357,8 +345,8 @@ impl Objects for ObjectsFront {
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target)?;
-        let entered = self.enter(&sender, &target.asks("delete")).await?;
-        if let Some(other) = self.other(&entered.user, &target, target.asks("delete")).await? {
+        let entered = self.enter(&sender, "delete", &target).await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::body("application/json", request.options);
             return other.object(Method::DELETE, with).await.map(Response::new).map_err(refused);
         }
@@ -375,9 +363,11 @@ impl Objects for ObjectsFront {
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target)?;
-        let entered = self.enter(&sender, &target.asks("deletecollection")).await?;
-        let ask = selecting(&target, "deletecollection", &request.label_selector, &request.field_selector)?;
-        if let Some(other) = self.other(&entered.user, &target, ask).await? {
+        let selectors = (request.label_selector.as_str(), request.field_selector.as_str());
+        let entered = self
+            .enter_collection(&sender, "deletecollection", &target, selectors, Reading::default())
+            .await?;
+        if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::body("application/json", request.options)
                 .and("labelSelector", &request.label_selector)
                 .and("fieldSelector", &request.field_selector);
@@ -395,7 +385,7 @@ impl Objects for ObjectsFront {
             self.gate.delete_collection(&caller, &target, &query, &options).await.map_err(refused)?;
         let names: Vec<Value> = items
             .iter()
-            .filter_map(|item| serde_json::from_slice::<Value>(item).ok())
+            .filter_map(|item| api::nesting::decode(item).ok())
             .map(|item| json!({"metadata": {"name": item["metadata"]["name"], "namespace": item["metadata"]["namespace"]}}))
             .collect();
         Ok(made(&json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": names})))
@@ -418,8 +408,7 @@ impl Objects for ObjectsFront {
         let request = request.into_inner();
         let target =
             Target { group: request.group.clone(), version: request.version.clone(), ..Target::default() };
-        let ask = Attributes { verb: "get".into(), path: "/openapi/v3".into(), ..Attributes::default() };
-        if let Some(other) = self.other(&entered.user, &target, ask).await? {
+        if let Some(other) = self.others.find(&entered.user, &target) {
             return other.document().await.map(Response::new).map_err(refused);
         }
         if !self.gate.registry().kinds().has_version(&request.group, &request.version) {

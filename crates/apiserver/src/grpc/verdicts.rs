@@ -3,14 +3,13 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use client::to_grpc;
 use futures::{Stream, StreamExt as _};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming};
 use wire::verdicts::verdicts_server::Verdicts;
 use wire::verdicts::{Question, Verdict};
 
-use super::sender_of;
+use super::{admit, sender_of};
 use crate::ask::Target;
 use crate::flow::Reading;
 use crate::gate::Gate;
@@ -40,14 +39,11 @@ impl Verdicts for VerdictsFront {
             subresource: SUBRESOURCE.to_owned(),
             ..Target::default()
         };
-        let ask = target.asks("update");
-        let entered = self.0.enter(&sender, &ask, Reading::default()).await;
-        let entered = entered.map_err(|turned| to_grpc(&turned.into()))?;
-        self.0.authorizer().check(&entered.user, &ask).await.map_err(|status| to_grpc(&status))?;
+        admit(&self.0, &sender, &target.asks("update"), Reading::default()).await?;
         let (scheduler, questions) = self.0.verdicts().join();
         let gate = Arc::clone(&self.0);
         let mut answers = request.into_inner();
-        daemon::tasks::spawn("verdicts", async move {
+        daemon::tasks::spawn_contained("verdicts", async move {
             while let Ok(Some(verdict)) = answers.message().await {
                 gate.verdicts().answer(verdict);
             }

@@ -355,7 +355,7 @@ impl Outward {
 async fn handshake(stream: TlsStream<Box<dyn Stream>>) -> Result<Sender, String> {
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (sender, connection) = handshake.map_err(|error| error.to_string())?;
-    tasks::spawn("outward", async move {
+    tasks::spawn_contained("outward", async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to a webhook ended");
         }

@@ -54,7 +54,7 @@ pub(crate) async fn tunnel(node: NodeClient, pod: PodRef, port: u32) -> Result<D
     let Connection { to_pod, mut from_pod } = connect(node, pod, port).await?;
     let (ours, theirs) = tokio::io::duplex(BUFFER);
     let (mut read, mut write) = tokio::io::split(ours);
-    tasks::spawn("tunnel-out", async move {
+    tasks::spawn_contained("tunnel-out", async move {
         let mut buffer = vec![0; 32 << 10];
         while let Ok(count @ 1..) = read.read(&mut buffer).await {
             if !say(&to_pod, Message::Data(Bytes::copy_from_slice(&buffer[..count]))).await {
@@ -62,7 +62,7 @@ pub(crate) async fn tunnel(node: NodeClient, pod: PodRef, port: u32) -> Result<D
             }
         }
     });
-    tasks::spawn("tunnel-in", async move {
+    tasks::spawn_contained("tunnel-in", async move {
         while let Some(data) = received(&mut from_pod).await {
             if write.write_all(&data).await.is_err() {
                 return;

@@ -146,6 +146,7 @@ impl Registry {
         let mut errors = metadata::validate(kind, object);
         errors.extend(kind.strategy.validate(object));
         errors.extend(kind.strategy.validate_create(object));
+        errors.extend(super::limits::depth_error(object, None));
         if errors.is_empty() { Ok(()) } else { Err(kind.invalid(object.name(), &errors)) }
     }
 }

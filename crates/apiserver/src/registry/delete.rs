@@ -218,14 +218,14 @@ impl Registry {
         }
         let now = self.clock.now();
         let first = !object.is_terminating();
-        let at = now.checked_add(jiff::SignedDuration::from_secs(seconds)).unwrap_or(now);
+        let at = api::time::add_seconds(now, seconds);
         object.set_at(&["metadata", "deletionTimestamp"], api::time::format(at));
         // What is emptied before it goes has no such time.
         if !matches!(&*kind.resource, "namespaces" | "customresourcedefinitions") {
             object.set_at(&["metadata", "deletionGracePeriodSeconds"], seconds);
         }
         if first && object.generation() > 0 {
-            object.set_at(&["metadata", "generation"], object.generation() + 1);
+            object.set_at(&["metadata", "generation"], object.generation().saturating_add(1));
         }
         kind.strategy.prepare_delete(object);
     }

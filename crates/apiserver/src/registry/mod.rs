@@ -9,6 +9,7 @@ mod companions;
 mod create;
 mod decode;
 mod delete;
+mod limits;
 mod made;
 mod owners;
 mod paced;
@@ -140,6 +141,7 @@ impl Registry {
         if kind.strategy.converts() {
             kind.strategy.from_stored(&mut object);
         }
+        limits::repair_timestamps(kind, &mut object);
         Ok(object)
     }
 

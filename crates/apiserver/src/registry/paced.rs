@@ -60,7 +60,8 @@ impl PacedWatch {
     #[must_use]
     pub fn new(watch: Watch, bookmarks: bool, lifetime: Option<Duration>, shutdown: Shutdown) -> Self {
         let now = Instant::now();
-        let (ends, next_bookmark) = (lifetime.map(|lifetime| now + lifetime), now + BOOKMARK);
+        let (ends, next_bookmark) =
+            (lifetime.map(|lifetime| now + lifetime.min(api::time::LONGEST_WAIT)), now + BOOKMARK);
         let alarm = Box::pin(sleep_until(ends.map_or(next_bookmark, |ends| ends.min(next_bookmark))));
         let stopping = Box::pin(async move { shutdown.begun().await });
         Self { watch, bookmarks, ends, next_bookmark, alarm, stopping, rhythm: Rhythm { due: now } }

@@ -201,7 +201,7 @@ impl Registry {
             let token = Continue::decode(&query.continue_token)?;
             let revision = match token.rv {
                 0 => self.freshness(None).await?,
-                _ if self.clock.now().as_second() - token.at > TOKEN_LIFE => {
+                _ if self.clock.now().as_second().saturating_sub(token.at) > TOKEN_LIFE => {
                     return Err(self.expired_token(&token.start));
                 }
                 given => given,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::patch::{PatchError, json_patch, merge_patch, strategic_merge};
 use api::{Object, Reason, Status};
-use resources::{Part, metadata};
+use resources::{Descriptor, Part, metadata, ratcheting};
 use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
@@ -12,6 +12,7 @@ use super::owners::{self, Owners, Through};
 use super::{CreateOptions, FieldValidation, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::ask::{Address, Caller};
+use crate::authz::UpdateAuthorizer;
 use crate::stored::{Stored, store_failed};
 
 /// Tries of a change that does not name a resource version.
@@ -28,6 +29,15 @@ pub struct UpdateOptions {
     pub owners: Owners,
     /// Whether admission has seen the request, in another form.
     pub is_admitted: bool,
+    /// Authorizes what depends on the stored object; `None` for the server's own writes.
+    pub authorizer: Option<UpdateAuthorizer>,
+}
+
+impl UpdateOptions {
+    async fn authorize_create(&self, caller: &Caller) -> Result<(), Status> {
+        let Some(authorizer) = &self.authorizer else { return Ok(()) };
+        authorizer.check_create(&caller.user).await
+    }
 }
 
 /// The formats of patches.
@@ -89,6 +99,7 @@ impl Registry {
         }
         if part == Part::Main && kind.strategy.creates_on_update() && self.current(&address).await?.is_none()
         {
+            options.authorize_create(caller).await?;
             object.remove_at(&["metadata", "resourceVersion"]);
             let options = CreateOptions { dry_run: options.dry_run, owners: options.owners };
             return self.create(caller, address, object, &options, warnings).await;
@@ -145,6 +156,7 @@ impl Registry {
             Ok((object, repeated.clone()))
         };
         if through.subresource.is_empty() && self.current(&address).await?.is_none() {
+            options.authorize_create(caller).await?;
             if !config.uid().is_empty() {
                 return Err(address.conflict(&format!(
                     "Precondition failed: UID in precondition: {}, UID in object meta: ",
@@ -233,14 +245,7 @@ impl Registry {
         // What admission changed outside the part does not count.
         kind.strategy.prepare_update(part, &mut new, &old);
         let companions = self.companions(kind, Some(&old), Some(&mut new), attempt).await?;
-        let mut errors = metadata::validate_update(kind, &new, &old);
-        if part == Part::Main {
-            errors.extend(kind.strategy.validate(&new));
-        }
-        errors.extend(kind.strategy.validate_update(part, &new, &old));
-        if !errors.is_empty() {
-            return Err(kind.invalid(new.name(), &errors));
-        }
+        validate(kind, part, (&new, &old), caller, options).await?;
         warnings.extend(kind.strategy.warnings(&new, Some(&old)));
         (request.object, request.old) = (Some(new), Some(old));
         self.judge(&mut request, options).await?;
@@ -313,6 +318,22 @@ impl Registry {
             _ => Ok(fresh),
         }
     }
+}
+
+async fn validate(
+    kind: &Descriptor,
+    part: Part<'_>,
+    (new, old): (&Object, &Object),
+    caller: &Caller,
+    options: &UpdateOptions,
+) -> Result<(), Status> {
+    let mut errors = metadata::validate_update(kind, new, old);
+    errors.extend(ratcheting::validate_update(&*kind.strategy, part, new, old));
+    errors.extend(super::limits::depth_error(new, Some(old)));
+    if let Some(authorizer) = options.authorizer.as_ref().filter(|_| errors.is_empty()) {
+        errors = authorizer.forbidden_fields(&caller.user, new, old).await;
+    }
+    if errors.is_empty() { Ok(()) } else { Err(kind.invalid(new.name(), &errors)) }
 }
 
 /// Whether a refusal may come from a cache that is behind.

@@ -55,7 +55,7 @@ pub(super) fn encoded(code: u16, accept: &Accept, bytes: Bytes) -> Response<Answ
 }
 
 fn yaml(json: &[u8]) -> Result<String, Status> {
-    let value: serde_json::Value = serde_json::from_slice(json).map_err(Status::internal)?;
+    let value = api::nesting::decode(json).map_err(Status::internal)?;
     api::yaml::format(&value).map_err(Status::internal)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::Method;
 
 use super::path::RequestPath;
-use crate::ask::Attributes;
+use crate::ask::{Attributes, is_collection_verb};
 use crate::flow::Reading;
 use crate::query::Query;
 
@@ -28,17 +28,17 @@ pub(super) fn asks(method: &Method, path: &str, parsed: &RequestPath, query: &Qu
         ("PATCH", _) => "patch",
         ("DELETE", false) => "delete",
         ("DELETE", true) => "deletecollection",
+        ("OPTIONS", false) if target.subresource == "proxy" => "get",
         // Nobody is given a verb that does not exist.
         _ => "unknown",
     };
-    let mut asked = target.asks(verb);
-    if matches!(verb, "list" | "watch" | "deletecollection") {
-        // A list or watch of one name is about that name.
-        let fields = query.get("fieldSelector").and_then(|text| api::FieldSelector::parse(text).ok());
-        let name = fields.as_ref().and_then(|fields| fields.required("metadata.name"));
-        name.unwrap_or_default().clone_into(&mut asked.name);
+    if !is_collection_verb(verb) {
+        return target.asks(verb);
     }
-    asked
+    // An invalid selector narrows nothing; it is refused after authorization.
+    let labels = query.get("labelSelector").and_then(|text| api::LabelSelector::parse(text).ok());
+    let fields = query.get("fieldSelector").and_then(|text| api::FieldSelector::parse(text).ok());
+    target.selects(verb, &labels.unwrap_or_default(), &fields.unwrap_or_default())
 }
 
 /// What the query says of how much a list or watch reads.

@@ -163,9 +163,9 @@ impl Rest {
         query: Query,
         entered: &Entered,
     ) -> Result<Response<Answer>, Status> {
+        self.gate.authorize(&entered.user, asked).await?;
         let path = request.uri().path();
         if let Some(remote) = self.aggregation.remote(path) {
-            self.gate.authorizer().check(&entered.user, asked).await?;
             let request = request.map(http_body_util::BodyExt::boxed_unsync);
             return self.aggregation.forward(&remote, &entered.user, request).await;
         }
@@ -229,7 +229,6 @@ impl Rest {
     /// Paths that are about no resource: health, version, discovery, documents.
     async fn plain(&self, asked: &Attributes, incoming: &Asked) -> Result<Response<Answer>, Status> {
         let path = asked.path.as_str();
-        self.gate.authorizer().check(&incoming.user, asked).await?;
         if asked.verb != "get" {
             return Err(Status::new(
                 api::Reason::MethodNotAllowed,

@@ -247,12 +247,12 @@ fn random_address(range: &IpNet) -> IpAddr {
         IpNet::V4(range) => {
             let size = u32::from(range.broadcast()) - u32::from(range.network());
             let offset = rand::random_range(1..size.max(2));
-            IpAddr::V4((u32::from(range.network()) + offset).into())
+            IpAddr::V4(u32::from(range.network()).saturating_add(offset).into())
         }
         IpNet::V6(range) => {
             let bits = u32::from(128 - range.prefix_len()).min(32);
             let offset = rand::random_range(1..(1u128 << bits.max(1)));
-            IpAddr::V6((u128::from(range.network()) + offset).into())
+            IpAddr::V6(u128::from(range.network()).saturating_add(offset).into())
         }
     }
 }

@@ -117,13 +117,13 @@ where
     let (writing, written) = mpsc::channel(1);
     let writer = Writer::new()?;
     let weak = sender.downgrade();
-    tasks::spawn("spdy-write", async move {
+    tasks::spawn_contained("spdy-write", async move {
         if let Err(error) = write_all(writer, write, queue).await {
             tracing::debug!(%error, "a SPDY connection broke while it was written");
         }
         drop(writing);
     });
-    tasks::spawn("spdy-read", async move {
+    tasks::spawn_contained("spdy-read", async move {
         let mut inbox = Inbox { streams: HashMap::new(), sender: weak, opened };
         if let Err(error) = inbox.read_all(Reader::new(read)).await {
             tracing::debug!(%error, "a SPDY connection broke while it was read");
