@@ -92,6 +92,9 @@ pub struct Flags {
     /// Act only while holding the lease, so that several may run.
     #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub leader_elect: bool,
+    /// Run each controller as its own ServiceAccount in kube-system, by impersonation.
+    #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    pub use_service_account_credentials: bool,
     /// Controllers to run: `*` for all, a name to add one, `-name` to leave one out.
     #[arg(long, value_delimiter = ',', default_value = "*", allow_hyphen_values = true)]
     pub controllers: Vec<String>,

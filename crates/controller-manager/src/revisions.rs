@@ -98,14 +98,14 @@ pub fn current<O: Versioned>(
         let mut actions = Vec::new();
         if found.revision < newest {
             // Back to an old template: it is the newest again.
-            actions.push(Action::patch_unchanged(&**found, json!({"revision": newest + 1})));
+            actions.push(Action::patch_unchanged(&**found, json!({"revision": newest.saturating_add(1)})));
         }
         let hash = hash_of::<O>(found).to_owned();
         return Current { revision: Some(Arc::clone(found)), hash, actions, collision: None };
     }
     let hash = hash(owner);
     if namesake.is_some() {
-        let collision = Some(owner.collisions().unwrap_or_default() + 1);
+        let collision = Some(owner.collisions().unwrap_or_default().saturating_add(1));
         return Current { revision: None, hash, actions: Vec::new(), collision };
     }
     let described = owner.template().and_then(|template| template.metadata.clone()).unwrap_or_default();
@@ -121,7 +121,7 @@ pub fn current<O: Versioned>(
             ..ObjectMeta::default()
         },
         data: Some(RawExtension(data)),
-        revision: newest + 1,
+        revision: newest.saturating_add(1),
     };
     Current { revision: None, hash, actions: vec![Action::create(&revision)], collision: None }
 }

@@ -146,7 +146,8 @@ impl Trial {
             }
             (trial.others)(world, dice)
         };
-        let mut simulation = Simulation::new(seed, world, build, Box::new(surroundings));
+        let mut simulation = Simulation::new(seed, world, build, Box::new(surroundings))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.tell_time(move |now| *clock.0.lock() = now);
         simulation
     }

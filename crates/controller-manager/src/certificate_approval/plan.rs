@@ -17,6 +17,7 @@ use crate::signing_requests::{self as requests, Asked};
 const LOOK_AGAIN: Duration = Duration::from_mins(1);
 const KUBELET_CLIENT: &str = "Auto approving kubelet client certificate after SubjectAccessReview.";
 const SELF_CLIENT: &str = "Auto approving self kubelet client certificate after SubjectAccessReview.";
+const KUBE_PROXY: &str = "Auto approving kube-proxy client certificate after SubjectAccessReview.";
 const SERVING: &str = "Auto approving kubelet serving certificate for the node's own name and addresses.";
 
 /// Whether nothing was decided about a request yet.
@@ -50,6 +51,16 @@ pub(super) fn plan(
                 approval(message),
             ])
         }
+        requests::API_CLIENT if let Some(node) = kube_proxy_node(asked, usages) => {
+            let requester = request.spec.username.as_deref().unwrap_or_default();
+            let is_own = requester == asked.name || requester.strip_prefix(requests::NODE_USER) == Some(node);
+            // Whoever may bootstrap any node may also bootstrap its kube-proxy.
+            let reviews = vec![review(request, if is_own { "selfproxyclient" } else { "nodeclient" })];
+            Plan::of(vec![
+                Action::Require(Guard::Allowed { target: reviews_at(), reviews }),
+                approval(KUBE_PROXY),
+            ])
+        }
         requests::KUBELET_SERVING if requests::check_kubelet_serving(asked, usages).is_ok() => {
             if may_serve(request, asked, neighbours) {
                 return Plan::of(vec![approval(SERVING)]);
@@ -60,6 +71,17 @@ pub(super) fn plan(
         }
         _ => Plan::default(),
     }
+}
+
+/// The node, if the request is for a kube-proxy's client certificate and nothing more.
+fn kube_proxy_node<'a>(asked: &'a Asked, usages: &[String]) -> Option<&'a str> {
+    let exact = Asked {
+        name: asked.name.clone(),
+        organizations: vec!["system:node-proxiers".to_owned()],
+        ..Asked::default()
+    };
+    let node = asked.name.strip_prefix("system:kube-proxy:")?;
+    (!node.is_empty() && *asked == exact && requests::check_api_client(usages).is_ok()).then_some(node)
 }
 
 /// Whether a node asks for itself, and for nothing that is, or could be taken

@@ -124,3 +124,31 @@ fn in_any_order_and_with_faults_a_request_is_approved_once() {
     };
     assert_eq!((conditions("node"), conditions("other")), (Some(1), None));
 }
+
+#[test]
+fn kube_proxy_certificates_need_an_exact_subject_and_an_access_review() {
+    let (proxy, group) = ("system:kube-proxy:n1", "system:node-proxiers");
+    for (name, groups, hosts, requester, expected) in [
+        (proxy, &[group][..], &[][..], "system:bootstrap:abcdef", Some("nodeclient")),
+        (proxy, &[group], &[], proxy, Some("selfproxyclient")),
+        (proxy, &[group], &[], "system:node:n1", Some("selfproxyclient")),
+        (proxy, &[group], &[], "system:kube-proxy:n2", Some("nodeclient")),
+        (proxy, &[group, "kubeadm:cluster-admins"], &[], proxy, None),
+        (proxy, &[group], &["kubernetes"], proxy, None),
+        ("system:kube-scheduler", &[group], &[], proxy, None),
+    ] {
+        let spec = json!({"spec": {"username": requester, "signerName": requests::API_CLIENT}});
+        let plan = plan_of(&certificate_request(name, groups, hosts), spec, &Neighbours::default());
+        let reviewed = match plan.actions.first() {
+            Some(Action::Require(Guard::Allowed { reviews, .. })) => {
+                reviews[0]["spec"]["resourceAttributes"]["subresource"].as_str()
+            }
+            _ => None,
+        };
+        assert_eq!(
+            (reviewed, approves(&plan)),
+            (expected, expected.is_some()),
+            "{name} {groups:?} by {requester}"
+        );
+    }
+}

@@ -121,7 +121,8 @@ impl Sync<'_> {
             step = self.roll(all);
         }
         let (set, hash) = (self.set, &self.present.hash);
-        let creates = step.create_on.iter().take(BATCH).map(|node| create_pod(set, hash, node));
+        let batch = crate::batch::limit(step.create_on.len().min(BATCH), &set.spec);
+        let creates = step.create_on.iter().take(batch).map(|node| create_pod(set, hash, node));
         self.plan.actions.extend(creates);
         self.plan.actions.extend(step.delete.iter().take(BATCH).map(|pod| delete_pod(set, pod)));
     }

@@ -103,7 +103,7 @@ impl<'a> Rollout<'a> {
     }
 
     fn total(&self) -> i32 {
-        self.all().map(|draft| draft.replicas).sum()
+        self.all().map(|draft| draft.replicas).fold(0, i32::saturating_add)
     }
 
     fn was_scaled(&self) -> bool {
@@ -113,7 +113,7 @@ impl<'a> Rollout<'a> {
     }
 
     fn revision(&self) -> i64 {
-        revisions::newest(self.old.iter().map(|draft| &draft.set)) + 1
+        revisions::newest(self.old.iter().map(|draft| &draft.set)).saturating_add(1)
     }
 
     /// Gives the new replica set its revision and the deployment's annotations.
@@ -155,7 +155,7 @@ impl<'a> Rollout<'a> {
         let progresses = status::deadline(self.deployment).is_some();
         if observed.namesake.is_some() {
             // Another template, or another owner, has the name: a new hash gives another.
-            self.collisions = Some(self.collisions.unwrap_or_default() + 1);
+            self.collisions = Some(self.collisions.unwrap_or_default().saturating_add(1));
             return true;
         }
         let replicas = self.size_of_new(0);
@@ -214,7 +214,7 @@ impl<'a> Rollout<'a> {
             return false;
         }
         let new_unavailable = self.new.as_ref().map_or(0, |new| new.replicas - new.available());
-        let most = self.total() - limits.fewest() - new_unavailable;
+        let most = (self.total() - limits.fewest()).saturating_sub(new_unavailable);
         if most <= 0 {
             return false;
         }
@@ -226,7 +226,7 @@ impl<'a> Rollout<'a> {
                 cleaned += idle;
             }
         }
-        let available: i32 = self.all().map(Draft::available).sum();
+        let available: i32 = self.all().map(Draft::available).fold(0, i32::saturating_add);
         let mut left = available - limits.fewest();
         for old in &mut self.old {
             let fewer = old.replicas.min(left);

@@ -25,8 +25,8 @@ pub(crate) fn resolve(value: Option<&IntOrString>, total: i32, up: bool) -> i32 
         Some(IntOrString::Int(number)) => *number,
         Some(IntOrString::String(text)) => {
             let percent: i64 = text.trim_end_matches('%').parse().unwrap_or_default();
-            let share = i64::from(total) * percent;
-            let rounded = if up { (share + 99).div_euclid(100) } else { share.div_euclid(100) };
+            let share = i64::from(total).saturating_mul(percent);
+            let rounded = if up { share.saturating_add(99).div_euclid(100) } else { share.div_euclid(100) };
             i32::try_from(rounded).unwrap_or(i32::MAX)
         }
     }
@@ -55,7 +55,7 @@ impl Limits {
 
     /// The most pods at any time.
     pub(super) const fn most(self) -> i32 {
-        self.replicas + self.surge
+        self.replicas.saturating_add(self.surge)
     }
 
     /// The fewest available pods at any time.
@@ -77,18 +77,18 @@ pub(super) struct Part {
 /// their sizes; `parts` come in upstream's order (larger first, then newer on a
 /// growth and older on a shrinkage). What rounding leaves goes to the first.
 pub(super) fn split(parts: &[Part], limits: Limits) -> Vec<i32> {
-    let total: i32 = parts.iter().map(|part| part.replicas).sum();
+    let total: i32 = parts.iter().map(|part| part.replicas).fold(0, i32::saturating_add);
     let allowed = if limits.replicas > 0 { limits.most() } else { 0 };
     let to_add = allowed - total;
-    let mut added = 0;
+    let mut added: i32 = 0;
     let mut sizes: Vec<i32> = Vec::with_capacity(parts.len());
     for part in parts {
         let share = if to_add == 0 { 0 } else { share(*part, limits, to_add, added) };
-        added += share;
-        sizes.push(part.replicas + share);
+        added = added.saturating_add(share);
+        sizes.push(part.replicas.saturating_add(share));
     }
     if let Some(first) = sizes.first_mut() {
-        *first = (*first + to_add - added).max(0);
+        *first = first.saturating_add(to_add.saturating_sub(added)).max(0);
     }
     sizes
 }
@@ -104,8 +104,8 @@ fn share(part: Part, limits: Limits, to_add: i32, added: i32) -> i32 {
     } else {
         let before = f64::from(part.most_before);
         let size = f64::from(part.replicas) * f64::from(limits.most()) / before;
-        size.round() as i32 - part.replicas
+        (size.round() as i32).saturating_sub(part.replicas)
     };
-    let allowed = to_add - added;
+    let allowed = to_add.saturating_sub(added);
     if to_add > 0 { fair.min(allowed) } else { fair.max(allowed) }
 }

@@ -113,12 +113,12 @@ pub(super) fn counted(
 ) -> DeploymentStatus {
     let limits = Limits::of(deployment);
     let sum = |field: fn(&ReplicaSetStatus) -> i32| -> i32 {
-        sets.all.iter().filter_map(|set| set.status.as_ref()).map(field).sum()
+        sets.all.iter().filter_map(|set| set.status.as_ref()).map(field).fold(0, i32::saturating_add)
     };
     let some = |number: i32| count(usize::try_from(number).unwrap_or_default());
     let available = sum(|status| status.available_replicas.unwrap_or_default());
     let total = sum(|status| status.replicas);
-    let wanted: i32 = sets.all.iter().map(|set| replicas(set)).sum();
+    let wanted: i32 = sets.all.iter().map(|set| replicas(set)).fold(0, i32::saturating_add);
     if available >= limits.fewest() {
         let text = "Deployment has minimum availability.".to_owned();
         conditions.say(AVAILABLE, "True", "MinimumReplicasAvailable", text);
@@ -131,7 +131,9 @@ pub(super) fn counted(
         status.terminating_replicas.is_some() || status.observed_generation.unwrap_or_default() > 0
     };
     let seen = sets.all.iter().filter_map(|set| set.status.as_ref()).filter(is_seen);
-    let terminating: Option<i32> = seen.map(|status| status.terminating_replicas).sum();
+    let terminating: Option<i32> = seen
+        .map(|status| status.terminating_replicas)
+        .try_fold(0, |sum: i32, count| Some(sum.saturating_add(count?)));
     DeploymentStatus {
         observed_generation: deployment.metadata.generation,
         replicas: some(total),

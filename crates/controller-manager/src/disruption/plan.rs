@@ -124,7 +124,7 @@ fn expectation(observed: &Observed) -> Result<Expectation, String> {
             _ => return Err(format!("found no controllers for pod {:?}", pods::name(pod))),
         }
     }
-    let pods = sizes.values().sum();
+    let pods = sizes.values().copied().fold(0, i32::saturating_add);
     let healthy = match (&spec.max_unavailable, &spec.min_available) {
         (Some(most), _) => (pods - resolve(Some(most), pods, true)).max(0),
         (None, least) => resolve(least.as_ref(), pods, true),

@@ -254,7 +254,8 @@ fn in_any_order_and_with_faults_the_budget_is_what_the_pods_are() {
             });
             true
         };
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(flip));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(flip))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(300);
         simulation.settle(Duration::from_secs(20));
         let healthy = simulation.world.list::<Pod>().iter().filter(|pod| crate::pods::is_ready(pod)).count();

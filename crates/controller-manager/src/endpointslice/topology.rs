@@ -48,7 +48,8 @@ fn shares(observed: &Observed) -> Result<BTreeMap<String, f64>, String> {
             zones.clear();
             break;
         };
-        *zones.entry(zone).or_default() += weight;
+        let total = zones.entry(zone).or_default();
+        *total = i64::saturating_add(*total, weight);
     }
     match zones.len() {
         0 => {
@@ -59,7 +60,7 @@ fn shares(observed: &Observed) -> Result<BTreeMap<String, f64>, String> {
         1 => return Err("Nodes only ready in one zone".to_owned()),
         _ => {}
     }
-    let all: i64 = zones.values().sum();
+    let all: i64 = zones.values().copied().fold(0, i64::saturating_add);
     Ok(zones.into_iter().map(|(zone, weight)| (zone, weight as f64 / all as f64)).collect())
 }
 

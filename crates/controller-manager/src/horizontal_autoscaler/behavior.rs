@@ -164,7 +164,7 @@ impl Question<'_> {
         let period = Duration::from_secs(u64::try_from(policy.period_seconds).unwrap_or_default());
         let opens = self.now.checked_sub(period).unwrap_or(Timestamp::MIN);
         let changes = self.history.changes.iter().filter(|(at, _)| *at > opens);
-        let start = self.current - changes.map(|(_, change)| change).sum::<i32>();
+        let start = changes.map(|(_, change)| *change).fold(self.current, i32::saturating_sub);
         let share = f64::from(policy.value) / 100.0;
         match (policy.type_.as_str(), up) {
             ("Pods", true) => start.saturating_add(policy.value),

@@ -117,7 +117,11 @@ pub(super) fn of_resource(answer: &Value, resource: &str, container: &str) -> Sa
         let values = values.filter(|values| !values.is_empty())?;
         Some((
             name,
-            Sample { value: values.iter().sum(), at: time(&item["timestamp"]), window: window(item) },
+            Sample {
+                value: values.iter().copied().fold(0, i64::saturating_add),
+                at: time(&item["timestamp"]),
+                window: window(item),
+            },
         ))
     };
     items(answer).filter_map(sample).collect()

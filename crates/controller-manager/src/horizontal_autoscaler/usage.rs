@@ -120,7 +120,8 @@ impl Fleet<'_> {
             let full = match goal {
                 Goal::Amount(amount) => amount,
                 Goal::Percent(percent) => {
-                    requests.get(pod).copied().unwrap_or_default() * i64::from(percent.max(100)) / 100
+                    requests.get(pod).copied().unwrap_or_default().saturating_mul(percent.max(100).into())
+                        / 100
                 }
             };
             samples.insert(pod.clone(), assumed(if ratio < 1.0 { full } else { 0 }));
@@ -208,7 +209,7 @@ fn measure(samples: &Samples, goal: Goal, requests: &BTreeMap<String, i64>) -> R
     let found = |usage, utilization| Found { replicas: 0, usage, utilization };
     match goal {
         Goal::Amount(amount) => {
-            let total: i64 = samples.values().map(|sample| sample.value).sum();
+            let total: i64 = samples.values().map(|sample| sample.value).fold(0, i64::saturating_add);
             let usage = total / i64::try_from(samples.len()).unwrap_or(i64::MAX);
             Ok((usage as f64 / amount as f64, found(usage, None)))
         }
@@ -217,12 +218,13 @@ fn measure(samples: &Samples, goal: Goal, requests: &BTreeMap<String, i64>) -> R
                 .iter()
                 .filter_map(|(pod, sample)| Some((sample.value, *requests.get(pod)?)))
                 .collect();
-            let used: i64 = known.iter().map(|(used, _)| used).sum();
-            let requested: i64 = known.iter().map(|(_, requested)| requested).sum();
+            let used: i64 = known.iter().map(|(used, _)| *used).fold(0, i64::saturating_add);
+            let requested: i64 = known.iter().map(|(_, requested)| *requested).fold(0, i64::saturating_add);
             if requested == 0 {
                 return Err("no metrics returned matched known pods".to_owned());
             }
-            let utilization = i32::try_from(used * 100 / requested).unwrap_or(i32::MAX);
+            let utilization =
+                i32::try_from(i128::from(used) * 100 / i128::from(requested)).unwrap_or(i32::MAX);
             let usage = used / i64::try_from(known.len()).unwrap_or(i64::MAX);
             Ok((f64::from(utilization) / f64::from(percent), found(usage, Some(utilization))))
         }
@@ -258,7 +260,9 @@ fn request(pod: &Pod, container: &str, resource: &str) -> Result<i64, String> {
         let requested = requests.get(resource).map(|quantity| quantity.millis());
         return match (requested, overhead) {
             (None, None) => Err(format!("missing pod-level request for {resource} in Pod {name}")),
-            (requested, overhead) => Ok(requested.unwrap_or_default() + overhead.unwrap_or_default()),
+            (requested, overhead) => {
+                Ok(requested.unwrap_or_default().saturating_add(overhead.unwrap_or_default()))
+            }
         };
     }
     let sidecars = spec.init_containers.iter().flatten();
@@ -271,7 +275,7 @@ fn request(pod: &Pod, container: &str, resource: &str) -> Result<i64, String> {
         let Some(quantity) = quantity else {
             return Err(format!("missing request for {resource} in container {} of Pod {name}", one.name));
         };
-        total = Some(total.unwrap_or_default() + millis(quantity));
+        total = Some(millis(quantity).saturating_add(total.unwrap_or_default()));
     }
     match total {
         None if !container.is_empty() => Err(format!("container {container} not found in Pod {name}")),

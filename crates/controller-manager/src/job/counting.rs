@@ -1,14 +1,15 @@
 //! Exact counting: which pods have ended, which of these stand in the status,
 //! which finalizers may go.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::types::batch::v1::{Job, JobStatus, UncountedTerminatedPods};
 
 use super::failure_policy::judge;
 use super::fate::{has_failed, is_indexed, is_tracked};
-use super::{indexes, per_index};
+use super::indexes::{self, IndexSet};
+use super::per_index;
 use crate::pod::Pod;
 use crate::{owners, pods};
 
@@ -22,9 +23,9 @@ pub(super) struct Count {
     /// Failed pods, as far as they count.
     pub(super) failed: usize,
     /// Completion indexes that succeeded.
-    pub(super) indexes: BTreeSet<i32>,
+    pub(super) indexes: IndexSet,
     /// Completion indexes that failed for good; `None` where they have no limit of their own.
-    pub(super) failed_indexes: Option<BTreeSet<i32>>,
+    pub(super) failed_indexes: Option<IndexSet>,
     /// Failed pods that are kept until their replacements are there, by index.
     pub(super) awaiting: BTreeMap<i32, Arc<Pod>>,
 }
@@ -57,7 +58,7 @@ impl Count {
             .iter()
             .filter(|pod| has_failed(job, pod) && is_new(pod, &waiting.1) && judge(job, pod).counts())
             .count();
-        let mut done = BTreeSet::new();
+        let mut done = IndexSet::default();
         if is_indexed(job) {
             done = indexes::parse(status.completed_indexes.as_deref().unwrap_or_default(), completions(job));
             let fresh = pods.iter().filter(|pod| ended_well(pod) && is_tracked(pod));
@@ -65,7 +66,7 @@ impl Count {
         }
         let failed_indexes = per_index::limit(job).map(|limit| per_index::failed(job, pods, limit));
         let awaiting = failed_indexes.as_ref().map(|failed| {
-            let over = done.union(failed).copied().collect();
+            let over = done.union(failed);
             per_index::awaiting(job, pods, &over)
         });
         let succeeded = number(status.succeeded) + waiting.0.len() + new_succeeded;

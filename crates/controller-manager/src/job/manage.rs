@@ -45,7 +45,7 @@ pub(super) fn changes(job: &Job, all: &[Arc<Pod>], count: &Count, now: Timestamp
     }
     let terminating = all.iter().filter(|pod| pods::is_terminating(pod)).count();
     let leaving = if replaces_only_ended(job) { terminating } else { 0 };
-    let missing = wanted.saturating_sub(active.len() + leaving).min(BATCH);
+    let missing = crate::batch::limit(wanted.saturating_sub(active.len() + leaving).min(BATCH), &job.spec);
     if missing == 0 {
         return Changes::default();
     }
@@ -120,13 +120,13 @@ fn progress(pod: &Pod) -> impl Ord + use<> {
 
 /// The first indexes that nobody works on and that are not over.
 fn pending(job: &Job, all: &[Arc<Pod>], count: &Count, limit: usize) -> Vec<i32> {
-    let mut taken = count.indexes.clone();
-    taken.extend(count.failed_indexes.iter().flatten());
+    let mut taken =
+        count.indexes.union(count.failed_indexes.as_ref().unwrap_or(&indexes::IndexSet::default()));
     let works =
         |pod: &&Arc<Pod>| pods::is_active(pod) || (replaces_only_ended(job) && pods::is_terminating(pod));
     taken.extend(all.iter().filter(works).filter_map(|pod| indexes::of(pod)));
     let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();
-    (0..completions).filter(|index| !taken.contains(index)).take(limit).collect()
+    taken.missing(completions).take(limit).collect()
 }
 
 /// Starts the indexes whose delay is over; where there are none, waits for the first.

@@ -9,7 +9,7 @@ use api::types::batch::v1::Job;
 
 use super::failure_policy::{Verdict, judge};
 use super::fate::{has_failed, is_indexed, is_tracked};
-use super::indexes;
+use super::indexes::{self, IndexSet};
 use crate::pod::Pod;
 use crate::pods;
 
@@ -49,7 +49,7 @@ pub(super) fn annotations(job: &Job, replaced: Option<&Pod>) -> Vec<(String, Str
 }
 
 /// The indexes that have failed for good.
-pub(super) fn failed(job: &Job, pods: &[Arc<Pod>], limit: i32) -> BTreeSet<i32> {
+pub(super) fn failed(job: &Job, pods: &[Arc<Pod>], limit: i32) -> IndexSet {
     let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();
     let known = job.status.as_ref().and_then(|status| status.failed_indexes.as_deref());
     let mut failed = indexes::parse(known.unwrap_or_default(), completions);
@@ -63,14 +63,14 @@ pub(super) fn failed(job: &Job, pods: &[Arc<Pod>], limit: i32) -> BTreeSet<i32> 
 }
 
 /// The last failed pod of each index that waits for its replacement.
-pub(super) fn awaiting(job: &Job, all: &[Arc<Pod>], done: &BTreeSet<i32>) -> BTreeMap<i32, Arc<Pod>> {
+pub(super) fn awaiting(job: &Job, all: &[Arc<Pod>], done: &IndexSet) -> BTreeMap<i32, Arc<Pod>> {
     let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();
     let active: BTreeSet<i32> =
         all.iter().filter(|pod| pods::is_active(pod)).filter_map(|pod| indexes::of(pod)).collect();
     let mut awaiting: BTreeMap<i32, Arc<Pod>> = BTreeMap::new();
     for pod in all.iter().filter(|pod| is_tracked(pod) && has_failed(job, pod)) {
         let index = indexes::within(pod, completions);
-        let Some(index) = index.filter(|index| !done.contains(index) && !active.contains(index)) else {
+        let Some(index) = index.filter(|index| !done.contains(*index) && !active.contains(index)) else {
             continue;
         };
         let is_later = awaiting.get(&index).is_none_or(|known| {

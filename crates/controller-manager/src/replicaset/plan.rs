@@ -42,7 +42,7 @@ pub(super) fn plan<K: Keeper>(observed: &Observed<K>, moment: &Moment) -> Plan {
     }
     if set.metadata().deletion_timestamp.is_none() {
         if active.len() < wanted {
-            let missing = (wanted - active.len()).min(BATCH);
+            let missing = crate::batch::limit((wanted - active.len()).min(BATCH), &set.template());
             plan.actions.extend((0..missing).map(|_| create_pod(set)));
         } else if active.len() > wanted {
             let surplus = (active.len() - wanted).min(BATCH);

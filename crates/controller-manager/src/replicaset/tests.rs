@@ -209,7 +209,8 @@ fn in_any_order_and_with_faults_there_are_as_many_pods_as_asked_for() {
     for seed in 0..40 {
         let mut world = World::at(now());
         world.put(&replica_set(5));
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(kubelet));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(kubelet))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(300);
         let key = api::ObjectKey::new("ns", "web");
         let size = [2, 9, 0][seed as usize % 3];

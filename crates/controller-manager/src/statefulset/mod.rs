@@ -106,7 +106,8 @@ impl Reconciler for StatefulSets {
         let namesake = self.revisions.get(&key.namespace, &revisions::new_name(&*set));
         let mut claims = BTreeMap::new();
         let members = pods.iter().filter_map(|pod| identity::ordinal(&set, pod));
-        for ordinal in ordinals::wanted(&set).chain(members) {
+        // One plan gets no further than a batch beyond the Pods that exist.
+        for ordinal in ordinals::wanted(&set).take(pods.len() + plan::BATCH + 1).chain(members) {
             for template in claims::templates(&set) {
                 let name = claims::name(&set, template, ordinal);
                 let claim = self.claims.get(&key.namespace, &name);

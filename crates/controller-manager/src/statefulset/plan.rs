@@ -19,7 +19,7 @@ use crate::pod::Pod;
 use crate::{owners, pods, revisions, status};
 
 /// Pods created in one plan.
-const BATCH: usize = 500;
+pub(super) const BATCH: usize = 500;
 
 /// The selector; one that cannot be read selects nothing.
 pub(super) fn selector(set: &StatefulSet) -> LabelSelector {
@@ -114,6 +114,7 @@ impl Sync<'_> {
     fn work(&mut self) {
         let ordered = self.is_ordered();
         let wanted = ordinals::wanted(self.set);
+        let batch = crate::batch::limit(BATCH, &self.set.spec);
         let (mut created, mut failed) = (0, false);
         for ordinal in wanted.clone() {
             let step = match self.pods.get(&ordinal).cloned() {
@@ -123,7 +124,7 @@ impl Sync<'_> {
                     self.create(ordinal)
                 }
             };
-            if created > BATCH || (ordered && step != Step::Done) {
+            if created > batch || (ordered && step != Step::Done) {
                 return;
             }
             failed |= step == Step::Fails;

@@ -79,7 +79,7 @@ impl Reconciler for TaintEviction {
         let observed = Observed { pod, node, until };
         let now = self.clock.now();
         if let Some(left) = plan::left(&observed, now).filter(|left| !left.is_zero()) {
-            self.leaving.lock().insert(key.clone(), (uid, now + left));
+            self.leaving.lock().insert(key.clone(), (uid, now.checked_add(left).unwrap_or(Timestamp::MAX)));
         }
         Some(observed)
     }

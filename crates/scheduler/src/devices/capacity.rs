@@ -82,7 +82,8 @@ impl Portions {
 /// An amount, rounded up to whole steps above the least.
 fn up(asked: Quantity, least: Quantity, step: Quantity) -> Quantity {
     let (asked, least, step) = (asked.units(), least.units(), step.units().max(1));
-    let steps = (asked - least).div_euclid(step) + i64::from((asked - least).rem_euclid(step) != 0);
+    let above = asked.saturating_sub(least);
+    let steps = above.div_euclid(step) + i64::from(above.rem_euclid(step) != 0);
     Quantity::from_bytes(least.saturating_add(steps.saturating_mul(step)))
 }
 

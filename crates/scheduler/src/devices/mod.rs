@@ -228,7 +228,7 @@ impl Needed {
             }
             None => {
                 let requests = Request::all(claim, devices, serial)?;
-                let fewest: usize = requests.iter().map(Request::fewest).sum();
+                let fewest: usize = requests.iter().map(Request::fewest).fold(0, usize::saturating_add);
                 if fewest > MOST_DEVICES {
                     return Err(format!(
                         "claim {key}: number of requested devices {fewest} exceeds the claim limit of {MOST_DEVICES}"

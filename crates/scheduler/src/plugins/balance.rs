@@ -91,7 +91,7 @@ impl Score for BalancedAllocation {
         let (mut with, mut without) = (Vec::new(), Vec::new());
         for (resource, asked) in self.resources.iter().zip(asked) {
             if let Some((taken, has)) = measure(&resource.name, *asked, node, &node.requested) {
-                with.push(share(taken + asked, has));
+                with.push(share(taken.saturating_add(*asked), has));
                 without.push(share(taken, has));
             }
         }

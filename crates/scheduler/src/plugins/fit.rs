@@ -145,7 +145,7 @@ impl Filter for NodeResourcesFit {
     fn weigh(&self, asked: &Asked, node: &NodeInfo, load: &Load<'_>) -> Result<(), Objection> {
         let Asked { amounts: asked, as_devices } = asked;
         let (has, taken) = (&node.allocatable, load.requested);
-        let fits = |asked: i64, has: i64, taken: i64| asked == 0 || asked <= has - taken;
+        let fits = |asked: i64, has: i64, taken: i64| asked == 0 || asked <= has.saturating_sub(taken);
         if load.pods < node.max_pods
             && asked.others.is_empty()
             && fits(asked.cpu, has.cpu, taken.cpu)
@@ -183,7 +183,7 @@ impl NodeResourcesFit {
         }
         for (name, asked) in asked.present().filter(|(name, _)| !self.ignores(name)) {
             let has = node.allocatable.of(name);
-            let left = has - load.requested.of(name);
+            let left = has.saturating_sub(load.requested.of(name));
             if asked <= left || has == 0 && as_devices.contains(name) {
                 continue;
             }
@@ -228,7 +228,7 @@ impl Score for NodeResourcesFit {
             let Some((taken, has)) = measure(&resource.name, *asked, node, &node.requested_for_scores) else {
                 continue;
             };
-            let own = self.strategy.aim.score(taken + asked, has);
+            let own = self.strategy.aim.score(taken.saturating_add(*asked), has);
             if own == 0 && matches!(self.strategy.aim, Aim::Shape(_)) {
                 continue;
             }
@@ -302,12 +302,15 @@ fn shape(points: &[Point]) -> Result<Vec<(i64, i64)>, String> {
 
 impl Aim {
     fn score(&self, taken: i64, has: i64) -> i64 {
+        let scaled = |part: i64, scale: i64| {
+            part.checked_mul(scale).map_or_else(|| part / (has / scale).max(1), |product| product / has)
+        };
         match self {
             Self::LeastAllocated if taken > has => 0,
-            Self::LeastAllocated => (has - taken) * MAX_SCORE / has,
-            Self::MostAllocated => taken.min(has) * MAX_SCORE / has,
+            Self::LeastAllocated => scaled(has.saturating_sub(taken), MAX_SCORE),
+            Self::MostAllocated => scaled(taken.min(has), MAX_SCORE),
             Self::Shape(points) if taken > has => height(points, 100),
-            Self::Shape(points) => height(points, taken * 100 / has),
+            Self::Shape(points) => height(points, scaled(taken, 100)),
         }
     }
 }

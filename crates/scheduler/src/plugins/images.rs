@@ -71,9 +71,9 @@ impl Score for ImageLocality {
     fn score(&self, wanted: &Wanted, node: &NodeInfo) -> i64 {
         let own = |(name, (share, times)): (&String, &(f64, i64))| {
             let size = node.images.get(name).copied().unwrap_or(0);
-            (size as f64 * share) as i64 * times
+            ((size as f64 * share) as i64).saturating_mul(*times)
         };
-        let sum: i64 = wanted.images.iter().map(own).sum();
+        let sum: i64 = wanted.images.iter().map(own).fold(0, i64::saturating_add);
         let largest = LARGEST * wanted.containers.max(1);
         MAX_SCORE * (sum.clamp(SMALLEST, largest) - SMALLEST) / (largest - SMALLEST)
     }

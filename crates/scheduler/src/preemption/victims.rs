@@ -104,9 +104,10 @@ impl<'a> Scales<'a> {
     fn shift(&mut self, place: usize, by: i64) {
         let weight = &self.node.weights()[place];
         self.pods += by;
-        self.requested.cpu += by * weight.cpu;
-        self.requested.memory += by * weight.memory;
-        self.requested.ephemeral_storage += by * weight.ephemeral_storage;
+        self.requested.cpu = self.requested.cpu.saturating_add(by.saturating_mul(weight.cpu));
+        self.requested.memory = self.requested.memory.saturating_add(by.saturating_mul(weight.memory));
+        self.requested.ephemeral_storage =
+            self.requested.ephemeral_storage.saturating_add(by.saturating_mul(weight.ephemeral_storage));
     }
 }
 

@@ -105,8 +105,10 @@ fn resources(objection: &Objection, node: &str) -> Option<String> {
     {
         return Some(format!("{node} has as many pods as it takes: end one there, or add a node"));
     }
-    let missing: Vec<String> =
-        short.iter().map(|one| format!("{} of {}", amount(one, one.asked - one.left), one.of)).collect();
+    let missing: Vec<String> = short
+        .iter()
+        .map(|one| format!("{} of {}", amount(one, one.asked.saturating_sub(one.left)), one.of))
+        .collect();
     let missing = missing.join(" and ");
     let left: Vec<String> = short
         .iter()

@@ -215,8 +215,18 @@ impl NodeInfo {
     pub fn remove_at(&mut self, place: usize) -> Arc<PodInfo> {
         self.weights.remove(place);
         let pod = self.pods.remove(place);
-        self.requested.subtract(&pod.requests.asked);
-        self.requested_for_scores.subtract(&pod.requests.for_scores);
+        if self.requested.present().chain(self.requested_for_scores.present()).any(|(_, sum)| sum == i64::MAX)
+        {
+            // Subtracting from a saturated sum would forget the other Pods.
+            (self.requested, self.requested_for_scores) = Default::default();
+            for other in &self.pods {
+                self.requested.add(&other.requests.asked);
+                self.requested_for_scores.add(&other.requests.for_scores);
+            }
+        } else {
+            self.requested.subtract(&pod.requests.asked);
+            self.requested_for_scores.subtract(&pod.requests.for_scores);
+        }
         for port in &pod.ports {
             if let Some(count) = self.ports.get_mut(port) {
                 *count -= 1;

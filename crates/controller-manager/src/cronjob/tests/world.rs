@@ -38,7 +38,8 @@ fn in_any_order_and_with_faults_each_time_is_served_once() {
         let every_minute =
             json!({"metadata": {"creationTimestamp": null}, "spec": {"schedule": "* * * * *"}});
         world.put(&cron_job(every_minute));
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(workers));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(workers))
+            .inspecting(crate::identities::tests::assert_permitted);
         for _ in 0..6 {
             simulation.disturb(60);
             simulation.settle(Duration::from_secs(20));

@@ -31,7 +31,8 @@ fn in_any_order_and_with_faults_each_node_ends_with_one_new_pod() {
             }
             kubelet(world, dice)
         };
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(binds));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(binds))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(200);
         simulation.world.edit::<DaemonSet>(&api::ObjectKey::new("ns", "web"), |set| {
             set.set_at(&["spec", "template", "spec"], json!({"containers": [{"name": "c", "image": "two"}]}));

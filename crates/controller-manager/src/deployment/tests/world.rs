@@ -33,7 +33,8 @@ fn roll_out(seed: u64, deployment: &Deployment, watch: impl Fn(&World) + 'static
         watch(world);
         kubelet(world, dice)
     };
-    let mut simulation = Simulation::new(seed, world, replica, Box::new(surroundings));
+    let mut simulation = Simulation::new(seed, world, replica, Box::new(surroundings))
+        .inspecting(crate::identities::tests::assert_permitted);
     simulation.disturb(400);
     simulation.world.edit::<Deployment>(&ObjectKey::new("ns", "web"), |deployment| {
         deployment

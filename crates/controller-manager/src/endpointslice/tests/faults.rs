@@ -64,7 +64,8 @@ fn in_any_order_and_with_faults_each_pod_is_published_once() {
         let mut world = World::at(now());
         world.put(&service(json!({})));
         world.put(&node("node-1", json!({})));
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(changes(60)));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(changes(60)))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(400);
         simulation.settle(Duration::from_secs(20));
         let world = &simulation.world;

@@ -74,7 +74,8 @@ fn begin(seed: u64, load: i64, first: i32, changes: Value) -> Simulation {
         Replica { loops: vec![control], feeds: context.caches.feeds() }
     };
     let surroundings = move |world: &mut World, _: &mut Dice| follow(world, &size);
-    let mut simulation = Simulation::new(seed, world, build, Box::new(surroundings));
+    let mut simulation = Simulation::new(seed, world, build, Box::new(surroundings))
+        .inspecting(crate::identities::tests::assert_permitted);
     simulation.tell_time(move |now| *clock.0.lock() = now);
     simulation
 }

@@ -61,7 +61,8 @@ fn end(job: &Job, cast: &str) -> String {
     for (number, text) in cast.split_whitespace().enumerate() {
         world.put(&actor(&format!("p{number}"), text));
     }
-    let mut simulation = Simulation::new(0, world, replica, Box::new(|_, _| false));
+    let mut simulation = Simulation::new(0, world, replica, Box::new(|_, _| false))
+        .inspecting(crate::identities::tests::assert_permitted);
     simulation.settle(Duration::from_secs(1));
     in_words(&simulation.world)
 }

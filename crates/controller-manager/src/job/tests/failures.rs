@@ -1,6 +1,5 @@
 //! What failures do: policies, limits of an index, delays.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::SignedDuration;
@@ -345,12 +344,12 @@ fn a_success_policy_is_met_by_its_first_rule_that_is() {
     ];
     for (rules, succeeded, expected) in table {
         let job = indexed(spec(json!({"completions": 10, "successPolicy": {"rules": rules}})));
-        let succeeded: BTreeSet<i32> = super::indexes::parse(succeeded, 10);
+        let succeeded = super::indexes::parse(succeeded, 10);
         let met = success_policy::met(&job, &succeeded);
         assert_eq!(met, expected.map(|rule: i32| format!("Matched rules at index {rule}")), "{rules:?}");
     }
     let none = indexed(json!({}));
-    assert_eq!(success_policy::met(&none, &[0].into()), None);
+    assert_eq!(success_policy::met(&none, &super::indexes::parse("0", 1)), None);
 }
 
 #[test]

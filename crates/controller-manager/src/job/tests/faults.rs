@@ -42,7 +42,8 @@ fn in_any_order_and_with_faults_each_success_counts_once() {
     for seed in 0..40 {
         let mut world = World::at(now());
         world.put(&job(json!({"spec": {"completions": 7, "parallelism": 3}})));
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(workers));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(workers))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(500);
         simulation.settle(Duration::from_secs(30));
         let jobs: Vec<Job> = simulation.world.list();
@@ -72,7 +73,8 @@ fn in_any_order_and_with_faults_each_failure_counts_once() {
     for seed in 0..25 {
         let mut world = World::at(now());
         world.put(&job(json!({"spec": {"completions": 5, "parallelism": 2, "backoffLimit": 1000}})));
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(fallible_workers));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(fallible_workers))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(300);
         simulation.settle(Duration::from_secs(700));
         let ended = |phase: &str| {

@@ -58,6 +58,7 @@ fn simulation(seed: u64, lives: fn(&str, i64) -> bool) -> Simulation {
     let (of_replica, of_kubelets) = (Arc::clone(&clock), clock);
     let build = move || replica(&of_replica);
     Simulation::new(seed, world, build, Box::new(kubelets(of_kubelets, lives)))
+        .inspecting(crate::identities::tests::assert_permitted)
 }
 
 /// The pods that are being deleted.

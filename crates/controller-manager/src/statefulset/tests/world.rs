@@ -54,7 +54,8 @@ fn in_any_order_and_with_faults_the_row_is_kept_and_moved() {
     for seed in 0..20 {
         let mut world = World::at(now());
         world.put(&with_claims(json!({"metadata": {"uid": null}, "status": null})));
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(kubelet));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(kubelet))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(300);
         simulation.settle(Duration::from_secs(30));
         assert!(starts_in_order(&simulation.world), "seed {seed}");

@@ -34,7 +34,8 @@ fn in_any_order_and_with_faults_each_claim_has_a_volume_of_its_own() {
         for name in ["v1", "v2", "v3"] {
             world.put(&volume(name, "6Gi", json!({"metadata": {"uid": null}, "status": null})));
         }
-        let mut simulation = Simulation::new(seed, world, replica, Box::new(|_, _| false));
+        let mut simulation = Simulation::new(seed, world, replica, Box::new(|_, _| false))
+            .inspecting(crate::identities::tests::assert_permitted);
         simulation.disturb(300);
         simulation.settle(Duration::from_secs(5));
         let claims: Vec<PersistentVolumeClaim> = simulation.world.list();
