@@ -231,6 +231,24 @@ async fn over_grpc(plane: &ControlPlane) {
     assert!(groups.iter().any(|group| group["metadata"]["name"] == "x.example.com"));
     let bob = Client::new(&plane.session("bob", &[]).expect("session"), "test").expect("client");
     assert_eq!(bob.get_json(thing("a")).await.expect_err("bob may not").code, 403);
+    // Without a name, the other server would list and delete the whole collection.
+    let rules =
+        json!([{"verbs": ["get", "delete"], "apiGroups": ["x.example.com"], "resources": ["things"]}]);
+    let binding = json!({"metadata": {"name": "bob"}, "roleRef": {"kind": "ClusterRole", "name": "bob"}, "subjects": [{"kind": "User", "name": "bob"}]});
+    let rest = plane.rest().expect("client");
+    made(
+        &rest,
+        "/apis/rbac.authorization.k8s.io/v1/clusterroles",
+        json!({"metadata": {"name": "bob"}, "rules": rules}),
+    )
+    .await;
+    made(&rest, "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding).await;
+    testkit::eventually("bob's role", || async { bob.get_json(thing("a")).await.is_ok() })
+        .await
+        .expect("bob may get");
+    assert_eq!(bob.get_json(thing("")).await.expect_err("no list").code, 403);
+    let deleted = bob.delete_json(thing(""), &client::DeleteOptions::default()).await;
+    assert_eq!(deleted.expect_err("no deletecollection").code, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,5 +2,6 @@
 
 mod certificates;
 mod controls;
+mod extremes;
 mod leads;
 mod workloads;

@@ -4,7 +4,10 @@
 //! Start reading in [`ControlPlane::start`]. Only tests may depend on this crate.
 
 mod events;
+pub mod extremes;
+pub mod minimal;
 mod node;
+mod process;
 mod remote;
 mod rest;
 
@@ -22,6 +25,7 @@ use tempfile::TempDir;
 
 pub use events::Events;
 pub use node::Node;
+pub use process::{Process, free_port};
 pub use remote::Remote;
 pub use rest::{Answer, Rest};
 

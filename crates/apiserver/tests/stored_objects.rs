@@ -1,0 +1,116 @@
+//! Objects that no request can produce any more, written into the store directly.
+
+use api::Object;
+use daemon::SystemClock;
+use http::Method;
+use serde_json::{Value, json};
+use store::{Embedded, Operation, Store as _, Txn};
+use testkit::{ControlPlane, Rest, eventually, minimal};
+
+const CUSTOM: &str = "/apis/example.com/v1/namespaces/default/xs";
+const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";
+const ENCODINGS: [&str; 5] = [
+    "application/json",
+    "application/yaml",
+    "application/vnd.kubernetes.protobuf,application/json",
+    "application/json;as=Table;v=v1;g=meta.k8s.io",
+    "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io",
+];
+
+/// Restarts the server with these objects, by group and resource, in its store.
+async fn plant(plane: &mut ControlPlane, objects: Vec<(&str, &str, Value)>) -> anyhow::Result<Rest> {
+    plane.stop().await?;
+    let mut config = store::Config::new(plane.folder().join("store"));
+    config.cluster = 0;
+    let store = Embedded::open(config, SystemClock::shared()).await?;
+    for (group, resource, object) in objects {
+        let object = Object::from_value(object)?;
+        let key = apiserver::cache::key(group, resource, object.namespace(), object.name());
+        let success = vec![Operation::put(key, apiserver::stored::encode(&object, &[]))];
+        store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
+    }
+    store.close().await?;
+    drop(store);
+    plane.restart().await?;
+    plane.rest()
+}
+
+fn minimal_body(kind: &str) -> Value {
+    minimal::body_of(resources::Catalogue::built_in().iter().find(|one| one.kind == kind).expect("built in"))
+}
+
+fn nested(depth: usize) -> Value {
+    let mut object = json!({"apiVersion": "example.com/v1", "kind": "X", "metadata": {
+        "name": format!("d{depth}"), "namespace": "default", "uid": "u", "finalizers": ["example.com/hold"],
+    }});
+    object["spec"] = (0..depth).fold(json!(1), |inner, _| Value::from_iter([("a", inner)]));
+    object
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deep_objects_and_negative_years_are_refused_but_stored_ones_are_served() -> anyhow::Result<()> {
+    let mut plane = ControlPlane::start().await?;
+    let rest = plane.rest()?;
+    let mut crd = minimal_body("CustomResourceDefinition");
+    crd["metadata"]["name"] = "xs.example.com".into();
+    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-preserve-unknown-fields"] =
+        true.into();
+    rest.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd).await?;
+    eventually("the CRD", || async { rest.get(CUSTOM).await.is_ok_and(|answer| answer.code == 200) }).await?;
+    for (depth, code) in [(114, 201), (115, 422), (123, 422), (200, 400)] {
+        assert_eq!(rest.post(CUSTOM, &nested(depth)).await?.code, code, "depth {depth}");
+    }
+    let mut job = minimal_body("Job");
+    job["metadata"] = json!({"name": "j", "finalizers": ["example.com/hold"]});
+    let mut stored = rest.post(JOBS, &job).await?.json();
+    job["spec"]["template"]["metadata"]["creationTimestamp"] = "0000-01-01T00:00:00+01:00".into();
+    assert_eq!(rest.post(JOBS, &job).await?.code, 400);
+    stored["spec"]["template"]["metadata"]["creationTimestamp"] = "-001-12-31T23:00:00Z".into();
+
+    let objects = vec![
+        ("batch", "jobs", stored),
+        ("example.com", "xs", nested(140)),
+        ("example.com", "xs", nested(400)),
+    ];
+    let rest = plant(&mut plane, objects).await?;
+    for (list, name, patched) in
+        [(JOBS, "j", 200), (CUSTOM, "d400", 422), (CUSTOM, "d140", 200), (CUSTOM, "d114", 200)]
+    {
+        for accept in ENCODINGS {
+            let answer = rest.send(Method::GET, list, &[("accept", accept)], "").await?;
+            assert_eq!(answer.code, 200, "{name} as {accept}: {}", answer.json());
+        }
+        let path = format!("{list}/{name}");
+        assert_eq!(
+            rest.merge(&path, &json!({"metadata": {"labels": {"a": "b"}}})).await?.code,
+            patched,
+            "{name}"
+        );
+        assert_eq!(rest.delete(&path).await?.code, 200, "{name}");
+        assert_eq!(rest.merge(&path, &json!({"metadata": {"finalizers": null}})).await?.code, 200, "{name}");
+        assert_eq!(rest.get(&path).await?.code, 404, "{name}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_expires_with_the_deletion_of_its_service_account() -> anyhow::Result<()> {
+    const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+    let mut plane = ControlPlane::start().await?;
+    let rest = plane.rest()?;
+    let (mut accounts, mut tokens) = (Vec::new(), Vec::new());
+    for (name, deletion, code) in
+        [("past", "2020-01-01T00:00:00Z", 401), ("future", "9000-01-01T00:00:00Z", 200)]
+    {
+        let mut account = rest.post(ACCOUNTS, &json!({"metadata": {"name": name}})).await?.json();
+        tokens.push((rest.post(&format!("{ACCOUNTS}/{name}/token"), &json!({})).await?.json(), code));
+        account["metadata"]["deletionTimestamp"] = deletion.into();
+        accounts.push(("", "serviceaccounts", account));
+    }
+    plant(&mut plane, accounts).await?;
+    for (token, code) in tokens {
+        let holder = Rest::new(&plane.session_with(None, token["status"]["token"].as_str()))?;
+        assert_eq!(holder.get("/api").await?.code, code);
+    }
+    Ok(())
+}
