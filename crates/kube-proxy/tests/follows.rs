@@ -15,11 +15,11 @@ use kube_proxy::run::{BY_SERVICE, Caches, Loop, Parts, service_terms};
 use serde_json::json;
 use testkit::{ControlPlane, eventually};
 
-struct Namespace(String);
+pub(crate) struct Namespace(pub(crate) String);
 
 impl Namespace {
-    fn new() -> Self {
-        let name = format!("kp{}f", std::process::id());
+    pub(crate) fn new(letter: char) -> Self {
+        let name = format!("kp{}{letter}", std::process::id());
         let made = Command::new("ip").args(["netns", "add", &name]).status().expect("run ip");
         assert!(made.success());
         Self(name)
@@ -35,7 +35,7 @@ impl Drop for Namespace {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_written_arrives_in_the_kernel() -> anyhow::Result<()> {
-    let namespace = Namespace::new();
+    let namespace = Namespace::new('f');
     let nft = Nft::in_namespace(&namespace.0);
     let plane = ControlPlane::start().await?;
     let admin = plane.admin()?;

@@ -1,4 +1,5 @@
 //! The proxy against a real kernel, in one binary.
 
+mod extremes;
 mod follows;
 mod namespaces;

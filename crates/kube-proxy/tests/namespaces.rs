@@ -344,3 +344,74 @@ fn routes_of_ours_and_no_others() {
     let output = Command::new("ip").args(["-n", &node, "route"]).output().expect("run ip");
     assert!(String::from_utf8_lossy(&output.stdout).contains("10.200.0.0/24"), "a route of others stays");
 }
+
+#[tokio::test]
+async fn only_traffic_that_leaves_the_pod_cidr_is_masqueraded() {
+    let world = World::new('d');
+    world.serve("client");
+    world.serve("pod2");
+    assert_eq!(world.tcp("pod1", "192.0.2.2:8080").as_deref(), Ok("client 10.244.1.2"));
+    let cidrs = ["10.244.0.0/16", "fd00::/56"].map(|cidr| cidr.parse().expect("a CIDR"));
+    let mut programmer = Programmer::new(Nft::in_namespace(&world.name("node")));
+    let rules = kube_proxy::masquerade::compute(&cidrs);
+    programmer.update([(ObjectKey::new("", "masquerade"), rules)].into()).await.expect("programmed");
+    assert_eq!(world.tcp("pod1", "192.0.2.2:8080").as_deref(), Ok("client 192.0.2.1"));
+    assert_eq!(world.tcp("pod1", "10.244.2.2:8080").as_deref(), Ok("pod2 10.244.1.2"));
+    assert_eq!(programmer.verify().await.expect("read"), None);
+}
+
+#[tokio::test]
+async fn rejected_rules_block_no_other_object_and_policies_fail_closed() {
+    let world = World::new('e');
+    world.serve("pod1");
+    world.serve("pod2");
+    let mut all = services(false);
+    let (key, mut broken) = rules("broken", spec("10.96.0.9", json!({})), &PODS);
+    broken.chains.insert("broken".to_owned(), vec!["tcp dport 70000 return".to_owned()]);
+    let mut policies = Rules::default();
+    for (pod, chain, line) in [(PODS[0], "valid", "return"), (PODS[1], "refused", "tcp dport 70000 return")] {
+        policies.chains.insert(chain.to_owned(), vec![line.to_owned()]);
+        policies.elements.insert(("ingress4".to_owned(), pod.to_owned()), format!("jump {chain}"));
+    }
+    all.extend([(key, broken), (ObjectKey::new("", "policies"), policies)]);
+    let mut programmer = Programmer::new(Nft::in_namespace(&world.name("node")));
+    programmer.update(all.clone()).await.expect("programmed");
+    assert!(world.tcp("client", "10.96.0.5:80").is_ok());
+    assert!(world.tcp("client", "10.244.2.2:8080").is_err());
+    assert_eq!(programmer.update(all).await.expect("nothing to do"), "");
+    assert_eq!(programmer.verify().await.expect("read"), None);
+    programmer
+        .update([rules("broken", spec("10.96.0.9", json!({})), &PODS[..1])].into())
+        .await
+        .expect("programmed");
+    assert!(world.tcp("client", "10.96.0.9:80").is_ok(), "a corrected Service is programmed");
+}
+
+#[test]
+fn pods_pass_a_forward_policy_of_drop_until_cleanup() {
+    let world = World::new('g');
+    world.serve("pod2");
+    let run = |command: &[&str]| {
+        let output = Command::new("ip").args(["netns", "exec", &world.name("node")]).args(command).output();
+        output.expect("run ip").status.success()
+    };
+    assert!(run(&["iptables-nft", "-P", "FORWARD", "DROP"]));
+    // Not every kernel has the legacy back end.
+    run(&["iptables-legacy", "-P", "FORWARD", "DROP"]);
+    assert!(world.tcp("pod1", "10.244.2.2:8080").is_err());
+    world.inside("node", || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        runtime.block_on(async {
+            kube_proxy::forward::sync(&["10.244.0.0/16".parse().expect("a CIDR")]).await.expect("synced");
+            Programmer::new(Nft::default()).update(services(false)).await.expect("programmed");
+        });
+    });
+    assert!(world.tcp("pod1", "10.244.2.2:8080").is_ok());
+    for _ in 0..2 {
+        assert!(run(&[env!("CARGO_BIN_EXE_kube-proxy"), "--cleanup"]));
+    }
+    assert!(!run(&["nft", "list", "table", "inet", "corten"]));
+    for program in ["iptables-nft", "iptables-legacy"] {
+        assert!(!run(&[program, "-S", "CORTEN-FORWARD"]), "{program}");
+    }
+}

@@ -3,6 +3,8 @@
 //! The diagram of a pod's stages is in [`stage`].
 
 mod cleanup;
+#[cfg(test)]
+mod extremes;
 mod halt;
 pub mod hooks;
 pub mod plan;

@@ -243,7 +243,10 @@ fn a_panic_fails_one_step_of_one_pod() {
         let mut faulty = a_pod("faulty", "true");
         faulty["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "map"}}]);
         kubelet.send(PodChange::Set(pod(faulty))).await;
-        until("an Event", async || cluster.has_told("injected fault").then_some(())).await;
+        until("an Event", async || {
+            cluster.has_told("FailedSync pod-worker panicked: injected fault").then_some(())
+        })
+        .await;
         assert!(daemon::panics::contained() > 0);
         kubelet.send(PodChange::Set(pod(a_pod("other", "true")))).await;
         phase(&cluster, "other", "Succeeded").await;
