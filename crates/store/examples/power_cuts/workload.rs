@@ -3,7 +3,7 @@
 //! Write number `n` follows from the seed alone and also bumps a counter, so the counter's version says
 //! exactly what every key must hold.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use daemon::SystemClock;
 use rand::rngs::SmallRng;
@@ -105,7 +105,11 @@ async fn verify(member: &Embedded, seed: u64, acknowledged: u64) -> Result<u64> 
     let stored = member.range(RangeRequest::prefix("")).await?.kvs;
     let mut stored: BTreeMap<Bytes, _> = stored.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
     let last = stored.remove(COUNTER.as_bytes()).map_or(0, |counter| counter.version);
-    ensure!(last >= acknowledged, "{acknowledged} writes were acknowledged, {last} are left");
+    if last < acknowledged {
+        // A transaction goes through the log, which tells a stale read from a loss.
+        let logged = member.txn(Txn::always(vec![Operation::get(COUNTER)])).await?.results;
+        bail!("{acknowledged} writes were acknowledged, a read finds {last}, a transaction {logged:?}");
+    }
     let mut model = BTreeMap::new();
     for number in 1..=last {
         let (key, size) = change(seed, number);

@@ -89,7 +89,9 @@ impl Driver {
     /// A lone leader that has applied the first entry of its term has applied everything that was
     /// ever acknowledged, and nobody else can acknowledge anything: reads need no confirmation.
     pub(super) fn notice_alone(&self) {
+        // A tick can come between an election and the turn that updates `own_term_from`.
         let is_alone = self.is_leader()
+            && self.view == (self.raw.raft.term, self.raw.raft.leader_id)
             && self.members.is_alone(self.parts.config.member)
             && self.parts.status.applied() >= self.own_term_from;
         self.parts.status.set_alone(is_alone);
@@ -179,5 +181,24 @@ impl Driver {
             return false;
         }
         !self.is_leader() || !self.hand_leadership_over()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::host::Host;
+    use crate::transport::Alone;
+    use crate::{Config, Embedded};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_tick_before_the_log_is_replayed_does_not_allow_local_reads() {
+        let dir = tempfile::tempdir().unwrap();
+        let host = Host::real(daemon::SystemClock::shared());
+        let (_store, mut loops) = Embedded::assemble(Config::new(dir.path()), host, Arc::new(Alone)).unwrap();
+        let driver = &mut loops.driver;
+        driver.tick(driver.next_tick).unwrap();
+        assert!(driver.is_leader() && driver.parts.status.applied() >= driver.own_term_from);
+        assert!(!driver.parts.status.is_alone());
     }
 }
