@@ -1,4 +1,4 @@
-//! Objects that no request can produce any more, written into the store directly.
+//! Stored objects that decoding or defaulting would refuse or change today.
 
 use api::Object;
 use daemon::SystemClock;
@@ -112,5 +112,29 @@ async fn a_token_expires_with_the_deletion_of_its_service_account() -> anyhow::R
         let holder = Rest::new(&plane.session_with(None, token["status"]["token"].as_str()))?;
         assert_eq!(holder.get("/api").await?.code, code);
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_limit_range_nor_a_later_quota_keeps_a_pod_from_losing_its_finalizer() -> anyhow::Result<()>
+{
+    let plane = ControlPlane::start().await?;
+    let rest = plane.rest()?;
+    let path = |rest: &str| format!("/api/v1/namespaces/default/{rest}");
+    let range = json!({"metadata": {"name": "r"}, "spec": {"limits": [{"type": "Container", "default": {"cpu": "1n"}}]}});
+    assert_eq!(rest.post(&path("limitranges"), &range).await?.code, 201);
+    rest.post(&path("serviceaccounts"), &json!({"metadata": {"name": "default"}})).await?;
+    // A consistent read returns once admission sees both.
+    rest.get(&path("limitranges")).await?;
+    let mut pod = minimal_body("Pod");
+    pod["metadata"] = json!({"name": "p", "finalizers": ["example.com/hold"]});
+    let created = rest.post(&path("pods"), &pod).await?.json();
+    assert!(created["spec"]["containers"][0]["resources"]["limits"]["cpu"].is_string(), "{created}");
+    let hard = json!({"memory": "1Gi"});
+    rest.post(&path("resourcequotas"), &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await?;
+    let status = json!({"status": {"hard": hard, "used": {"memory": "0"}}});
+    assert_eq!(rest.merge(&path("resourcequotas/q/status"), &status).await?.code, 200);
+    rest.get(&path("resourcequotas")).await?;
+    assert_eq!(rest.merge(&path("pods/p"), &json!({"metadata": {"finalizers": null}})).await?.code, 200);
     Ok(())
 }

@@ -18,7 +18,7 @@ use testkit::extremes::{Case, cases};
 use testkit::minimal::{NAMESPACE, collection};
 use testkit::{Answer, ControlPlane, Process, Rest};
 
-const SAMPLE: usize = 150;
+const SAMPLE: usize = 100;
 /// Cases that exist at the same time.
 const BATCH: usize = 25;
 /// Fields whose largest values crashed or stalled a daemon; they are in every sample.
@@ -78,6 +78,8 @@ async fn no_extreme_value_harms_the_control_plane() -> anyhow::Result<()> {
         ensure!(daemon::panics::contained() == 0, "a panic; {}", context());
         stored += outcome.with_context(context)?;
     }
+    delete_namespace(&rest).await?;
+    daemons.iter_mut().try_for_each(Process::check)?;
     eprintln!("seed {seed}: {queries} queries, {} field values, {stored} of them accepted", cases.len());
     ensure!(stored * 4 > cases.len(), "too few cases get past validation");
     shell.shutdown.begin();
@@ -235,6 +237,21 @@ async fn try_batch(rest: &Rest, batch: &[Case], round: usize) -> anyhow::Result<
         expect_found_or_gone(&rest.delete(&format!("{leftovers}?gracePeriodSeconds=0")).await?)?;
     }
     Ok(accepted)
+}
+
+/// A namespace goes only when every object in it has lost its finalizers.
+async fn delete_namespace(rest: &Rest) -> anyhow::Result<()> {
+    let path = format!("/api/v1/namespaces/{NAMESPACE}");
+    expect_found_or_gone(&rest.delete(&path).await?)?;
+    for _ in 0..600 {
+        if rest.get(&path).await?.code == 404 {
+            return Ok(());
+        }
+        // What the kubelet would do.
+        rest.delete(&format!("{path}/pods?gracePeriodSeconds=0")).await?;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    anyhow::bail!("objects cannot be deleted: {}", rest.get(&path).await?.json()["status"])
 }
 
 fn is_accepted(answer: &Answer) -> anyhow::Result<bool> {

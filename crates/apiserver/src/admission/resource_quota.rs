@@ -17,10 +17,16 @@ pub(crate) fn is_charged(request: &Request<'_>) -> bool {
     if !request.kind.namespaced || kind.1 == "events" {
         return false;
     }
+    if request.operation == Operation::Update && request.is("", "pods", "") {
+        // Only a new deadline moves a Pod to another scope. A Pod that is older than its quota
+        // must still be able to change its labels and lose its finalizers.
+        let has_deadline = |pod: &Object| pod.integer(&["spec", "activeDeadlineSeconds"]).is_some();
+        return request.object.as_ref().map(has_deadline) != request.old.as_ref().map(has_deadline);
+    }
     matches!(
         (request.operation, request.subresource, kind),
         (Operation::Create, "", _)
-            | (Operation::Update, "", ("", "services" | "persistentvolumeclaims" | "pods"))
+            | (Operation::Update, "", ("", "services" | "persistentvolumeclaims"))
             | (Operation::Update, "resize", ("", "pods"))
     )
 }

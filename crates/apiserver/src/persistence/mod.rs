@@ -40,7 +40,7 @@ pub use history::HistoryFront;
 pub use restore::RestoreFlags;
 
 /// The group of the certificates with which members of the store talk to each other.
-pub(crate) const MEMBERS: &str = "corten:store-members";
+pub(crate) const MEMBERS: &str = crate::authn::STORE_MEMBERS;
 /// How long an etcd cluster may take to answer at the start.
 const PATIENCE: Duration = Duration::from_secs(30);
 

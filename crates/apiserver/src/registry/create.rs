@@ -143,10 +143,12 @@ impl Registry {
 
     fn check_new(&self, address: &Address, object: &Object) -> Result<(), Status> {
         let kind = &address.kind;
+        if let Some(error) = super::limits::depth_error(object, None) {
+            return Err(kind.invalid(object.name(), &[error]));
+        }
         let mut errors = metadata::validate(kind, object);
         errors.extend(kind.strategy.validate(object));
         errors.extend(kind.strategy.validate_create(object));
-        errors.extend(super::limits::depth_error(object, None));
         if errors.is_empty() { Ok(()) } else { Err(kind.invalid(object.name(), &errors)) }
     }
 }

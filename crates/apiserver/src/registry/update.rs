@@ -211,7 +211,11 @@ impl Registry {
         (current, attempt): (&Stored, u32),
     ) -> Result<Option<Written>, Status> {
         let kind = &address.kind;
-        let old = self.decode_stored(kind, current).await?;
+        let mut old = self.decode_stored(kind, current).await?;
+        if part == Part::Main {
+            // Admission may have stored values that defaulting rounds. That is no change by the user.
+            kind.strategy.default(&mut old);
+        }
         let (mut new, mut warnings) = transform(&old)?;
         check_preconditions(address, &new, &old)?;
         keep_system_fields(&mut new, &old);
@@ -327,9 +331,11 @@ async fn validate(
     caller: &Caller,
     options: &UpdateOptions,
 ) -> Result<(), Status> {
+    if let Some(error) = super::limits::depth_error(new, Some(old)) {
+        return Err(kind.invalid(new.name(), &[error]));
+    }
     let mut errors = metadata::validate_update(kind, new, old);
     errors.extend(ratcheting::validate_update(&*kind.strategy, part, new, old));
-    errors.extend(super::limits::depth_error(new, Some(old)));
     if let Some(authorizer) = options.authorizer.as_ref().filter(|_| errors.is_empty()) {
         errors = authorizer.forbidden_fields(&caller.user, new, old).await;
     }
