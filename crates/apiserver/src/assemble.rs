@@ -54,13 +54,7 @@ pub struct Running {
 /// What cannot be read, opened or listened on.
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let choice = Choice::new(&flags.enable_admission_plugins, &flags.disable_admission_plugins)?;
-    let tls = ServerTls::load(ServerFiles {
-        certificate: flags.tls_cert_file.clone(),
-        key: flags.tls_private_key_file.clone(),
-        client_ca: Some(flags.client_ca_file.clone()),
-        front_proxy_ca: flags.authentication.front_proxies.requestheader_client_ca_file.clone(),
-    })?;
-    tls.watch(shell.shutdown.clone());
+    let tls = server_tls(flags, shell)?;
     let listeners = listeners(flags).await?;
     let address = listeners[0].local_addr().context("read the listening address")?;
 
@@ -138,6 +132,18 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     persistence.maintain(&cache, flags, shell, &doorway);
     doorway.open(front);
     Ok(Running { address, serving, store: persistence.store(), audit })
+}
+
+/// Loads the serving certificate and the client CAs, and reloads them when they change.
+fn server_tls(flags: &Flags, shell: &Shell) -> anyhow::Result<Arc<ServerTls>> {
+    let tls = ServerTls::load(ServerFiles {
+        certificate: flags.tls_cert_file.clone(),
+        key: flags.tls_private_key_file.clone(),
+        client_ca: Some(flags.client_ca_file.clone()),
+        front_proxy_ca: flags.authentication.front_proxies.requestheader_client_ca_file.clone(),
+    })?;
+    tls.watch(shell.shutdown.clone());
+    Ok(tls)
 }
 
 /// Makes what every cluster has, and starts what looks after it.

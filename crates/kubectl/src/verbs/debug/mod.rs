@@ -262,7 +262,7 @@ impl Debug {
             }
             let why = state["waiting"]["message"].as_str().unwrap_or_default();
             if !self.quiet && !why.is_empty() && why != told {
-                eprintln!("Warning: container {}: {}", made.container, crate::output::escape(&why));
+                eprintln!("Warning: container {}: {}", made.container, crate::output::escape(why));
                 why.clone_into(&mut told);
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
