@@ -56,3 +56,37 @@ fn remove_cgroup(folder: &Path) {
         tracing::debug!(cgroup = %folder.display(), %error, "cannot remove");
     }
 }
+
+/// Deletes iptables' `filter` tables in nftables if they have no rule and accept everything. iptables
+/// creates them with the first rule, and never removes them.
+pub(crate) fn remove_empty_filter_tables() {
+    for family in ["ip", "ip6"] {
+        let nft = |verb| std::process::Command::new("nft").args([verb, "table", family, "filter"]).output();
+        if nft("list")
+            .is_ok_and(|listed| listed.status.success() && is_empty(&String::from_utf8_lossy(&listed.stdout)))
+        {
+            // An empty table that stays does no harm.
+            let _ = nft("delete");
+        }
+    }
+}
+
+fn is_empty(table: &str) -> bool {
+    table.lines().map(str::trim).all(|line| {
+        matches!(line, "" | "}" | "chain INPUT {" | "chain FORWARD {")
+            || line.starts_with("table ")
+            || line.starts_with("type filter ") && line.ends_with("policy accept;")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_table_with_a_rule_or_a_drop_policy_is_not_empty() {
+        for (rest, expected) in [("accept;", true), ("drop;", false), ("accept;\ncounter drop", false)] {
+            let chain =
+                format!("chain FORWARD {{\ntype filter hook forward priority filter; policy {rest}\n}}");
+            assert_eq!(super::is_empty(&format!("table ip filter {{\n{chain}\n}}\n")), expected, "{rest}");
+        }
+    }
+}

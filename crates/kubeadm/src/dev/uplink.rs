@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::network::{self, BRIDGE, ip, run};
 use super::{Layout, settings};
+use crate::leftovers::remove_empty_filter_tables;
 
 /// The name of the host's end of the link, and of the nftables table.
 const LINK: &str = "corten-dev";
@@ -72,6 +73,7 @@ pub(super) fn disconnect(layout: &Layout) -> anyhow::Result<()> {
         }
         run("nft", &[&format!("add table ip {LINK}; delete table ip {LINK}")])?;
         set_forward_rules(false)?;
+        remove_empty_filter_tables();
     }
     for namespace in network::namespaces_of(layout) {
         // An interrupted `up` may not have got as far as this route.

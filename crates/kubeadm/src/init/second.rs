@@ -8,7 +8,7 @@ use daemon::Clock;
 
 use super::credentials::{self, bare};
 use super::{CertificateKey, Options, Setup, admin, check, shared, start_control_plane, start_node};
-use crate::features::{self, ENCRYPTION_FILE, Feature};
+use crate::features::{self, Feature};
 use crate::host::Host;
 use crate::settings::{CONFIG_MAP, Cluster};
 
@@ -39,12 +39,12 @@ pub(crate) async fn join_with(
     let map =
         stranger.get::<ConfigMap>("kube-system", CONFIG_MAP).await.context("read the cluster's features")?;
     say("[download-certs] Downloading the keys that control planes share");
-    shared::download(host, stranger, key).await?;
+    let encrypts = shared::download(host, stranger, key).await?;
     credentials::make(host, options, clock.now(), say)?;
     // The shared file decides: a key generated here could not decrypt what the others wrote.
     let mut features = features::of_config_map(&map);
     features.remove(&Feature::SecretsEncryption);
-    features.extend(host.pki.join(ENCRYPTION_FILE).exists().then_some(Feature::SecretsEncryption));
+    features.extend(encrypts.then_some(Feature::SecretsEncryption));
     let installation = options.installation(host, &Setup { features, pins_address });
     start_control_plane(&installation, say).await?;
     start_node(&installation, &admin(host)?, options.taint, say).await

@@ -19,6 +19,7 @@ use jiff::Timestamp;
 
 use crate::features::ENCRYPTION_FILE;
 use crate::host::Host;
+use crate::installation::manages_encryption;
 use crate::pki::write_secret;
 use crate::token::{self, NAMESPACE, Terms, Token};
 
@@ -102,7 +103,7 @@ pub async fn upload(
     now: Timestamp,
 ) -> anyhow::Result<()> {
     let mut data = BTreeMap::new();
-    for name in FILES.into_iter().chain(host.pki.join(ENCRYPTION_FILE).exists().then_some(ENCRYPTION_FILE)) {
+    for name in FILES.into_iter().chain(manages_encryption(host).then_some(ENCRYPTION_FILE)) {
         let path = host.pki.join(name);
         let plain = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
         data.insert(name.to_owned(), ByteString(key.seal(&plain)?));
@@ -143,11 +144,12 @@ pub async fn upload(
     client.create(&secret).await.map(drop).context("store the shared keys")
 }
 
-/// Gets the shared keys from the cluster and writes them into this host's folder.
+/// Gets the shared keys from the cluster and writes them into this host's folder. Returns whether the
+/// EncryptionConfiguration is among them.
 ///
 /// # Errors
 /// They are not there any more, or the key is another.
-pub(super) async fn download(host: &Host, client: &Client, key: &CertificateKey) -> anyhow::Result<()> {
+pub(super) async fn download(host: &Host, client: &Client, key: &CertificateKey) -> anyhow::Result<bool> {
     let secret = client.get::<Secret>(NAMESPACE, SECRET).await.map_err(explain)?;
     std::fs::create_dir_all(&host.pki).with_context(|| format!("create {}", host.pki.display()))?;
     let data = secret.data.unwrap_or_default();
@@ -157,7 +159,7 @@ pub(super) async fn download(host: &Host, client: &Client, key: &CertificateKey)
         let text = String::from_utf8(plain).with_context(|| format!("{name} is no text"))?;
         write_secret(&host.pki.join(name), &text)?;
     }
-    Ok(())
+    Ok(data.contains_key(ENCRYPTION_FILE))
 }
 
 fn explain(status: Status) -> anyhow::Error {

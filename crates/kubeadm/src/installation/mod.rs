@@ -20,6 +20,7 @@ use crate::systemd;
 use crate::units::{self, Unit};
 
 pub use read::installed_host;
+pub(crate) use read::manages_encryption;
 
 /// The daemons of a host and their options.
 #[derive(Clone, Debug)]

@@ -68,6 +68,13 @@ impl Installation {
     }
 }
 
+/// Whether the API server's unit names kubeadm's EncryptionConfiguration. Otherwise a file of that name is
+/// the operator's own, or a leftover.
+pub(crate) fn manages_encryption(host: &Host) -> bool {
+    let Ok(Some((_, server))) = unit(host, "kube-apiserver") else { return false };
+    features::of_daemons(&[server], host).contains(&features::Feature::SecretsEncryption)
+}
+
 /// `host` with the PKI directory and the containerd socket that its units name, as far as they can be read.
 #[must_use]
 pub fn installed_host(mut host: Host) -> Host {

@@ -35,13 +35,17 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
 }
 
 /// Deletes the cluster's state and credentials, and reports each step.
-pub(super) fn clear(host: &Host, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
+pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
     let directories = [&host.data, &host.kubelet, &host.kubelet_state, &host.pod_logs, &host.cni_cache];
     for directory in directories.into_iter().filter(|directory| directory.exists()) {
         step(&format!("Deleting {}", directory.display()), clear_directory(directory));
     }
-    if let Err(error) = keep_keys_with_replaced_stores(host) {
-        return step("Keeping the encryption keys of replaced stores", Err(error));
+    if owns_encryption_keys {
+        let keys = host.pki.join(ENCRYPTION_FILE);
+        step(
+            &format!("Deleting {}", keys.display()),
+            keep_keys_with_replaced_stores(host).and_then(|()| remove(&keys)),
+        );
     }
     for file in files(host).into_iter().filter(|file| file.exists()) {
         step(&format!("Deleting {}", file.display()), remove(&file));
@@ -75,7 +79,7 @@ fn files(host: &Host) -> Vec<PathBuf> {
         ["ca", "apiserver", "apiserver-kubelet-client", STORE_CLIENT, "front-proxy-ca", "front-proxy-client"];
     let pair = |name| ["crt", "key"].map(|suffix| host.pki.join(format!("{name}.{suffix}")));
     let mut files: Vec<_> = pairs.into_iter().flat_map(pair).collect();
-    files.extend(["sa.key", "sa.pub", ENCRYPTION_FILE].map(|name| host.pki.join(name)));
+    files.extend(["sa.key", "sa.pub"].map(|name| host.pki.join(name)));
     files.extend(CONTROL_PLANE_KUBECONFIGS.iter().chain(&NODE_KUBECONFIGS).map(|name| host.kubeconfig(name)));
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
     let policy = host.configuration.join(AUDIT_POLICY_FILE);
@@ -105,6 +109,19 @@ mod tests {
     use crate::{files::write, fixtures};
 
     #[test]
+    fn no_encryption_key_is_lost_that_kept_data_may_need() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let (keys, replaced) = (host.pki.join(ENCRYPTION_FILE), host.data.with_extension("before-1"));
+        write(&keys, "keys", 0o600).unwrap();
+        fs::create_dir_all(&replaced).unwrap();
+        clear(&host, false, &mut |step, outcome| outcome.expect(step));
+        assert!(keys.exists(), "the operator's own file stays");
+        clear(&host, true, &mut |step, outcome| outcome.expect(step));
+        assert!(!keys.exists() && replaced.join(ENCRYPTION_FILE).exists());
+    }
+
+    #[test]
     fn backups_and_volumes_stay_even_while_mounted_behind_a_link() {
         let root = tempfile::tempdir().unwrap();
         let at = |path: &str| root.path().join(path);
@@ -118,7 +135,7 @@ mod tests {
         let (volume, target) = (at("corten/local-path/pvc"), at("kubelet/pods/volume"));
         mount(Some(&volume), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>).expect("needs root");
 
-        clear(&host, &mut |step, outcome| outcome.expect(step));
+        clear(&host, true, &mut |step, outcome| outcome.expect(step));
         assert!(data.iter().all(|file| at(file).exists()));
         assert!(!host.data.exists() && !host.configuration.exists() && entries(&at("other-disk")).is_empty());
         let kept = kept(&host);

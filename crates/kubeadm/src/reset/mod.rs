@@ -11,8 +11,8 @@ use anyhow::Context as _;
 
 use crate::features::AUDIT_LOG_DIRECTORY;
 use crate::host::{Host, SHARED_CACHE};
-use crate::leftovers::remove_cgroups;
-use crate::{systemd, units};
+use crate::leftovers::{remove_cgroups, remove_empty_filter_tables};
+use crate::{installation, systemd, units};
 
 pub use disk::kept;
 
@@ -31,6 +31,7 @@ pub type Troubles = Vec<String>;
 /// Removes everything; goes on after a failure, and returns all of them.
 #[must_use]
 pub fn reset(host: &Host, say: &dyn Fn(&str)) -> Troubles {
+    let owns_encryption_keys = installation::manages_encryption(host);
     let mut troubles = Troubles::new();
     let mut step = |text: &str, outcome: anyhow::Result<()>| {
         say(&format!("[reset] {text}"));
@@ -41,12 +42,13 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> Troubles {
     step("Stopping and removing the daemons' units", systemd::remove(&host.units, &units::all_names()));
     step("Removing containers", remove_containers(host));
     step("Removing rules, routes and links of the pod network", remove_network(host));
+    remove_empty_filter_tables();
     if systemd::is_active("kubepods.slice") {
         step("Stopping kubepods.slice", remove_slices());
     }
     remove_cgroups("/kubepods");
     remove_cgroups("/kubepods.slice");
-    disk::clear(host, &mut step);
+    disk::clear(host, owns_encryption_keys, &mut step);
     // Each of these may be absent, and a directory that is not empty is meant to stay.
     let _ = fs::remove_file(format!("{SHARED_CACHE}/api-servers"));
     let _ = [SHARED_CACHE, AUDIT_LOG_DIRECTORY].map(fs::remove_dir);
