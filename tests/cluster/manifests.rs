@@ -54,9 +54,13 @@ pub(crate) fn selectors_narrow_files(kubectl: &Kubectl) {
     ] {
         kubectl.with_file(&words(line), &both).expect_err(line);
     }
-    for line in
-        ["delete cm db -l tier=cache", "delete cm db --all", "delete cm --all -l tier=db", "get cm db -l a"]
-    {
+    for line in [
+        "delete cm db -l tier=cache",
+        "delete cm db --all",
+        "delete cm --all -l tier=db",
+        "get cm db -l a",
+        "taint nodes node1 -l kubernetes.io/os a=b:PreferNoSchedule",
+    ] {
         kubectl.try_run(&words(line)).expect_err(line);
     }
     for line in ["get", "label a=b", "label --local a=b", "annotate a=b", "delete"] {

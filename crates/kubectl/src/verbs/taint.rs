@@ -176,9 +176,9 @@ impl Verb for Taint {
         if resource.kind != "Node" {
             return Err(Error::said(format!("invalid resource type {kind}, only node types are supported")));
         }
-        if self.all || !self.selector.is_empty() {
+        if self.all {
             words.truncate(1);
-        } else if words.len() < 2 && !first.contains('/') {
+        } else if self.selector.is_empty() && words.len() < 2 && !first.contains('/') {
             return Err(Error::said(
                 "at least one resource name must be specified since 'all' parameter is not set",
             ));
