@@ -149,7 +149,7 @@ def drain(cluster):
 def new_leases_while_running(cluster):
     for guest, address in ((cluster.first, "10.77.0.111"), (cluster.second, "10.77.0.112")):
         guest.lan.lease(guest.mac, address)
-        guest.run("(sleep 1; networkctl renew $(cd /sys/class/net; echo en*)) &> /dev/null &")
+        guest.run("(sleep 1; networkctl reconfigure $(cd /sys/class/net; echo en*)) &> /dev/null &")
         guest.lease(address)
     wait("admin.conf follows", lambda: cluster.first.run(f"grep {cluster.first.address} /etc/kubernetes/admin.conf"))
     cluster.copy_kubeconfig()
