@@ -19,7 +19,9 @@ use wire::verdicts::verdicts_client::VerdictsClient;
 use crate::kubeconfig::Session;
 use crate::material::Material;
 pub use crate::status::{of_grpc, to_grpc};
-use crate::watch::Relists;
+
+/// Asks a client's informers to list again; each drops the sender it received when it is done.
+type Relists = tokio::sync::broadcast::Sender<tokio::sync::mpsc::Sender<()>>;
 
 /// The largest message that is taken from the server: a page, an object, or an
 /// OpenAPI document.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::{Reason, Status};
 use bytes::Bytes;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::mpsc;
 use wire::objects::watch_event::Type;
 use wire::objects::{Target, WatchRequest};
 
@@ -61,9 +61,6 @@ const RELIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// [`Client::relist`] stops waiting for an informer whose backoff has grown to this: its resource
 /// may belong to an aggregated API that is down.
 const RELIST_BACKOFF: Duration = Duration::from_secs(1);
-
-/// Asks a client's informers to list again; each drops the sender it received when it is done.
-pub(crate) type Relists = broadcast::Sender<mpsc::Sender<()>>;
 
 impl Client {
     /// Brings every informer of this client and its clones up to date, and waits for that. Cached
