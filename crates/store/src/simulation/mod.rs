@@ -110,14 +110,22 @@ fn many_seeds() {
         None => tried >= SEEDS,
     };
     let first = number("FIRST").unwrap_or(1);
-    let mut tried = 0;
-    while !is_over(tried) {
-        let seed = first + tried;
-        if let Err(why) = try_seed(seed, Planted::Nothing) {
-            panic!("SEED={seed}: {why}");
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let try_share = |start: usize| {
+        let mut tried = 0;
+        for offset in (start as u64..).step_by(threads).take_while(|offset| !is_over(*offset)) {
+            let seed = first + offset;
+            if let Err(why) = try_seed(seed, Planted::Nothing) {
+                panic!("SEED={seed}: {why}");
+            }
+            tried += 1;
         }
-        tried += 1;
-    }
+        tried
+    };
+    let tried: u64 = std::thread::scope(|scope| {
+        let shares: Vec<_> = (0..threads).map(|start| scope.spawn(move || try_share(start))).collect();
+        shares.into_iter().map(|share| share.join().expect("every seed holds")).sum()
+    });
     eprintln!("{tried} seeds held");
 }
 
