@@ -24,15 +24,16 @@ const LONGEST_PASSPHRASE: usize = 4096;
 pub struct Passphrase(Vec<u8>);
 
 impl Passphrase {
-    /// Reads a file, without its trailing line break.
+    /// Reads a file, without its byte order mark and trailing line break.
     ///
     /// # Errors
     /// The file cannot be read, or is too short or too long.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let mut bytes = Vec::new();
         std::fs::File::open(path)
-            .and_then(|file| file.take(2 * LONGEST_PASSPHRASE as u64).read_to_end(&mut bytes))
+            .and_then(|file| file.take(4 * LONGEST_PASSPHRASE as u64).read_to_end(&mut bytes))
             .with_context(|| format!("read the passphrase from {}", path.display()))?;
+        let mut bytes = decode_marked(&bytes).unwrap_or(bytes);
         while bytes.pop_if(|byte| b"\r\n".contains(byte)).is_some() {}
         ensure!(
             (SHORTEST_PASSPHRASE..=LONGEST_PASSPHRASE).contains(&bytes.len()),
@@ -41,6 +42,18 @@ impl Passphrase {
         );
         Ok(Self(bytes))
     }
+}
+
+/// The UTF-8 of a file with a byte order mark, as Notepad and PowerShell write them.
+fn decode_marked(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (text, unit): (_, fn([u8; 2]) -> u16) = match bytes {
+        [0xEF, 0xBB, 0xBF, text @ ..] => return Some(text.to_vec()),
+        [0xFF, 0xFE, text @ ..] => (text, u16::from_le_bytes),
+        [0xFE, 0xFF, text @ ..] => (text, u16::from_be_bytes),
+        _ => return None,
+    };
+    let (pairs, []) = text.as_chunks() else { return None };
+    String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok().map(String::into_bytes)
 }
 
 struct Cipher {
@@ -156,6 +169,17 @@ fn decrypt_frames(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_passphrase_is_the_same_however_it_was_saved() {
+        let (file, marked) = (tempfile::NamedTempFile::new().unwrap(), "\u{feff}grüne Wiese\r\n");
+        let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<_>>();
+        for saved in ["grüne Wiese".into(), marked.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+        {
+            std::fs::write(file.path(), &saved).unwrap();
+            assert_eq!(Passphrase::read(file.path()).unwrap().0, "grüne Wiese".as_bytes(), "{saved:?}");
+        }
+    }
 
     #[test]
     fn only_the_whole_archive_opens_and_only_with_its_passphrase() {
