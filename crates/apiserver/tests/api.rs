@@ -127,6 +127,8 @@ async fn services_get_addresses_and_give_them_back() {
         "lastTransitionTime": "2026-11-23T11:00:00Z"}]);
     let told = rest.merge(&format!("{added}/more/status"), &json!({"status": {"conditions": ready}})).await;
     assert_eq!(told.expect("answers").code, 200);
+    // The allocator reads the watch cache, which a consistent list brings up to date.
+    assert_eq!(rest.get(added).await.expect("answers").code, 200);
     assert_eq!(rest.post(services, &elsewhere).await.expect("answers").code, 201);
     let addresses = "/apis/networking.k8s.io/v1/ipaddresses";
     assert_eq!(rest.get(&format!("{addresses}/{ip}")).await.expect("answers").code, 200);
