@@ -34,7 +34,7 @@ pub(crate) async fn find_rejected(
     Ok(rejected)
 }
 
-/// What to program instead of rejected rules: nothing for a Service. NetworkPolicy fails closed:
+/// The fallback for rejected rules: none for a Service. NetworkPolicy fails closed:
 /// pods whose chain is rejected are isolated, and the others keep their rules.
 pub(crate) async fn substitute(nft: &Nft, rejected: &Rules) -> Result<Rules, KernelError> {
     let mut kept = Rules::default();

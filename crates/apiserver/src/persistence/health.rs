@@ -52,7 +52,7 @@ impl Stall {
     }
 }
 
-/// What the recent probes found.
+/// Results of the recent health probes.
 #[derive(Default)]
 struct Probes {
     last_failure: Option<Failure>,

@@ -1,4 +1,4 @@
-//! What clients see of a server that cannot serve.
+//! Responses of an API server that is unavailable.
 
 use std::time::Duration;
 

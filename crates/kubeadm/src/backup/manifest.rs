@@ -1,4 +1,4 @@
-//! What a backup holds beside the store: keys, certificates and the control plane's settings.
+//! The backup manifest: keys, certificates and the control plane's settings.
 
 use std::collections::BTreeMap;
 use std::fs;

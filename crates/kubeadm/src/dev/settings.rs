@@ -11,7 +11,7 @@ use super::Layout;
 
 pub(super) const ADDONS_FILE: &str = "addons.json";
 
-/// What a development cluster gets besides its daemons. The default is nothing.
+/// Optional features of a development cluster; none by default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     /// Connect the cluster to the host, and through it to what the host reaches.
