@@ -1,9 +1,12 @@
 //! `kube-dns`.
 
-use kube_dns::config::Flags;
+use kube_dns::flags::Flags;
 
 fn main() -> anyhow::Result<()> {
     let flags: Flags = daemon::config::parse()?;
     let common = flags.common.clone();
-    daemon::run(&common, |shell| async move { kube_dns::assemble(&flags, &shell).await?.finished().await })
+    daemon::run(
+        &common,
+        |shell| async move { kube_dns::app::assemble(&flags, &shell).await?.finished().await },
+    )
 }

@@ -1,32 +1,28 @@
 //! kube-proxy: the traffic of services on a node, and the routes to the pods of
 //! other nodes.
 //!
-//! [`rules::compute`] turns a service and its endpoints into a value;
-//! [`rules::difference`] says in nft's language what to change; [`kernel`] sends
+//! [`services::rules::compute`] turns a service and its endpoints into a value;
+//! [`nftables::ruleset::difference`] says in nft's language what to change; [`nftables::command`] sends
 //! it in one transaction. Names of chains are hashes of their content, so what
 //! is in the kernel can be compared with what should be there by name alone.
-//! [`routes`] does the same for routes. Start reading in [`run`].
+//! [`pod_network::routes`] does the same for routes. Start reading in [`proxier`].
 //!
 //! It does not know who makes endpoints, and changes no table but its own, apart from two
-//! chains in iptables ([`forward`]).
+//! chains in iptables ([`pod_network::iptables`]).
 
-pub mod assemble;
-pub mod base;
+pub mod app;
 mod cidr;
-pub mod config;
-pub mod conntrack;
-pub mod forward;
-pub mod health;
-pub mod kernel;
-pub mod masquerade;
+pub mod flags;
 pub mod metrics;
-pub mod policies;
-pub mod policy;
-pub mod programmer;
-mod quarantine;
-pub mod routes;
-pub mod rules;
-pub mod run;
-pub mod service;
+pub mod network_policy;
+pub mod nftables;
+pub mod pod_network;
+pub mod proxier;
+pub mod services;
 
-pub use assemble::assemble;
+pub use app::assemble;
+
+mod released;
+
+#[doc(hidden)]
+pub use released::*;

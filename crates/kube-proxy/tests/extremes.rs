@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::patch::merge_patch;
-use kube_proxy::kernel::Nft;
-use kube_proxy::policy::{self, Member, World};
-use kube_proxy::rules::{self, Place, Rules};
+use kube_proxy::network_policy::evaluation::{ClusterState, PolicyPod};
+use kube_proxy::network_policy::rules;
+use kube_proxy::nftables::command::Nft;
+use kube_proxy::nftables::ruleset::Rules;
+use kube_proxy::services::rules::{self, NodeContext};
 use serde_json::{Value, from_value, json};
 
 use crate::follows::Namespace;
@@ -45,7 +47,7 @@ fn service_rules(service_changes: Value, slice_changes: Value) -> Option<Rules> 
     merge_patch(&mut service, service_changes);
     merge_patch(&mut slice, slice_changes);
     let (service, slice) = (from_value(service).ok()?, from_value(slice).ok()?);
-    Some(rules::compute(&ObjectKey::new("ns", "x"), &service, &[&slice], &Place::default()))
+    Some(rules::compute(&ObjectKey::new("ns", "x"), &service, &[&slice], &NodeContext::default()))
 }
 
 fn policy_rules(policy: Value) -> Option<Rules> {
@@ -53,7 +55,10 @@ fn policy_rules(policy: Value) -> Option<Rules> {
         "metadata": {"namespace": policy["metadata"]["namespace"]}, "spec": {"nodeName": "node", "containers": []},
         "status": {"podIPs": [{"ip": "10.244.0.2"}, {"ip": "fd00:1::2"}]},
     });
-    let pods = [Member::of(&from_value(pod).expect("a pod")).expect("it has addresses")];
+    let pods = [PolicyPod::of(&from_value(pod).expect("a pod")).expect("it has addresses")];
     let policies = [Arc::new(from_value(policy).ok()?)];
-    Some(policy::compute(World { policies: &policies, pods: &pods, namespaces: &BTreeMap::new() }, "node"))
+    Some(rules::compute(
+        ClusterState { policies: &policies, pods: &pods, namespaces: &BTreeMap::new() },
+        "node",
+    ))
 }

@@ -7,11 +7,11 @@ use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
 use client::{Cache, Client, DeleteOptions, Scope};
 use daemon::{Shell, tasks};
-use kube_proxy::kernel::Nft;
 use kube_proxy::metrics::Metrics;
-use kube_proxy::programmer::Programmer;
-use kube_proxy::rules::Place;
-use kube_proxy::run::{BY_SERVICE, Caches, Loop, Parts, service_terms};
+use kube_proxy::nftables::command::Nft;
+use kube_proxy::nftables::programmer::Programmer;
+use kube_proxy::proxier::{BY_SERVICE, Caches, Proxier, ProxierParts, service_terms};
+use kube_proxy::services::rules::NodeContext;
 use serde_json::json;
 use testkit::{ControlPlane, eventually};
 
@@ -48,9 +48,9 @@ async fn what_is_written_arrives_in_the_kernel() -> anyhow::Result<()> {
         policies: None,
     };
     tokio::join!(caches.services.synced(), caches.slices.synced(), caches.nodes.synced());
-    let parts = Parts {
-        place: Place {
-            spot: kube_proxy::service::Spot { node: "n".to_owned(), zone: String::new() },
+    let parts = ProxierParts {
+        place: NodeContext {
+            spot: kube_proxy::services::endpoints::NodeTopology { node: "n".to_owned(), zone: String::new() },
             cluster_cidr: Vec::new(),
         },
         programmer: Programmer::new(nft.clone()),
@@ -58,7 +58,7 @@ async fn what_is_written_arrives_in_the_kernel() -> anyhow::Result<()> {
         metrics: shell.health.metrics(Metrics::register),
         clock: shell.clock.clone(),
     };
-    let running = tasks::spawn("loop", Loop::new(caches, parts).run(shell.shutdown.clone()));
+    let running = tasks::spawn("loop", Proxier::new(caches, parts).run(shell.shutdown.clone()));
 
     let service =
         json!({"metadata": {"namespace": "default", "name": "s"}, "spec": {"ports": [{"port": 80}]}});

@@ -11,12 +11,14 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
-use kube_proxy::kernel::Nft;
-use kube_proxy::policy::{self, Member};
-use kube_proxy::programmer::Programmer;
-use kube_proxy::routes::{Routes, Table};
-use kube_proxy::rules::{Place, Rules, compute};
-use kube_proxy::service::Spot;
+use kube_proxy::network_policy::evaluation::PolicyPod;
+use kube_proxy::network_policy::rules;
+use kube_proxy::nftables::command::Nft;
+use kube_proxy::nftables::programmer::Programmer;
+use kube_proxy::nftables::ruleset::Rules;
+use kube_proxy::pod_network::routes::{RouteTable, Routes};
+use kube_proxy::services::endpoints::NodeTopology;
+use kube_proxy::services::rules::{NodeContext, compute};
 use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
 
@@ -150,8 +152,8 @@ fn rules(name: &str, spec: Value, pods: &[&str]) -> (ObjectKey, Rules) {
         "ports": [{"name": "t", "port": 8080}, {"name": "u", "port": 8080, "protocol": "UDP"}],
     }))
     .expect("a slice");
-    let place = Place {
-        spot: Spot { node: "node".into(), zone: String::new() },
+    let place = NodeContext {
+        spot: NodeTopology { node: "node".into(), zone: String::new() },
         cluster_cidr: vec!["10.244.0.0/16".parse().expect("a range")],
     };
     let computed = compute(&key, &service, &[&slice], &place);
@@ -273,14 +275,18 @@ async fn policies_refuse_what_no_rule_allows() {
             "spec": {"nodeName": "node", "containers": [{"name": "c", "ports": [{"name": "web", "containerPort": 8080}]}]},
             "status": {"podIP": address},
         });
-        Member::of(&serde_json::from_value(pod).expect("a pod")).expect("it has an address")
+        PolicyPod::of(&serde_json::from_value(pod).expect("a pod")).expect("it has an address")
     });
-    let members: Vec<Member> = members.collect();
+    let members: Vec<PolicyPod> = members.collect();
     let computed = |spec: Value| {
         let policy = json!({"metadata": {"namespace": "ns", "name": "p"}, "spec": spec});
         let policies = [std::sync::Arc::new(serde_json::from_value(policy).expect("a policy"))];
-        let world = policy::World { policies: &policies, pods: &members, namespaces: &BTreeMap::new() };
-        BTreeMap::from([(ObjectKey::new("", "policies"), policy::compute(world, "node"))])
+        let world = kube_proxy::network_policy::evaluation::ClusterState {
+            policies: &policies,
+            pods: &members,
+            namespaces: &BTreeMap::new(),
+        };
+        BTreeMap::from([(ObjectKey::new("", "policies"), rules::compute(world, "node"))])
     };
     let mut programmer = Programmer::new(Nft::in_namespace(&world.name("node")));
     let single = rules("single", spec("10.96.0.5", json!({})), &PODS[..1]);
@@ -310,7 +316,7 @@ fn routes_of_ours_and_no_others() {
     let world = World::new('b');
     let node = world.name("node");
     let apply = |routes: &[(&str, &str)]| {
-        let table: Table = routes
+        let table: RouteTable = routes
             .iter()
             .map(|(a, b)| (a.parse().expect("a range"), b.parse().expect("an address")))
             .collect();
@@ -353,7 +359,7 @@ async fn only_traffic_that_leaves_the_pod_cidr_is_masqueraded() {
     assert_eq!(world.tcp("pod1", "192.0.2.2:8080").as_deref(), Ok("client 10.244.1.2"));
     let cidrs = ["10.244.0.0/16", "fd00::/56"].map(|cidr| cidr.parse().expect("a CIDR"));
     let mut programmer = Programmer::new(Nft::in_namespace(&world.name("node")));
-    let rules = kube_proxy::masquerade::compute(&cidrs);
+    let rules = kube_proxy::pod_network::masquerade::compute(&cidrs);
     programmer.update([(ObjectKey::new("", "masquerade"), rules)].into()).await.expect("programmed");
     assert_eq!(world.tcp("pod1", "192.0.2.2:8080").as_deref(), Ok("client 192.0.2.1"));
     assert_eq!(world.tcp("pod1", "10.244.2.2:8080").as_deref(), Ok("pod2 10.244.1.2"));
@@ -402,7 +408,9 @@ fn pods_pass_a_forward_policy_of_drop_until_cleanup() {
     world.inside("node", || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            kube_proxy::forward::sync(&["10.244.0.0/16".parse().expect("a CIDR")]).await.expect("synced");
+            kube_proxy::pod_network::iptables::sync(&["10.244.0.0/16".parse().expect("a CIDR")])
+                .await
+                .expect("synced");
             Programmer::new(Nft::default()).update(services(false)).await.expect("programmed");
         });
     });

@@ -13,7 +13,7 @@ const CAPACITY: usize = 10_000;
 const LONGEST: u32 = 3600;
 
 /// What was asked: the name in lower case, the type, and whether signatures are wanted.
-pub type Asked = (Name, RecordType, bool);
+pub type CacheKey = (Name, RecordType, bool);
 
 struct Kept {
     message: Message,
@@ -23,12 +23,12 @@ struct Kept {
 
 /// The answers.
 #[derive(Default)]
-pub struct Remembered(Mutex<HashMap<Asked, Kept>>);
+pub struct ResponseCache(Mutex<HashMap<CacheKey, Kept>>);
 
-impl Remembered {
+impl ResponseCache {
     /// An answer that may still be given, with its times counted down.
     #[must_use]
-    pub fn get(&self, asked: &Asked, now: Instant) -> Option<Message> {
+    pub fn get(&self, asked: &CacheKey, now: Instant) -> Option<Message> {
         let kept = self.0.lock();
         let found = kept.get(asked).filter(|kept| kept.until > now)?;
         let mut message = found.message.clone();
@@ -41,7 +41,7 @@ impl Remembered {
     }
 
     /// Keeps an answer for as long as it says.
-    pub fn keep(&self, asked: Asked, message: &Message, now: Instant) {
+    pub fn keep(&self, asked: CacheKey, message: &Message, now: Instant) {
         let seconds = lifetime(message);
         if seconds == 0 {
             return;
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn answers_age_and_end() {
-        let (remembered, now) = (Remembered::default(), SystemClock.monotonic());
+        let (remembered, now) = (ResponseCache::default(), SystemClock.monotonic());
         let name = Name::from_ascii("a.example.").expect("a name");
         let asked = (name.clone(), RecordType::A, false);
         let mut message = Message::new(1, MessageType::Response, OpCode::Query);

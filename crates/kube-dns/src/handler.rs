@@ -6,9 +6,9 @@ use std::sync::Arc;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, Record};
 
-use crate::answer::{Question, answer};
-use crate::forward::Forwarder;
+use crate::forwarder::Forwarder;
 use crate::metrics::{Metrics, Outcome};
+use crate::records::{Question, answer};
 use crate::zone::Zone;
 
 /// The largest answer to a client that does not say how large it may be.

@@ -8,11 +8,11 @@ use client::{Client, Session};
 use daemon::{Shell, tasks};
 use tokio::task::JoinHandle;
 
-use crate::config::Flags;
-use crate::forward::Forwarder;
+use crate::flags::Flags;
+use crate::forwarder::Forwarder;
+use crate::handler::Responder;
 use crate::metrics::Metrics;
-use crate::respond::Responder;
-use crate::serve::{listen, serve_tcp, serve_udp};
+use crate::server::{listen, serve_tcp, serve_udp};
 use crate::zone::Zone;
 
 /// A running kube-dns.

@@ -1,47 +1,32 @@
 //! The rules of services as a value, and the difference of two such values.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ObjectKey;
 use api::types::core::v1::{Service, ServicePort};
 use api::types::discovery::v1::EndpointSlice;
 use ipnet::IpNet;
-use sha2::{Digest as _, Sha256};
 
-use crate::base::{BASE, MASQUERADE, REFUSE, TABLE};
-use crate::service::{
-    Endpoint, Protocol, Spot, balancer_addresses, cluster_addresses, endpoints, external_addresses, is_port,
-    is_served, usable,
+use crate::nftables::base::{MASQUERADE, REFUSE};
+use crate::nftables::ruleset::{Rules, hash};
+use crate::services::endpoints::{
+    Endpoint, NodeTopology, Protocol, balancer_addresses, cluster_addresses, endpoints, external_addresses,
+    is_port, is_served, usable,
 };
-
-/// An element's map and key.
-pub type Slot = (String, String);
-
-/// What is in our table besides the static part.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rules {
-    /// Chains and their rules. A name is the hash of the content.
-    pub chains: BTreeMap<String, Vec<String>>,
-    /// Sets of clients that stay with an endpoint, and their declarations.
-    pub sets: BTreeMap<String, String>,
-    /// Verdicts by map and key.
-    pub elements: BTreeMap<Slot, String>,
-}
 
 /// What rules depend on besides the service.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct NodeContext {
     /// The node and its zone.
-    pub spot: Spot,
+    pub spot: NodeTopology,
     /// Addresses of pods.
     pub cluster_cidr: Vec<IpNet>,
 }
 
 /// The rules of one service.
 #[must_use]
-pub fn compute(key: &ObjectKey, service: &Service, slices: &[&EndpointSlice], place: &Place) -> Rules {
+pub fn compute(key: &ObjectKey, service: &Service, slices: &[&EndpointSlice], place: &NodeContext) -> Rules {
     let mut rules = Rules::default();
     if !is_served(service) {
         return rules;
@@ -68,7 +53,7 @@ struct Front<'a> {
     port: &'a ServicePort,
     protocol: Protocol,
     ipv6: bool,
-    place: &'a Place,
+    place: &'a NodeContext,
     endpoints: &'a [Endpoint],
 }
 
@@ -267,90 +252,6 @@ impl Target {
         };
         rules.elements.insert((map.to_owned(), key), verdict);
     }
-}
-
-/// A name for a content.
-pub(crate) fn hash(text: &str) -> String {
-    Sha256::digest(text.as_bytes()).iter().take(10).fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-/// The name of the empty chain that says which static part is in the kernel.
-#[must_use]
-pub fn version() -> String {
-    format!("version-{}", hash(BASE))
-}
-
-impl Rules {
-    /// Adds other rules.
-    pub fn extend(&mut self, other: Self) {
-        self.chains.extend(other.chains);
-        self.sets.extend(other.sets);
-        self.elements.extend(other.elements);
-    }
-
-    /// Whether there are none.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.chains.is_empty() && self.sets.is_empty() && self.elements.is_empty()
-    }
-}
-
-/// The transaction that leads from one value to another; empty: nothing to do.
-#[must_use]
-pub fn difference(old: &Rules, new: &Rules) -> String {
-    let mut script = String::new();
-    let mut line = |text: String| {
-        script.push_str(&text);
-        script.push('\n');
-    };
-    for (name, declared) in new.sets.iter().filter(|(name, _)| !old.sets.contains_key(*name)) {
-        line(format!("add set {TABLE} {name} {{ {declared} }}"));
-    }
-    let added: Vec<_> = new.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)).collect();
-    // All chains first: rules go to chains in any order.
-    for (name, _) in &added {
-        line(format!("add chain {TABLE} {name}"));
-    }
-    for (name, rules) in added {
-        for rule in rules {
-            line(format!("add rule {TABLE} {name} {rule}"));
-        }
-    }
-    for ((map, key), _) in
-        old.elements.iter().filter(|(slot, verdict)| new.elements.get(*slot) != Some(*verdict))
-    {
-        line(format!("delete element {TABLE} {map} {{ {key} }}"));
-    }
-    for ((map, key), verdict) in
-        new.elements.iter().filter(|(slot, verdict)| old.elements.get(*slot) != Some(*verdict))
-    {
-        line(format!("add element {TABLE} {map} {{ {key} : {verdict} }}"));
-    }
-    let gone: Vec<&String> = old.chains.keys().filter(|name| !new.chains.contains_key(*name)).collect();
-    for name in &gone {
-        line(format!("flush chain {TABLE} {name}"));
-    }
-    for name in gone {
-        line(format!("delete chain {TABLE} {name}"));
-    }
-    for name in old.sets.keys().filter(|name| !new.sets.contains_key(*name)) {
-        line(format!("delete set {TABLE} {name}"));
-    }
-    script
-}
-
-/// The transaction that makes the table anew, whatever is there.
-#[must_use]
-pub fn rebuild(rules: &Rules) -> String {
-    let difference = difference(&Rules::default(), rules);
-    format!(
-        "add table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{{BASE}  chain {} {{\n  }}\n}}\n{difference}",
-        version()
-    )
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use api::ObjectKey;
 
-use crate::kernel::{KernelError, Nft};
-use crate::rules::Rules;
+use crate::nftables::command::{KernelError, Nft};
+use crate::nftables::ruleset::Rules;
 
 /// Bisects for the objects with rejected rules. Returns none if nft rejects even an empty table.
 pub(crate) async fn find_rejected(

@@ -7,8 +7,8 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::base::TABLE;
-use crate::rules::{Rules, Slot, rebuild, version};
+use crate::nftables::base::TABLE;
+use crate::nftables::ruleset::{Rules, Slot, rebuild, version};
 
 /// Why the kernel could not be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,7 @@ impl Default for Nft {
 
 /// What is in the kernel, as far as names tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Programmed {
+pub struct TableListing {
     /// Chains and how many rules each has.
     pub chains: BTreeMap<String, usize>,
     /// Sets.
@@ -84,7 +84,7 @@ impl Nft {
     ///
     /// # Errors
     /// `nft` cannot be run or understood.
-    pub async fn read(&self) -> Result<Option<Programmed>, KernelError> {
+    pub async fn read(&self) -> Result<Option<TableListing>, KernelError> {
         let mut arguments = vec!["-j", "list", "table"];
         arguments.extend(TABLE.split(' '));
         let text = match self.run(&arguments, "").await {
@@ -125,7 +125,7 @@ impl Nft {
     }
 }
 
-impl Programmed {
+impl TableListing {
     /// Whether the kernel holds exactly these rules.
     #[must_use]
     pub fn is(&self, rules: &Rules) -> bool {
@@ -140,7 +140,7 @@ impl Programmed {
 fn base_chains() -> BTreeMap<String, usize> {
     let mut chains = BTreeMap::from([(version(), 0)]);
     let mut current = None;
-    for line in crate::base::BASE.lines().map(str::trim) {
+    for line in crate::nftables::base::BASE.lines().map(str::trim) {
         if let Some(name) = line.strip_prefix("chain ") {
             current = Some(name.trim_end_matches(" {").to_owned());
             chains.insert(current.clone().unwrap_or_default(), 0);
@@ -153,8 +153,8 @@ fn base_chains() -> BTreeMap<String, usize> {
     chains
 }
 
-fn parse(answer: &Value) -> Programmed {
-    let mut programmed = Programmed::default();
+fn parse(answer: &Value) -> TableListing {
+    let mut programmed = TableListing::default();
     for item in answer["nftables"].as_array().into_iter().flatten() {
         let name = |item: &Value| item["name"].as_str().unwrap_or_default().to_owned();
         if let Some(chain) = item.get("chain") {

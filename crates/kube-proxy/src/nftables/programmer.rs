@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use api::ObjectKey;
 
-use crate::kernel::{KernelError, Nft};
-use crate::quarantine;
-use crate::rules::{Rules, Slot, difference, rebuild};
+use crate::nftables::command::{KernelError, Nft};
+use crate::nftables::quarantine;
+use crate::nftables::ruleset::{Rules, Slot, difference, rebuild};
 
 /// The rules of all services, and what of them is in the kernel.
 #[derive(Debug)]

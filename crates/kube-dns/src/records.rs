@@ -310,5 +310,5 @@ const fn address_data(address: IpAddr) -> RData {
 }
 
 #[cfg(test)]
-#[path = "answer_tests.rs"]
+#[path = "records_tests.rs"]
 pub(crate) mod tests;

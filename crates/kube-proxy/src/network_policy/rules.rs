@@ -15,14 +15,15 @@ use api::{IntOrString, LabelSelector};
 use ipnet::IpNet;
 
 use crate::cidr;
-use crate::rules::{Rules, hash};
-use crate::service::{Protocol, is_port};
+use crate::nftables::ruleset::Rules;
+use crate::nftables::ruleset::hash;
+use crate::services::endpoints::{Protocol, is_port};
 
 type Labels = Option<BTreeMap<String, String>>;
 
 /// A pod as policies see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct PolicyPod {
     namespace: String,
     labels: Labels,
     addresses: Vec<IpAddr>,
@@ -31,7 +32,7 @@ pub struct Member {
     ports: BTreeMap<String, (Protocol, i32)>,
 }
 
-impl Member {
+impl PolicyPod {
     /// A pod; `None`: it has no address of its own, or has ended.
     #[must_use]
     pub fn of(pod: &Pod) -> Option<Self> {
@@ -60,11 +61,11 @@ impl Member {
 
 /// What policies are about.
 #[derive(Clone, Copy, Debug)]
-pub struct World<'a> {
+pub struct ClusterState<'a> {
     /// The policies.
     pub policies: &'a [std::sync::Arc<NetworkPolicy>],
     /// All pods of the cluster.
-    pub pods: &'a [Member],
+    pub pods: &'a [PolicyPod],
     /// The labels of namespaces.
     pub namespaces: &'a BTreeMap<String, Labels>,
 }
@@ -83,7 +84,7 @@ struct Allowance<'a> {
 
 /// The rules for the pods of a node.
 #[must_use]
-pub fn compute(world: World<'_>, node: &str) -> Rules {
+pub fn compute(world: ClusterState<'_>, node: &str) -> Rules {
     let mut rules = Rules::default();
     for pod in world.pods.iter().filter(|pod| pod.node == node) {
         for direction in [Direction::In, Direction::Out] {
@@ -124,11 +125,11 @@ fn allowances(spec: &NetworkPolicySpec, direction: Direction) -> Vec<Allowance<'
     }
 }
 
-impl<'a> World<'a> {
+impl<'a> ClusterState<'a> {
     /// The policies that select a pod and say something of a direction, with their namespaces.
     fn about(
         self,
-        pod: &Member,
+        pod: &PolicyPod,
         direction: Direction,
     ) -> impl Iterator<Item = (&'a str, &'a NetworkPolicySpec)> {
         let of_type = move |spec: &NetworkPolicySpec| {
@@ -153,7 +154,7 @@ impl<'a> World<'a> {
     }
 
     /// The pods that a peer means.
-    fn meant(self, peer: &'a NetworkPolicyPeer, namespace: &'a str) -> impl Iterator<Item = &'a Member> {
+    fn meant(self, peer: &'a NetworkPolicyPeer, namespace: &'a str) -> impl Iterator<Item = &'a PolicyPod> {
         let read = |selector: &api::metav1::LabelSelector| {
             LabelSelector::from_api(Some(selector)).unwrap_or_else(|_| LabelSelector::nothing())
         };
@@ -172,8 +173,8 @@ impl<'a> World<'a> {
 
 /// One pod, one direction, one family.
 struct Side<'a> {
-    world: World<'a>,
-    pod: &'a Member,
+    world: ClusterState<'a>,
+    pod: &'a PolicyPod,
     direction: Direction,
     ipv6: bool,
 }
@@ -188,7 +189,7 @@ impl Side<'_> {
     /// What lets a connection pass.
     fn lines(&self, namespace: &str, allowance: &Allowance<'_>) -> Vec<String> {
         let Some(peers) = allowance.peers.filter(|peers| !peers.is_empty()) else {
-            let everybody: Vec<&Member> = self.world.pods.iter().collect();
+            let everybody: Vec<&PolicyPod> = self.world.pods.iter().collect();
             return self.with_ports("", allowance.ports, &everybody);
         };
         let mut lines = Vec::new();
@@ -199,7 +200,7 @@ impl Side<'_> {
                 }
                 continue;
             }
-            let meant: Vec<&Member> = self.world.meant(peer, namespace).collect();
+            let meant: Vec<&PolicyPod> = self.world.meant(peer, namespace).collect();
             if let Some(start) = self.members(&meant) {
                 lines.extend(self.with_ports(&start, allowance.ports, &meant));
             }
@@ -208,7 +209,7 @@ impl Side<'_> {
     }
 
     /// The pods of this family, as a set; `None`: there is none.
-    fn members(&self, members: &[&Member]) -> Option<String> {
+    fn members(&self, members: &[&PolicyPod]) -> Option<String> {
         let addresses = members.iter().flat_map(|member| &member.addresses);
         let addresses: BTreeSet<String> =
             addresses.filter(|one| one.is_ipv6() == self.ipv6).map(ToString::to_string).collect();
@@ -232,7 +233,7 @@ impl Side<'_> {
         &self,
         start: &str,
         ports: Option<&Vec<NetworkPolicyPort>>,
-        others: &[&Member],
+        others: &[&PolicyPod],
     ) -> Vec<String> {
         let Some(ports) = ports.filter(|ports| !ports.is_empty()) else {
             return vec![format!("{start}return")];
@@ -250,7 +251,7 @@ impl Side<'_> {
                     lines.push(format!("{start}{name} dport {range} return"));
                 }
                 Some(IntOrString::String(wanted)) => {
-                    let number = |member: &Member| {
+                    let number = |member: &PolicyPod| {
                         let (known, number) = member.ports.get(wanted)?;
                         (*known == protocol).then_some(*number)
                     };
@@ -279,13 +280,13 @@ mod tests {
 
     use super::*;
 
-    fn pod(namespace: &str, app: &str, address: &str, node: &str) -> Member {
+    fn pod(namespace: &str, app: &str, address: &str, node: &str) -> PolicyPod {
         let container = json!({"name": "c", "ports": [{"name": "web", "containerPort": 8080}]});
         let pod = json!({
             "metadata": {"namespace": namespace, "name": app, "labels": {"app": app}},
             "spec": {"nodeName": node, "containers": [container]}, "status": {"podIP": address},
         });
-        Member::of(&serde_json::from_value(pod).expect("a pod")).expect("it has an address")
+        PolicyPod::of(&serde_json::from_value(pod).expect("a pod")).expect("it has an address")
     }
 
     /// The lines of the chains of the pod `web`: ingress, then egress.
@@ -299,7 +300,7 @@ mod tests {
         ];
         let namespaces =
             ["a", "b"].map(|name| (name.to_owned(), Some([("team".to_owned(), name.to_owned())].into())));
-        let world = World { policies: &policies, pods: &pods, namespaces: &namespaces.into() };
+        let world = ClusterState { policies: &policies, pods: &pods, namespaces: &namespaces.into() };
         let rules = compute(world, "here");
         ["ingress4", "egress4"].map(|map| {
             let verdict = rules.elements.get(&(map.to_owned(), "10.0.0.1".to_owned()))?;

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
-use crate::remembered::Remembered;
+use crate::cache::ResponseCache;
 
 /// How long one server may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ pub enum ForwardError {
 /// The way to other name servers.
 pub struct Forwarder {
     servers: Vec<SocketAddr>,
-    remembered: Remembered,
+    remembered: ResponseCache,
     open: Semaphore,
     clock: Arc<dyn Clock>,
 }
@@ -46,7 +46,7 @@ impl Forwarder {
     /// A way to some servers, the first being asked first.
     #[must_use]
     pub fn new(servers: Vec<SocketAddr>, clock: Arc<dyn Clock>) -> Self {
-        Self { servers, remembered: Remembered::default(), open: Semaphore::new(OPEN), clock }
+        Self { servers, remembered: ResponseCache::default(), open: Semaphore::new(OPEN), clock }
     }
 
     /// Asks; `signed`: signatures are wanted along.

@@ -14,18 +14,18 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::base::TABLE;
-use crate::config::Flags;
-use crate::forward;
-use crate::health;
-use crate::kernel::Nft;
+use crate::flags::Flags;
 use crate::metrics::Metrics;
-use crate::policies::Policies;
-use crate::programmer::Programmer;
-use crate::routes::{Routes, Table};
-use crate::rules::Place;
-use crate::run::{BY_SERVICE, Caches, Loop, Parts, service_terms};
-use crate::service::Spot;
+use crate::network_policy::informers::PolicyInformers;
+use crate::nftables::base::TABLE;
+use crate::nftables::command::Nft;
+use crate::nftables::programmer::Programmer;
+use crate::pod_network::iptables;
+use crate::pod_network::routes::{RouteTable, Routes};
+use crate::proxier::{BY_SERVICE, Caches, Proxier, ProxierParts, service_terms};
+use crate::services::endpoints::NodeTopology;
+use crate::services::health_check;
+use crate::services::rules::NodeContext;
 
 /// Endpoints of services that have an address of their own: the others are for DNS alone.
 const WITH_ADDRESS: &str = "!service.kubernetes.io/headless";
@@ -42,30 +42,32 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
     let client = Client::new(&session, "kube-proxy").context("connect to the API server")?;
     forward_packets(&flags.cluster_cidr)?;
     if !flags.no_forward_rules {
-        daemon::tasks::spawn("forward-rules", forward::maintain(flags.cluster_cidr.clone()));
+        daemon::tasks::spawn("forward-rules", iptables::maintain(flags.cluster_cidr.clone()));
     }
     let slices = Scope { labels: WITH_ADDRESS.to_owned(), ..Scope::default() };
     let caches = Caches {
         services: Cache::start(&client, Scope::default()),
         slices: Cache::start_indexed(&client, slices, vec![(BY_SERVICE, service_terms)]),
         nodes: Cache::start(&client, Scope::default()),
-        policies: (!flags.no_network_policies).then(|| Policies::start(&client)),
+        policies: (!flags.no_network_policies).then(|| PolicyInformers::start(&client)),
     };
     // Rules of an earlier run serve until all is known.
     tokio::select! {
         () = shell.shutdown.begun() => return Ok(()),
         _ = async { tokio::join!(caches.services.synced(), caches.slices.synced(), caches.nodes.synced()) } => {}
     }
-    let place = Place {
-        spot: Spot { node: flags.node_name(), zone: String::new() },
+    let place = NodeContext {
+        spot: NodeTopology { node: flags.node_name(), zone: String::new() },
         cluster_cidr: flags.cluster_cidr.clone(),
     };
     let routes = if flags.no_routes { None } else { Some(Routes::open().context("prepare routes")?) };
     let metrics = shell.health.metrics(Metrics::register);
     let nodes = Arc::clone(&caches.nodes);
     let programmer = Programmer::new(Nft::default());
-    let work =
-        Loop::new(caches, Parts { place, programmer, routes, metrics, clock: Arc::clone(&shell.clock) });
+    let work = Proxier::new(
+        caches,
+        ProxierParts { place, programmer, routes, metrics, clock: Arc::clone(&shell.clock) },
+    );
     let work = if flags.no_egress_masquerade { work } else { work.with_egress_masquerade() };
     let programmed = work.programmed();
     let check = Arc::clone(&programmed);
@@ -89,8 +91,8 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
 /// Removes everything that kube-proxy programs. A failed step does not skip the others.
 async fn cleanup() -> anyhow::Result<()> {
     let table = Nft::default().send(&format!("add table {TABLE}\ndelete table {TABLE}\n")).await;
-    let chain = forward::remove().await;
-    Routes::open()?.apply(&Table::new()).await.context("remove the routes to other nodes")?;
+    let chain = iptables::remove().await;
+    Routes::open()?.apply(&RouteTable::new()).await.context("remove the routes to other nodes")?;
     table.context("remove the nftables table")?;
     chain.context("remove the iptables chain")
 }
@@ -105,7 +107,7 @@ fn tell_balancers(shell: &Shell, (nodes, name): (Arc<Cache<Node>>, String), prog
         if is_programmed {
             *updated = now;
         }
-        let is_eligible = nodes.get("", &name).is_none_or(|node| health::takes_new_traffic(&node));
+        let is_eligible = nodes.get("", &name).is_none_or(|node| health_check::takes_new_traffic(&node));
         let told = json!({
             "lastUpdated": updated.to_string(), "currentTime": now.to_string(), "nodeEligible": is_eligible,
         });

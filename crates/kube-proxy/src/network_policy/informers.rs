@@ -9,8 +9,9 @@ use api::types::networking::v1::NetworkPolicy;
 use client::{Cache, Client, Scope};
 use parking_lot::Mutex;
 
-use crate::policy::{Member, World, compute};
-use crate::rules::Rules;
+use crate::network_policy::evaluation::{ClusterState, PolicyPod};
+use crate::network_policy::rules::compute;
+use crate::nftables::ruleset::Rules;
 
 /// Pods that have ended reach nobody.
 const LIVING_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
@@ -18,7 +19,7 @@ const LIVING_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
 type Wake = Arc<dyn Fn() + Send + Sync>;
 
 /// The policies and what they are about.
-pub struct Policies {
+pub struct PolicyInformers {
     client: Client,
     policies: Arc<Cache<NetworkPolicy>>,
     others: Mutex<Option<Others>>,
@@ -29,7 +30,7 @@ struct Others {
     namespaces: Arc<Cache<Namespace>>,
 }
 
-impl Policies {
+impl PolicyInformers {
     /// Policies of a cluster.
     #[must_use]
     pub fn start(client: &Client) -> Self {
@@ -71,13 +72,13 @@ impl Policies {
         if !pods.is_synced() || !namespaces.is_synced() {
             return None;
         }
-        let members: Vec<Member> = pods.list().iter().filter_map(|pod| Member::of(pod)).collect();
+        let members: Vec<PolicyPod> = pods.list().iter().filter_map(|pod| PolicyPod::of(pod)).collect();
         let namespaces: BTreeMap<_, _> = namespaces
             .list()
             .iter()
             .map(|one| (one.metadata.name.clone().unwrap_or_default(), one.metadata.labels.clone()))
             .collect();
-        Some(compute(World { policies: &policies, pods: &members, namespaces: &namespaces }, node))
+        Some(compute(ClusterState { policies: &policies, pods: &members, namespaces: &namespaces }, node))
     }
 
     fn follow(&self, wake: &Wake) -> Others {
@@ -88,7 +89,7 @@ impl Policies {
         };
         let waking = Arc::clone(wake);
         others.pods.subscribe(move |change| {
-            let seen = |pod: Option<&Arc<Pod>>| pod.and_then(|pod| Member::of(pod));
+            let seen = |pod: Option<&Arc<Pod>>| pod.and_then(|pod| PolicyPod::of(pod));
             if seen(change.old) != seen(change.new) {
                 waking();
             }

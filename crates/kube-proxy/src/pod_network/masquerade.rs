@@ -2,7 +2,8 @@
 
 use ipnet::IpNet;
 
-use crate::rules::{Rules, hash};
+use crate::nftables::ruleset::Rules;
+use crate::nftables::ruleset::hash;
 
 /// Rules that masquerade unicast traffic from the pod CIDRs to anywhere else.
 #[must_use]

@@ -10,10 +10,10 @@ use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
 use tokio::process::Command;
 
-use crate::rules::Place;
-use crate::service::{
+use crate::services::endpoints::{
     Protocol, balancer_addresses, cluster_addresses, endpoints, external_addresses, is_served,
 };
+use crate::services::rules::NodeContext;
 
 /// A way that UDP packets can take through a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +29,7 @@ pub struct Flow {
 /// The ways through a service: to every endpoint that serves, though new flows may take another,
 /// for those that are there shall go on.
 #[must_use]
-pub fn flows(service: &Service, slices: &[&EndpointSlice], place: &Place) -> BTreeSet<Flow> {
+pub fn flows(service: &Service, slices: &[&EndpointSlice], place: &NodeContext) -> BTreeSet<Flow> {
     let mut flows = BTreeSet::new();
     if !is_served(service) {
         return flows;
@@ -147,7 +147,7 @@ mod tests {
             ],
         }))
         .expect("a slice");
-        let found = flows(&service, &[&slice], &Place::default());
+        let found = flows(&service, &[&slice], &NodeContext::default());
         let endpoints: Vec<String> =
             found.iter().filter_map(|flow| Some(flow.endpoint?.to_string())).collect();
         assert_eq!(endpoints, ["10.0.0.1:5353", "10.0.0.2:5353"]);

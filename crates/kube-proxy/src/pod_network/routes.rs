@@ -18,7 +18,7 @@ use rtnetlink::{Handle, RouteMessageBuilder};
 const OURS: RouteProtocol = RouteProtocol::Other(199);
 
 /// Destinations and gateways.
-pub type Table = BTreeMap<IpNet, IpAddr>;
+pub type RouteTable = BTreeMap<IpNet, IpAddr>;
 
 /// Why routes could not be read or set.
 #[derive(Debug, thiserror::Error)]
@@ -39,8 +39,8 @@ pub enum RouteError {
 
 /// The routes that a node needs.
 #[must_use]
-pub fn wanted<'a>(nodes: impl IntoIterator<Item = &'a Node>, own: &str) -> Table {
-    let mut table = Table::new();
+pub fn wanted<'a>(nodes: impl IntoIterator<Item = &'a Node>, own: &str) -> RouteTable {
+    let mut table = RouteTable::new();
     for node in nodes {
         if node.metadata.name.as_deref() == Some(own) {
             continue;
@@ -66,8 +66,8 @@ fn address(node: &Node, ipv6: bool) -> Option<IpAddr> {
 
 /// What to delete and what to add.
 #[must_use]
-pub fn plan(present: &Table, wanted: &Table) -> (Vec<(IpNet, IpAddr)>, Vec<(IpNet, IpAddr)>) {
-    let pairs = |from: &Table, but: &Table| {
+pub fn plan(present: &RouteTable, wanted: &RouteTable) -> (Vec<(IpNet, IpAddr)>, Vec<(IpNet, IpAddr)>) {
+    let pairs = |from: &RouteTable, but: &RouteTable| {
         from.iter()
             .filter(|(range, gateway)| but.get(*range) != Some(*gateway))
             .map(|(a, b)| (*a, *b))
@@ -96,7 +96,7 @@ impl Routes {
     /// # Errors
     /// The routes cannot be listed. A route that the kernel does not take is
     /// logged, and the others are set.
-    pub async fn apply(&self, wanted: &Table) -> Result<(), RouteError> {
+    pub async fn apply(&self, wanted: &RouteTable) -> Result<(), RouteError> {
         let (gone, new) = plan(&self.present().await?, wanted);
         for (range, gateway) in gone {
             if let Err(source) = self.0.route().del(message(range, gateway)).execute().await {
@@ -113,8 +113,8 @@ impl Routes {
         Ok(())
     }
 
-    async fn present(&self) -> Result<Table, RouteError> {
-        let mut table = Table::new();
+    async fn present(&self) -> Result<RouteTable, RouteError> {
+        let mut table = RouteTable::new();
         let families = [
             RouteMessageBuilder::<std::net::Ipv4Addr>::new().build(),
             RouteMessageBuilder::<std::net::Ipv6Addr>::new().build(),
@@ -180,7 +180,7 @@ mod tests {
         .expect("a node")
     }
 
-    fn table(entries: &[(&str, &str)]) -> Table {
+    fn table(entries: &[(&str, &str)]) -> RouteTable {
         entries.iter().map(|(a, b)| (a.parse().expect("a range"), b.parse().expect("an address"))).collect()
     }
 
@@ -202,9 +202,9 @@ mod tests {
         let wanted = table(&[("10.0.0.0/24", "1.1.1.1"), ("10.0.1.0/24", "1.1.1.9")]);
         let (gone, new) = plan(&present, &wanted);
         assert_eq!(
-            gone.into_iter().collect::<Table>(),
+            gone.into_iter().collect::<RouteTable>(),
             table(&[("10.0.1.0/24", "1.1.1.2"), ("10.0.2.0/24", "1.1.1.3")])
         );
-        assert_eq!(new.into_iter().collect::<Table>(), table(&[("10.0.1.0/24", "1.1.1.9")]));
+        assert_eq!(new.into_iter().collect::<RouteTable>(), table(&[("10.0.1.0/24", "1.1.1.9")]));
     }
 }

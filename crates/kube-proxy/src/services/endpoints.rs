@@ -64,7 +64,7 @@ pub struct Endpoint {
 
 /// Where a node is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Spot {
+pub struct NodeTopology {
     /// The node.
     pub node: String,
     /// Its zone; empty: none.
@@ -119,7 +119,7 @@ pub fn endpoints<'a>(
     slices: impl IntoIterator<Item = &'a EndpointSlice>,
     port: (Option<&str>, Protocol),
     ipv6: bool,
-    spot: &Spot,
+    spot: &NodeTopology,
 ) -> Vec<Endpoint> {
     let family = if ipv6 { "IPv6" } else { "IPv4" };
     let mut found = BTreeSet::new();

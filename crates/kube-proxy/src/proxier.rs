@@ -13,13 +13,14 @@ use client::{Cache, Change};
 use daemon::{Clock, Shutdown};
 use tokio::sync::mpsc;
 
-use crate::conntrack::{self, Flow};
-use crate::health::{HealthPorts, health_port};
 use crate::metrics::Metrics;
-use crate::policies::Policies;
-use crate::programmer::Programmer;
-use crate::routes::{Routes, wanted};
-use crate::rules::{Place, Rules, compute};
+use crate::network_policy::informers::PolicyInformers;
+use crate::nftables::programmer::Programmer;
+use crate::nftables::ruleset::Rules;
+use crate::pod_network::routes::{Routes, wanted};
+use crate::services::conntrack::{self, Flow};
+use crate::services::health_check::{HealthCheckServers, health_port};
+use crate::services::rules::{NodeContext, compute};
 
 /// How often the kernel is compared with what should be there.
 const VERIFY: Duration = Duration::from_secs(30);
@@ -56,7 +57,7 @@ pub struct Caches {
     /// Nodes.
     pub nodes: Arc<Cache<Node>>,
     /// Network policies; `None`: somebody else sees to them.
-    pub policies: Option<Policies>,
+    pub policies: Option<PolicyInformers>,
 }
 
 /// The rules of all policies are kept like those of a service, under a name that none has.
@@ -75,9 +76,9 @@ enum News {
 }
 
 /// What the loop works with.
-pub struct Parts {
+pub struct ProxierParts {
     /// Where this is.
-    pub place: Place,
+    pub place: NodeContext,
     /// The way to the rules in the kernel.
     pub programmer: Programmer,
     /// The way to the kernel's routes; `None`: they are not ours.
@@ -89,11 +90,11 @@ pub struct Parts {
 }
 
 /// The loop.
-pub struct Loop {
+pub struct Proxier {
     caches: Caches,
-    parts: Parts,
+    parts: ProxierParts,
     flows: BTreeMap<ObjectKey, BTreeSet<Flow>>,
-    health: HealthPorts,
+    health: HealthCheckServers,
     news: mpsc::UnboundedReceiver<News>,
     programmed: Arc<AtomicBool>,
     /// Wants the rules of policies computed anew.
@@ -101,10 +102,10 @@ pub struct Loop {
     masquerade: Rules,
 }
 
-impl Loop {
+impl Proxier {
     /// A loop over filled caches.
     #[must_use]
-    pub fn new(caches: Caches, parts: Parts) -> Self {
+    pub fn new(caches: Caches, parts: ProxierParts) -> Self {
         let (tell, news) = mpsc::unbounded_channel();
         // A send fails only after the loop has ended.
         let teller = tell.clone();
@@ -137,7 +138,7 @@ impl Loop {
             caches,
             parts,
             flows: BTreeMap::new(),
-            health: HealthPorts::default(),
+            health: HealthCheckServers::default(),
             news,
             programmed: Arc::default(),
             wake_policies,
@@ -148,7 +149,7 @@ impl Loop {
     /// Also masquerades traffic that leaves the pod CIDR.
     #[must_use]
     pub fn with_egress_masquerade(mut self) -> Self {
-        self.masquerade = crate::masquerade::compute(&self.parts.place.cluster_cidr);
+        self.masquerade = crate::pod_network::masquerade::compute(&self.parts.place.cluster_cidr);
         self
     }
 

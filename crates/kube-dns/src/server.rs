@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
-use crate::respond::{Responder, Transport};
+use crate::handler::{Responder, Transport};
 
 /// How many packets may be in work for one socket.
 const PACKETS: usize = 4096;

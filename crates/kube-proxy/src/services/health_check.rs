@@ -49,7 +49,7 @@ pub fn takes_new_traffic(node: &Node) -> bool {
 
 /// The ports that are listened on.
 #[derive(Debug, Default)]
-pub struct HealthPorts {
+pub struct HealthCheckServers {
     listening: BTreeMap<ObjectKey, Listening>,
 }
 
@@ -66,7 +66,7 @@ impl Drop for Listening {
     }
 }
 
-impl HealthPorts {
+impl HealthCheckServers {
     /// Takes what a service wants now.
     pub async fn set(&mut self, key: &ObjectKey, wanted: Option<(u16, usize)>) {
         let Some((port, count)) = wanted else {

@@ -1,0 +1,3 @@
+//! The inputs of NetworkPolicy evaluation.
+
+pub use super::rules::{ClusterState, PolicyPod};

@@ -1,0 +1,6 @@
+//! Service proxying: endpoint selection, nftables rules, conntrack cleanup and health check ports.
+
+pub mod conntrack;
+pub mod endpoints;
+pub mod health_check;
+pub mod rules;
