@@ -1,4 +1,4 @@
-//! Reading what the server sends, for those who keep it.
+//! Decodes objects for informer caches.
 
 use std::borrow::Cow;
 

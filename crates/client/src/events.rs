@@ -1,5 +1,4 @@
-//! Tells people what happened to an object, as Kubernetes events: equal ones
-//! are counted instead of repeated, and a noisy object is slowed down.
+//! The Event recorder: deduplicates repeated Events and rate-limits them per object.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use crate::verbs::{Client, Patch};
 /// Events waiting to be sent; more are dropped, events are advice.
 const QUEUE: usize = 1024;
 /// Distinct events remembered for counting.
-const REMEMBERED: usize = 4096;
+const CACHE_SIZE: usize = 4096;
 /// Events about one object at once, and seconds until one more is allowed.
 const BURST: f64 = 25.0;
 const REFILL_SECONDS: f64 = 300.0;
@@ -26,11 +25,11 @@ const WINDOW_SECONDS: i64 = 3600;
 /// Sends events in the background. Clones share the queue.
 #[derive(Clone)]
 pub struct Recorder {
-    queue: mpsc::Sender<Note>,
+    queue: mpsc::Sender<PendingEvent>,
     now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
 }
 
-struct Note {
+struct PendingEvent {
     about: ObjectReference,
     kind: &'static str,
     reason: String,
@@ -68,24 +67,24 @@ impl Recorder {
             sent: HashMap::new(),
             budgets: HashMap::new(),
         };
-        crate::spawn_task(sender.run(notes));
+        crate::tasks::spawn_task(sender.run(notes));
         Self { queue, now: Arc::new(now) }
     }
 
-    /// Something went as it should.
+    /// Records an Event of type Normal.
     pub fn normal(&self, about: ObjectReference, reason: &str, message: impl Into<String>) {
         self.note("Normal", about, reason, message.into());
     }
 
-    /// Something needs attention.
+    /// Records an Event of type Warning.
     pub fn warning(&self, about: ObjectReference, reason: &str, message: impl Into<String>) {
         self.note("Warning", about, reason, message.into());
     }
 
     fn note(&self, kind: &'static str, about: ObjectReference, reason: &str, message: String) {
-        let note = Note { about, kind, reason: reason.to_owned(), message, at: (self.now)() };
+        let note = PendingEvent { about, kind, reason: reason.to_owned(), message, at: (self.now)() };
         if let Err(mpsc::error::TrySendError::Full(note)) = self.queue.try_send(note) {
-            tracing::debug!(reason = note.reason, "too many events, one dropped");
+            tracing::debug!(reason = note.reason, "event queue is full, dropping event");
         }
     }
 }
@@ -120,19 +119,19 @@ struct Sender {
 }
 
 impl Sender {
-    async fn run(mut self, mut notes: mpsc::Receiver<Note>) {
+    async fn run(mut self, mut notes: mpsc::Receiver<PendingEvent>) {
         while let Some(note) = notes.recv().await {
             if !self.may_send(&note) {
                 continue;
             }
             if let Err(status) = self.send(note).await {
-                tracing::debug!(error = %status, "an event was not recorded");
+                tracing::debug!(error = %status, "cannot record event");
             }
         }
     }
 
-    fn may_send(&mut self, note: &Note) -> bool {
-        if self.budgets.len() > REMEMBERED {
+    fn may_send(&mut self, note: &PendingEvent) -> bool {
+        if self.budgets.len() > CACHE_SIZE {
             self.budgets.clear();
         }
         let budget =
@@ -147,7 +146,7 @@ impl Sender {
         true
     }
 
-    async fn send(&mut self, note: Note) -> Result<(), api::Status> {
+    async fn send(&mut self, note: PendingEvent) -> Result<(), api::Status> {
         let identity = Identity {
             uid: note.about.uid.clone(),
             object: (note.about.kind.clone(), note.about.namespace.clone(), note.about.name.clone()),
@@ -176,7 +175,7 @@ impl Sender {
         }
         let event = self.event(&note);
         let created = self.client.create(&event).await?;
-        if self.sent.len() > REMEMBERED {
+        if self.sent.len() > CACHE_SIZE {
             self.sent.clear();
         }
         let sent = Sent {
@@ -189,8 +188,8 @@ impl Sender {
         Ok(())
     }
 
-    fn event(&self, note: &Note) -> Event {
-        let namespace = note.about.namespace.clone().filter(|one| !one.is_empty());
+    fn event(&self, note: &PendingEvent) -> Event {
+        let namespace = note.about.namespace.clone().filter(|entry| !entry.is_empty());
         let subject = note.about.name.clone().unwrap_or_default();
         let metadata = metav1::ObjectMeta {
             // Unique without asking: the subject and the time of the event.

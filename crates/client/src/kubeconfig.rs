@@ -3,16 +3,14 @@
 //! Files that it names are read again at each new connection, so that rotated
 //! certificates and tokens are used without a restart.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use http::uri::InvalidUri;
 use serde::{Deserialize, Serialize};
-use tonic::transport::Channel;
+use serde_json::Value;
 
 use crate::material::Material;
-use crate::route::Route;
-use crate::transport::{ClientFiles, Selection, channel};
+use crate::proxy::Route;
+pub use crate::session::{Impersonation, Session};
 use crate::trust::Trust;
 
 /// Why a kubeconfig cannot be used.
@@ -79,13 +77,14 @@ pub struct Kubeconfig {
     pub contexts: Vec<NamedContext>,
     /// Everything else.
     #[serde(flatten)]
-    pub other: serde_json::Map<String, serde_json::Value>,
+    pub other: serde_json::Map<String, Value>,
 }
 
 /// A cluster with its name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NamedCluster {
     /// The name.
+    #[serde(default)]
     pub name: String,
     /// The cluster.
     #[serde(default)]
@@ -107,7 +106,7 @@ pub struct Cluster {
     /// The name in the server's certificate, where it differs from the URL's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_server_name: Option<String>,
-    /// Whether any certificate of the server is taken.
+    /// Whether verification of the server's certificate is skipped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub insecure_skip_tls_verify: bool,
     /// The proxy that is asked to connect to the server.
@@ -115,20 +114,21 @@ pub struct Cluster {
     pub proxy_url: Option<String>,
     /// Everything else.
     #[serde(flatten)]
-    pub other: serde_json::Map<String, serde_json::Value>,
+    pub other: serde_json::Map<String, Value>,
 }
 
 /// A user with its name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NamedUser {
     /// The name.
+    #[serde(default)]
     pub name: String,
     /// The user.
     #[serde(default)]
     pub user: User,
 }
 
-/// How a user proves who they are.
+/// A user's credentials.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct User {
@@ -155,7 +155,7 @@ pub struct User {
     pub impersonation: Impersonation,
     /// Everything else.
     #[serde(flatten)]
-    pub other: serde_json::Map<String, serde_json::Value>,
+    pub other: serde_json::Map<String, Value>,
 }
 
 impl std::fmt::Debug for User {
@@ -165,65 +165,11 @@ impl std::fmt::Debug for User {
     }
 }
 
-/// On whose behalf requests are made, where that is not the user themself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", default)]
-pub struct Impersonation {
-    /// The user's name.
-    #[serde(rename = "as", skip_serializing_if = "String::is_empty")]
-    pub user: String,
-    /// The user's uid.
-    #[serde(rename = "as-uid", skip_serializing_if = "String::is_empty")]
-    pub uid: String,
-    /// The user's groups.
-    #[serde(rename = "as-groups", skip_serializing_if = "Vec::is_empty")]
-    pub groups: Vec<String>,
-    /// Further facts about the user.
-    #[serde(rename = "as-user-extra", skip_serializing_if = "BTreeMap::is_empty")]
-    pub extra: BTreeMap<String, Vec<String>>,
-}
-
-impl Impersonation {
-    /// The headers that say so.
-    #[must_use]
-    pub fn headers(&self) -> Vec<(String, String)> {
-        let one = |name: &str, value: &String| (name.to_owned(), value.clone());
-        let mut headers = Vec::new();
-        headers.extend(
-            [&self.user]
-                .into_iter()
-                .filter(|text| !text.is_empty())
-                .map(|text| one("impersonate-user", text)),
-        );
-        headers.extend(
-            [&self.uid].into_iter().filter(|text| !text.is_empty()).map(|text| one("impersonate-uid", text)),
-        );
-        headers.extend(self.groups.iter().map(|group| one("impersonate-group", group)));
-        for (key, values) in &self.extra {
-            let name = format!("impersonate-extra-{}", escape(key));
-            headers.extend(values.iter().map(|value| one(&name, value)));
-        }
-        headers
-    }
-}
-
-/// A key as a part of a header's name: what no name may have is percent-encoded.
-fn escape(key: &str) -> String {
-    let mut text = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        if byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
-            text.push(char::from(byte.to_ascii_lowercase()));
-        } else {
-            text.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    text
-}
-
 /// A context with its name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NamedContext {
     /// The name.
+    #[serde(default)]
     pub name: String,
     /// The context.
     #[serde(default)]
@@ -243,30 +189,7 @@ pub struct Context {
     pub namespace: String,
     /// Everything else.
     #[serde(flatten)]
-    pub other: serde_json::Map<String, serde_json::Value>,
-}
-
-/// What it takes to talk to one cluster as one user.
-#[derive(Clone)]
-pub struct Session {
-    /// `https://host:port`.
-    pub server: String,
-    /// A file with all servers of the cluster, which are tried beside this one: see [`crate::servers`].
-    pub servers_file: Option<PathBuf>,
-    /// The way there.
-    pub route: Route,
-    /// Who vouches for the server.
-    pub trust: Trust,
-    /// The name in the server's certificate, where it is not the URL's host.
-    pub server_name: Option<String>,
-    /// Certificate and key of the client.
-    pub identity: Option<(Material, Material)>,
-    /// Bearer token.
-    pub token: Option<Material>,
-    /// On whose behalf.
-    pub impersonation: Impersonation,
-    /// The namespace to work in.
-    pub namespace: String,
+    pub other: serde_json::Map<String, Value>,
 }
 
 impl Cluster {
@@ -289,7 +212,7 @@ impl Cluster {
             return Ok(Trust::of(authority));
         }
         if authority.is_some() {
-            let why = "it is not allowed beside a certificate authority".to_owned();
+            let why = "cannot be combined with a certificate authority".to_owned();
             return Err(KubeconfigError::Field { field: "insecure-skip-tls-verify", why });
         }
         Ok(Trust::Anybody)
@@ -308,8 +231,8 @@ impl Kubeconfig {
         let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
         let folder = Path::new(SERVICE_ACCOUNT);
         folder.join("token").exists().then(|| {
-            let told = || std::fs::read_to_string(folder.join("namespace")).ok();
-            Self::of_service_account(folder, &host, &port, variable("POD_NAMESPACE").or_else(told))
+            let mounted = || std::fs::read_to_string(folder.join("namespace")).ok();
+            Self::of_service_account(folder, &host, &port, variable("POD_NAMESPACE").or_else(mounted))
         })
     }
 
@@ -341,12 +264,16 @@ impl Kubeconfig {
     /// Reads a file.
     ///
     /// # Errors
-    /// The file cannot be read or is no kubeconfig.
+    /// The file cannot be read or is not a valid kubeconfig.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
-        let text = std::fs::read_to_string(path)
+        let text = api::yaml::read_text(path)
             .map_err(|source| KubeconfigError::Read { path: path.to_owned(), source })?;
-        let value = api::yaml::parse(&text)
+        let mut value = api::yaml::parse(&text)
             .map_err(|source| KubeconfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+        if value.is_null() {
+            return Ok(Self::default());
+        }
+        drop_unset(&mut value);
         let mut config: Self = serde_json::from_value(value)
             .map_err(|source| KubeconfigError::Shape { path: path.to_owned(), source })?;
         config.resolve_paths(path.parent().unwrap_or(Path::new("")));
@@ -367,6 +294,13 @@ impl Kubeconfig {
             absolute(&mut user.user.client_certificate);
             absolute(&mut user.user.client_key);
             absolute(&mut user.user.token_file);
+            // A bare command name is looked up in $PATH.
+            if let Some(Value::String(command)) =
+                user.user.other.get_mut("exec").and_then(|exec| exec.get_mut("command"))
+                && command.contains('/')
+            {
+                *command = folder.join(&*command).to_string_lossy().into_owned();
+            }
         }
     }
 
@@ -380,17 +314,17 @@ impl Kubeconfig {
         let context = &self
             .contexts
             .iter()
-            .find(|one| one.name == name)
+            .find(|entry| entry.name == name)
             .ok_or_else(|| missing("context", name))?
             .context;
         let cluster = &self
             .clusters
             .iter()
-            .find(|one| one.name == context.cluster)
+            .find(|entry| entry.name == context.cluster)
             .ok_or_else(|| missing("cluster", &context.cluster))?
             .cluster;
         let anonymous = User::default();
-        let user = match self.users.iter().find(|one| one.name == context.user) {
+        let user = match self.users.iter().find(|entry| entry.name == context.user) {
             Some(named) => &named.user,
             None if context.user.is_empty() => &anonymous,
             None => return Err(missing("user", &context.user)),
@@ -405,7 +339,7 @@ impl Kubeconfig {
         };
         Ok(Session {
             server: cluster.server.clone(),
-            servers_file: crate::servers::file(cluster.other.get("extensions")),
+            servers_file: crate::server_list::file(cluster.other.get("extensions")),
             route: cluster.route()?,
             trust: cluster.trust()?,
             server_name: cluster.tls_server_name.clone(),
@@ -422,32 +356,30 @@ impl Kubeconfig {
 }
 
 impl Session {
-    /// What its connections are made with.
-    #[must_use]
-    pub fn files(&self) -> ClientFiles {
-        ClientFiles {
-            trust: self.trust.clone(),
-            identity: self.identity.clone(),
-            server_name: self.server_name.clone(),
-        }
-    }
-
-    /// A channel to the server, or to another of its cluster, connected when it is wanted.
-    ///
-    /// # Errors
-    /// The server's address is no URI.
-    pub fn channel(&self) -> Result<Channel, InvalidUri> {
-        let file = self.servers_file.clone();
-        let others = move || file.as_deref().map(crate::servers::read).unwrap_or_default();
-        Ok(channel(self.server.parse()?, others, self.files(), self.route.clone(), Selection::Ready))
-    }
-
     /// The session of a kubeconfig file's current context.
     ///
     /// # Errors
     /// As [`Kubeconfig::load`] and [`Kubeconfig::session`].
     pub fn from_file(path: &Path) -> Result<Self, KubeconfigError> {
         Kubeconfig::load(path)?.session(None)
+    }
+}
+
+/// Removes nulls and empty strings, which Go reads as unset fields.
+fn drop_unset(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null() && field != "");
+            fields
+                .iter_mut()
+                .filter(|(name, _)| !["extension", "env"].contains(&name.as_str()))
+                .for_each(|(_, field)| drop_unset(field));
+        }
+        Value::Array(items) => {
+            items.retain(|item| !item.is_null());
+            items.iter_mut().for_each(drop_unset);
+        }
+        _ => {}
     }
 }
 
@@ -459,7 +391,7 @@ fn material(
     use base64::Engine as _;
     match (data, file) {
         (Some(data), _) if !data.is_empty() => base64::engine::general_purpose::STANDARD
-            .decode(data.trim())
+            .decode(data.replace(char::is_whitespace, ""))
             .map(|bytes| Some(Material::Bytes(bytes)))
             .map_err(|error| KubeconfigError::Field { field, why: error.to_string() }),
         (_, Some(path)) => Ok(Some(Material::File(path.clone()))),
@@ -485,6 +417,29 @@ mod tests {
         assert!(matches!(found.trust, Trust::Authority(_)));
         assert!(matches!(found.token, Some(Material::File(path)) if path == folder.path().join("token")));
         assert_eq!(session("10.0.0.1", None).namespace, "default");
+    }
+
+    #[test]
+    fn files_load_as_in_client_go() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let load = |bytes: &[u8]| {
+            std::fs::write(folder.path().join("config"), bytes).expect("write");
+            Kubeconfig::load(&folder.path().join("config")).expect("a kubeconfig")
+        };
+        assert!(load(b"").clusters.is_empty());
+        let text = "\u{feff}users: null\ncurrent-context: a\n\
+            contexts: [{name: b, context: null}, {name: a, context: {cluster: c, namespace: null}}]\n\
+            clusters: [{name: c, cluster: {certificate-authority-data: \"YWJj\\nZGVm\"}}]";
+        let session = load(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+            .session(None)
+            .expect("a session");
+        assert_eq!(session.namespace, "default");
+        assert_eq!(session.trust.authority().expect("a CA").read().expect("bytes"), b"abcdef");
+        let config = load(b"users: [{name: u, user: {exec: {command: bin/login}}}]");
+        assert_eq!(
+            config.users[0].user.other["exec"]["command"].as_str(),
+            folder.path().join("bin/login").to_str()
+        );
     }
 
     #[test]

@@ -1,42 +1,39 @@
-//! gRPC client of the API server: verbs, watches, cached lists, leader
+//! gRPC client of the API server: verbs, watches, informers, leader
 //! election, events.
 //!
 //! It knows neither the store nor any concrete kind's rules. Start reading in
-//! [`verbs`] for single requests, and in [`cached`] for what control loops use.
+//! [`verbs`] for single requests, and in [`informer`] for what control loops use.
 
-pub mod cached;
 pub mod decode;
-pub mod election;
 pub mod events;
+pub mod failover;
+pub mod informer;
 pub mod kubeconfig;
+pub mod leader_election;
 mod material;
 pub mod members;
-pub mod route;
-pub mod servers;
+pub mod proxy;
+pub mod reflector;
+mod released;
+mod server_list;
+mod session;
 mod status;
+mod tasks;
 mod transport;
 mod trust;
 pub mod verbs;
-pub mod watch;
 
-pub use cached::{Cache, Change, Scope};
 pub use events::Recorder;
+pub use informer::{Change, Informer, Scope};
 pub use kubeconfig::{Kubeconfig, Session};
 pub use material::Material;
 pub use members::{Member, MemberStatus};
-pub use route::Route;
-pub use transport::{ClientFiles, client_tls, grpc_channel, grpc_channel_among};
+pub use proxy::Route;
+#[doc(hidden)]
+pub use released::*;
+pub use status::{of_grpc, to_grpc};
+pub use tasks::spawn_task;
+pub use transport::{ClientFiles, Connection, Stream, client_tls, grpc_channel, grpc_channel_among};
 pub use trust::Trust;
-pub use verbs::{Client, DeleteOptions, ListOptions, Patch, WriteOptions, of_grpc, to_grpc};
+pub use verbs::{Client, DeleteOptions, ListOptions, Patch, WriteOptions};
 pub use wire::objects::Target;
-
-/// Starts a background task of this crate or of the `reconcile` runtime above
-/// it, which may not depend on the daemon shell.
-#[expect(clippy::disallowed_methods, reason = "the named spawn lives in a crate that this one may not use")]
-pub fn spawn_task<F>(future: F) -> tokio::task::JoinHandle<F::Output>
-where
-    F: Future + Send + 'static,
-    F::Output: Send + 'static,
-{
-    tokio::spawn(future)
-}

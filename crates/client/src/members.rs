@@ -1,4 +1,4 @@
-//! The store behind the API servers: its members and backups, for administrators, and its past.
+//! Store administration: members, snapshots and revision history.
 //!
 //! The API server serves the part of etcd's API that this takes on its own port.
 
@@ -25,7 +25,7 @@ pub struct Member {
     pub is_learner: bool,
 }
 
-/// How the member behind a connection is.
+/// The status of the member that serves a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberStatus {
     /// Its id.
@@ -36,7 +36,7 @@ pub struct MemberStatus {
     pub size: u64,
     /// How many changes of the log it has applied.
     pub applied: u64,
-    /// What is wrong with it.
+    /// Its alarms and errors.
     pub errors: Vec<String>,
 }
 
@@ -54,11 +54,11 @@ impl Client {
     /// The members of the store.
     ///
     /// # Errors
-    /// The server's status; `ServiceUnavailable` where the store is somebody else's.
+    /// The server's status; `ServiceUnavailable` with an external etcd.
     pub async fn members(&self) -> Result<Vec<Member>, Status> {
         let mut cluster = ClusterClient::new(self.service());
-        let asked = cluster.member_list(pb::MemberListRequest { linearizable: false }).await;
-        asked.map(|answer| members(answer.into_inner().members)).map_err(|status| of_grpc(&status))
+        let response = cluster.member_list(pb::MemberListRequest { linearizable: false }).await;
+        response.map(|response| members(response.into_inner().members)).map_err(|status| of_grpc(&status))
     }
 
     /// Removes a member for good.
@@ -67,34 +67,34 @@ impl Client {
     /// The server's status: there is no such member, or it is the last.
     pub async fn remove_member(&self, id: u64) -> Result<Vec<Member>, Status> {
         let mut cluster = ClusterClient::new(self.service());
-        let asked = cluster.member_remove(pb::MemberRemoveRequest { id }).await;
-        asked.map(|answer| members(answer.into_inner().members)).map_err(|status| of_grpc(&status))
+        let response = cluster.member_remove(pb::MemberRemoveRequest { id }).await;
+        response.map(|response| members(response.into_inner().members)).map_err(|status| of_grpc(&status))
     }
 
-    /// How the member of this server is.
+    /// The status of this server's member.
     ///
     /// # Errors
     /// The server's status.
     pub async fn member_status(&self) -> Result<MemberStatus, Status> {
         let mut maintenance = MaintenanceClient::new(self.service());
-        let answer = maintenance.status(pb::StatusRequest {}).await.map_err(|status| of_grpc(&status))?;
-        let answer = answer.into_inner();
+        let response = maintenance.status(pb::StatusRequest {}).await.map_err(|status| of_grpc(&status))?;
+        let response = response.into_inner();
         Ok(MemberStatus {
-            member: answer.header.map_or(0, |header| header.member_id),
-            leader: answer.leader,
-            size: u64::try_from(answer.db_size).unwrap_or(0),
-            applied: answer.raft_applied_index,
-            errors: answer.errors,
+            member: response.header.map_or(0, |header| header.member_id),
+            leader: response.leader,
+            size: u64::try_from(response.db_size).unwrap_or(0),
+            applied: response.raft_applied_index,
+            errors: response.errors,
         })
     }
 
     /// The newest revision at a time of day, in milliseconds since 1970.
     ///
     /// # Errors
-    /// The server's status: `Expired` if the past is not kept so long.
+    /// The server's status: `Expired` if that revision has been compacted.
     pub async fn revision_at(&self, time: u64) -> Result<u64, Status> {
-        let answer = HistoryClient::new(self.service()).revision_at(RevisionAtRequest { time }).await;
-        answer.map(|answer| answer.into_inner().revision).map_err(|status| of_grpc(&status))
+        let response = HistoryClient::new(self.service()).revision_at(RevisionAtRequest { time }).await;
+        response.map(|response| response.into_inner().revision).map_err(|status| of_grpc(&status))
     }
 
     /// Takes a backup of the store; `take` gets its bytes in order, and how many are left.

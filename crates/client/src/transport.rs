@@ -1,14 +1,15 @@
-//! TLS connections that carry gRPC, opened when wanted and opened anew when
-//! lost, with the certificate files as they are at that moment. Without TLS it
-//! speaks to its own machine only, where `kubectl proxy` may listen.
+//! TLS connections to API servers, with failover and reconnection. Certificate files are read for
+//! every connection. Plaintext gRPC is limited to loopback, where `kubectl proxy` listens.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::yaml::decode_text;
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{setsockopt, sockopt};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -16,7 +17,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::ServiceExt as _;
 
 use crate::material::Material;
-use crate::route::Route;
+use crate::proxy::Route;
 use crate::trust::Trust;
 
 /// Time to open a connection, TLS included. A host that is down fails sooner, after [`DIAL`], and
@@ -28,16 +29,16 @@ const READINESS_TIMEOUT: Duration = Duration::from_secs(3);
 const DIAL: Duration = Duration::from_secs(15);
 /// How long a server may take before the next one is tried beside it.
 const HEAD_START: Duration = Duration::from_millis(300);
-/// After so many seconds of silence the kernel asks whether the other side still lives. A host that
-/// answers nothing for [`SILENCE`] is gone; a process that is only slow is not asked.
-const ASK_AFTER: u32 = 5;
-/// In milliseconds.
-const SILENCE: u32 = 8000;
+/// Idle seconds before TCP keepalive probes start.
+const KEEPALIVE_IDLE: u32 = 5;
+/// Milliseconds without a TCP acknowledgement after which a gRPC peer's host counts as down.
+const USER_TIMEOUT: u32 = 8000;
+const GRPC_PROTOCOLS: &[&[u8]] = &[b"h2"];
 
 /// The client side of mutual TLS.
 #[derive(Clone)]
 pub struct ClientFiles {
-    /// Who vouches for servers.
+    /// The trusted CAs.
     pub trust: Trust,
     /// Certificate and key of the client.
     pub identity: Option<(Material, Material)>,
@@ -45,8 +46,16 @@ pub struct ClientFiles {
     pub server_name: Option<String>,
 }
 
-/// A connection, with TLS or without.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// An established connection.
+pub struct Connection {
+    /// The byte stream.
+    pub stream: Box<dyn Stream>,
+    /// Whether ALPN selected HTTP/2.
+    pub is_http2: bool,
+}
+
+/// A byte stream, with TLS or without.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
@@ -66,23 +75,33 @@ pub fn client_tls(files: &ClientFiles, protocols: &[&[u8]]) -> std::io::Result<r
         .dangerous()
         .with_custom_certificate_verifier(files.trust.verifier(provider)?);
     let mut config = match &files.identity {
-        Some((certificate, key)) => {
-            let chain: Vec<_> = CertificateDer::pem_slice_iter(&certificate.read()?)
-                .collect::<Result<_, _>>()
-                .map_err(other)?;
-            let key = PrivateKeyDer::from_pem_slice(&key.read()?).map_err(other)?;
-            builder.with_client_auth_cert(chain, key).map_err(other)?
-        }
+        Some((certificate, key)) => builder
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified_key(certificate, key)?))),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     Ok(config)
 }
 
+fn certified_key(certificate: &Material, key: &Material) -> std::io::Result<CertifiedKey> {
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(decode_text(&certificate.read()?).as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|error| other(format!("invalid client certificate: {error}")))?;
+    let key = PrivateKeyDer::from_pem_slice(decode_text(&key.read()?).as_bytes())
+        .map_err(|error| other(format!("invalid client key: {error}")))?;
+    let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).map_err(other)?;
+    // `CertifiedKey::keys_match` rejects X.509 v1 certificates, which Go accepts.
+    let leaf = chain.first().ok_or_else(|| other("invalid client certificate: no PEM data"))?;
+    if key.public_key().is_some_and(|public| !leaf.windows(public.len()).any(|window| *window == *public)) {
+        return Err(other("the client key does not match the client certificate"));
+    }
+    Ok(CertifiedKey::new(chain, key))
+}
+
 /// A lazily connected gRPC channel to `https://host:port`, or `http://` on this machine.
 ///
 /// # Errors
-/// A text that is no URI.
+/// The address is not a valid URI.
 pub fn grpc_channel(
     server: &str,
     files: ClientFiles,
@@ -90,8 +109,7 @@ pub fn grpc_channel(
     Ok(grpc_channel_among(server.parse()?, Vec::new, files, Route::Straight))
 }
 
-/// The same, to one of several servers: at each connection the first, or whichever of the others
-/// answers if that does not at once; straight or by a proxy.
+/// Like [`grpc_channel`], failing over to `others` when `first` does not respond promptly.
 pub fn grpc_channel_among(
     first: Uri,
     others: impl Fn() -> Vec<Uri> + Send + 'static,
@@ -124,111 +142,134 @@ pub(crate) fn channel(
         .keep_alive_while_idle(true)
         .initial_stream_window_size(2 << 20)
         .initial_connection_window_size(8 << 20);
+    let dialer = Dialer { files, route, protocols: GRPC_PROTOCOLS };
     let connector = tower::service_fn(move |_: Uri| {
-        let mut servers = others();
-        // A list of one names the only API server, perhaps by another address than `first`.
-        let checks_readiness = selection == Selection::Ready && servers.len() > 1;
-        servers.retain(|server| server.authority() != first.authority());
-        servers.insert(0, first.clone());
-        let (files, route) = (files.clone(), route.clone());
+        let (dialer, first, others) = (dialer.clone(), first.clone(), others());
         async move {
-            if checks_readiness && let Some(ready) = first_ready(&servers, &files, &route).await {
-                servers.swap(0, ready);
-            }
-            connect_among(&servers, &files, &route).await.map(TokioIo::new)
+            dialer
+                .connect_any(&first, others, selection)
+                .await
+                .map(|connection| TokioIo::new(connection.stream))
         }
     });
     endpoint.connect_with_connector_lazy(connector)
 }
 
-/// The index of the first server to report ready.
-async fn first_ready(servers: &[Uri], files: &ClientFiles, route: &Route) -> Option<usize> {
-    let checks = servers.iter().enumerate().zip(0..).map(|((index, server), place)| {
-        Box::pin(async move {
-            tokio::time::sleep(HEAD_START * place).await;
-            check_ready(server.clone(), files.clone(), route.clone()).await.map(|()| index)
-        })
-    });
-    let ready = tokio::time::timeout(READINESS_TIMEOUT, futures::future::select_ok(checks)).await;
-    ready.ok()?.ok().map(|(index, _)| index)
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) files: ClientFiles,
+    pub(crate) route: Route,
+    /// Offered through ALPN.
+    pub(crate) protocols: &'static [&'static [u8]],
 }
 
-async fn check_ready(server: Uri, files: ClientFiles, route: Route) -> std::io::Result<()> {
-    let mut stream = Some(TokioIo::new(connect(&server, &files, &route).await?));
-    let connector = tower::service_fn(move |_: Uri| {
-        std::future::ready(stream.take().ok_or_else(|| other("the connection was closed")))
-    });
-    let channel = Endpoint::from(server).connect_with_connector_lazy(connector);
-    let request = http::Request::get("/readyz").body(tonic::body::Body::empty()).map_err(other)?;
-    let status = channel.oneshot(request).await.map_err(other)?.status();
-    // 401 and 403 say nothing about readiness.
-    if status.is_server_error() { Err(other(status.to_string())) } else { Ok(()) }
-}
-
-/// Connects to the first that answers; there is at least one.
-async fn connect_among(
-    servers: &[Uri],
-    files: &ClientFiles,
-    route: &Route,
-) -> std::io::Result<Box<dyn Stream>> {
-    let attempts = servers.iter().zip(0..).map(|(server, place)| {
-        Box::pin(async move {
-            tokio::time::sleep(HEAD_START * place).await;
-            match tokio::time::timeout(CONNECT, connect(server, files, route)).await {
-                Ok(connected) => connected,
-                Err(_) => Err(std::io::Error::new(
-                    std::io::ErrorKind::TimedOut,
-                    format!("connect to {server}: no answer in {} seconds", CONNECT.as_secs()),
-                )),
-            }
-        })
-    });
-    futures::future::select_ok(attempts).await.map(|(stream, _)| stream)
-}
-
-async fn connect(uri: &Uri, files: &ClientFiles, route: &Route) -> std::io::Result<Box<dyn Stream>> {
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    if uri.scheme_str() == Some("http") {
-        let port = uri.port_u16().unwrap_or(80);
-        let stream = open(host, port, uri, &Route::Straight).await?;
-        // Tokens are in what is sent.
-        if !stream.peer_addr()?.ip().is_loopback() {
-            return Err(other(format!("connect to {host}:{port}: another machine needs https")));
+impl Dialer {
+    /// Connects to whichever server responds first, giving each a head start over the next.
+    pub(crate) async fn connect_any(
+        &self,
+        first: &Uri,
+        mut servers: Vec<Uri>,
+        selection: Selection,
+    ) -> std::io::Result<Connection> {
+        // A list of one names the only API server, perhaps by another address than `first`.
+        let checks_readiness = selection == Selection::Ready && servers.len() > 1;
+        servers.retain(|server| server.authority() != first.authority());
+        servers.insert(0, first.clone());
+        if checks_readiness && let Some(ready) = self.first_ready(&servers).await {
+            servers.swap(0, ready);
         }
-        return Ok(Box::new(stream));
+        let attempts = servers.iter().zip(0..).map(|(server, rank)| {
+            Box::pin(async move {
+                if rank > 0 {
+                    tokio::time::sleep(HEAD_START * rank).await;
+                }
+                tokio::time::timeout(CONNECT, self.connect(server)).await.unwrap_or_else(|_| {
+                    let message = format!("connect to {server}: timed out after {CONNECT:?}");
+                    Err(std::io::Error::new(std::io::ErrorKind::TimedOut, message))
+                })
+            })
+        });
+        futures::future::select_ok(attempts).await.map(|(connection, _)| connection)
     }
-    let port = uri.port_u16().unwrap_or(443);
-    let config = client_tls(files, &[b"h2"])?;
-    let name = files.server_name.clone().unwrap_or_else(|| host.to_owned());
-    let name = ServerName::try_from(name).map_err(other)?;
-    let stream = open(host, port, uri, route).await?;
-    let stream = TlsConnector::from(Arc::new(config))
-        .connect(name, stream)
-        .await
-        .map_err(|error| std::io::Error::new(error.kind(), format!("TLS with {host}:{port}: {error}")))?;
-    Ok(Box::new(stream))
-}
 
-async fn open(host: &str, port: u16, uri: &Uri, route: &Route) -> std::io::Result<TcpStream> {
-    let connected = match route.by_proxy(uri).await {
-        Some(connected) => connected.map_err(other),
-        None => {
-            let dialled = tokio::time::timeout(DIAL, TcpStream::connect((host, port))).await;
-            dialled.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
+    /// The index of the first server to report ready.
+    async fn first_ready(&self, servers: &[Uri]) -> Option<usize> {
+        let checks = servers.iter().enumerate().zip(0..).map(|((index, server), rank)| {
+            Box::pin(async move {
+                tokio::time::sleep(HEAD_START * rank).await;
+                Self { protocols: GRPC_PROTOCOLS, ..self.clone() }
+                    .check_ready(server.clone())
+                    .await
+                    .map(|()| index)
+            })
+        });
+        let ready = tokio::time::timeout(READINESS_TIMEOUT, futures::future::select_ok(checks)).await;
+        ready.ok()?.ok().map(|(index, _)| index)
+    }
+
+    async fn check_ready(self, server: Uri) -> std::io::Result<()> {
+        let mut stream = Some(TokioIo::new(self.connect(&server).await?.stream));
+        let connector = tower::service_fn(move |_: Uri| {
+            std::future::ready(stream.take().ok_or_else(|| other("the connection was closed")))
+        });
+        let channel = Endpoint::from(server).connect_with_connector_lazy(connector);
+        let request = http::Request::get("/readyz").body(tonic::body::Body::empty()).map_err(other)?;
+        let status = channel.oneshot(request).await.map_err(other)?.status();
+        // 401 and 403 say nothing about readiness.
+        if status.is_server_error() { Err(other(status.to_string())) } else { Ok(()) }
+    }
+
+    async fn connect(&self, uri: &Uri) -> std::io::Result<Connection> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        if uri.scheme_str() == Some("http") {
+            let port = uri.port_u16().unwrap_or(80);
+            let stream = self
+                .dial(host, port, uri, if self.is_grpc() { &Route::Straight } else { &self.route })
+                .await?;
+            // gRPC requests carry bearer tokens.
+            if self.is_grpc() && !stream.peer_addr()?.ip().is_loopback() {
+                return Err(other(format!("connect to {host}:{port}: a remote server needs https")));
+            }
+            return Ok(Connection { stream: Box::new(stream), is_http2: self.is_grpc() });
         }
-    };
-    let stream = connected
-        .map_err(|error| std::io::Error::new(error.kind(), format!("connect to {host}:{port}: {error}")))?;
-    stream.set_nodelay(true)?;
-    notice_silence(&stream)?;
-    Ok(stream)
-}
+        let port = uri.port_u16().unwrap_or(443);
+        let config = client_tls(&self.files, self.protocols)?;
+        let name = self.files.server_name.clone().unwrap_or_else(|| host.to_owned());
+        let name = ServerName::try_from(name).map_err(other)?;
+        let stream = self.dial(host, port, uri, &self.route).await?;
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
+            std::io::Error::new(error.kind(), format!("TLS handshake with {host}:{port}: {error}"))
+        })?;
+        Ok(Connection {
+            is_http2: stream.get_ref().1.alpn_protocol() == Some(b"h2"),
+            stream: Box::new(stream),
+        })
+    }
 
-/// Has the kernel end a connection whose other host is gone.
-fn notice_silence(stream: &TcpStream) -> std::io::Result<()> {
-    setsockopt(stream, sockopt::KeepAlive, &true)?;
-    setsockopt(stream, sockopt::TcpKeepIdle, &ASK_AFTER)?;
-    setsockopt(stream, sockopt::TcpKeepInterval, &1)?;
-    setsockopt(stream, sockopt::TcpUserTimeout, &SILENCE)?;
-    Ok(())
+    async fn dial(&self, host: &str, port: u16, uri: &Uri, route: &Route) -> std::io::Result<TcpStream> {
+        let connected = match route.by_proxy(uri).await {
+            Some(connected) => connected.map_err(other),
+            None => {
+                let dialled = tokio::time::timeout(DIAL, TcpStream::connect((host, port))).await;
+                dialled.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
+            }
+        };
+        let stream = connected.map_err(|error| {
+            std::io::Error::new(error.kind(), format!("connect to {host}:{port}: {error}"))
+        })?;
+        stream.set_nodelay(true)?;
+        setsockopt(&stream, sockopt::KeepAlive, &true)?;
+        setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
+        setsockopt(&stream, sockopt::TcpKeepInterval, &if self.is_grpc() { 1 } else { KEEPALIVE_IDLE })?;
+        // The user timeout also ends a connection whose peer stops reading, which is how HTTP/1.1
+        // applies backpressure.
+        if self.is_grpc() {
+            setsockopt(&stream, sockopt::TcpUserTimeout, &USER_TIMEOUT)?;
+        }
+        Ok(stream)
+    }
+
+    fn is_grpc(&self) -> bool {
+        self.protocols == GRPC_PROTOCOLS
+    }
 }

@@ -1,6 +1,7 @@
-//! Whose certificates a client takes.
+//! Verification of server certificates.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
@@ -8,27 +9,31 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use crate::material::Material;
 
-/// The machine's own roots, as Debian has them.
-const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// System CA bundles of Debian, Fedora, openSUSE and Alpine.
+const SYSTEM_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
 
-/// Whose certificates are taken.
+/// The CAs that a server's certificate must chain to.
 #[derive(Clone)]
 pub enum Trust {
-    /// Those of servers that this CA signed.
+    /// This CA bundle.
     Authority(Material),
-    /// Those that the machine's roots vouch for.
+    /// The system's CA bundle, or `$SSL_CERT_FILE`.
     System,
-    /// All: the connection is secret, but nobody knows with whom. For pods that are probed or
-    /// proxied to, and for servers of which somebody says so.
+    /// No verification (`insecure-skip-tls-verify`). Also used to probe and proxy to Pods.
     Anybody,
 }
 
 impl Trust {
-    /// An authority's, or else the machine's.
+    /// The given CA bundle, or else the system's.
     #[must_use]
     pub fn of(authority: Option<Material>) -> Self {
         authority.map_or(Self::System, Self::Authority)
@@ -46,32 +51,56 @@ impl Trust {
     pub(crate) fn verifier(&self, provider: Arc<CryptoProvider>) -> io::Result<Arc<dyn ServerCertVerifier>> {
         let pem = match self {
             Self::Authority(ca) => ca.read()?,
-            Self::System => Material::File(SYSTEM_ROOTS.into()).read()?,
-            Self::Anybody => return Ok(Arc::new(AnyCertificate(provider))),
+            Self::System => Material::File(system_bundle()).read()?,
+            Self::Anybody => return Ok(Arc::new(Verifier { provider, chains: None, bundle: Vec::new() })),
         };
+        let bundle: Vec<_> = CertificateDer::pem_slice_iter(api::yaml::decode_text(&pem).as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(io::Error::other)?;
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(&pem) {
-            roots.add(certificate.map_err(io::Error::other)?).map_err(io::Error::other)?;
-        }
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        Ok(verifier.map_err(io::Error::other)?)
+        roots.add_parsable_certificates(bundle.iter().cloned());
+        let chains =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+        let chains = chains.map_err(|_| io::Error::other("the CA bundle contains no valid certificate"))?;
+        Ok(Arc::new(Verifier { provider, chains: Some(chains), bundle }))
     }
 }
 
-/// Takes any certificate; the server must have its key, though.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+fn system_bundle() -> PathBuf {
+    let configured = std::env::var_os("SSL_CERT_FILE").filter(|path| !path.is_empty()).map(PathBuf::from);
+    let installed = || SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists());
+    configured.or_else(installed).unwrap_or_else(|| SYSTEM_BUNDLES[0].into())
+}
 
-impl ServerCertVerifier for AnyCertificate {
+#[derive(Debug)]
+struct Verifier {
+    provider: Arc<CryptoProvider>,
+    /// `None` accepts any certificate whose key the server holds.
+    chains: Option<Arc<WebPkiServerVerifier>>,
+    bundle: Vec<CertificateDer<'static>>,
+}
+
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        _certificate: &CertificateDer<'_>,
-        _between: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
+        let Some(chains) = &self.chains else { return Ok(ServerCertVerified::assertion()) };
+        match chains.verify_server_cert(leaf, intermediates, name, ocsp, now) {
+            // Like Go, accept a serving certificate that is itself in the bundle, even if it is marked
+            // as a CA (`openssl req -x509`). Expiry is checked first, and is another error.
+            Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
+                if self.bundle.contains(leaf) =>
+            {
+                rustls::client::verify_server_name(&leaf.try_into()?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
     }
 
     fn verify_tls12_signature(
@@ -80,7 +109,7 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
+        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
@@ -89,10 +118,10 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
+        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

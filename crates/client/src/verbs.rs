@@ -16,8 +16,8 @@ use wire::objects::objects_client::ObjectsClient;
 use wire::objects::{self as pb, Target};
 use wire::verdicts::verdicts_client::VerdictsClient;
 
-use crate::kubeconfig::Session;
 use crate::material::Material;
+use crate::session::Session;
 pub use crate::status::{of_grpc, to_grpc};
 
 /// Asks a client's informers to list again; each drops the sender it received when it is done.
@@ -53,7 +53,7 @@ impl Interceptor for Credentials {
             let bytes = token.read().map_err(|error| tonic::Status::unauthenticated(error.to_string()))?;
             let text = String::from_utf8_lossy(&bytes);
             let mut value: AsciiMetadataValue = format!("Bearer {}", text.trim()).parse().map_err(|_| {
-                tonic::Status::unauthenticated("the bearer token has characters that no header takes")
+                tonic::Status::unauthenticated("the bearer token contains invalid characters")
             })?;
             value.set_sensitive(true);
             request.metadata_mut().insert("authorization", value);
@@ -162,8 +162,7 @@ fn failed(status: tonic::Status) -> Status {
 }
 
 fn decode<K: DeserializeOwned>(json: &[u8]) -> Result<K, Status> {
-    serde_json::from_slice(json)
-        .map_err(|error| Status::internal(format!("decode the server's answer: {error}")))
+    serde_json::from_slice(json).map_err(|error| Status::internal(format!("decode the response: {error}")))
 }
 
 fn encode<K: Serialize>(object: &K) -> Result<bytes::Bytes, Status> {
@@ -221,9 +220,9 @@ impl Client {
     /// # Errors
     /// The server's status.
     pub async fn server_version(&self) -> Result<String, Status> {
-        let asked = self.objects().version(wire::objects::VersionRequest {}).await.map_err(failed)?;
-        let answer: serde_json::Value = decode(&asked.into_inner().json)?;
-        Ok(answer["gitVersion"].as_str().unwrap_or_default().to_owned())
+        let response = self.objects().version(wire::objects::VersionRequest {}).await.map_err(failed)?;
+        let response: serde_json::Value = decode(&response.into_inner().json)?;
+        Ok(response["gitVersion"].as_str().unwrap_or_default().to_owned())
     }
 
     /// The object service itself, for streams and answers in other forms.
@@ -531,8 +530,8 @@ impl Client {
     /// # Errors
     /// The server's status.
     pub async fn discover(&self) -> Result<Object, Status> {
-        let answer = self.objects().discover(pb::DiscoverRequest {}).await.map_err(failed)?.into_inner();
-        Object::from_slice(&answer.json).map_err(Status::internal)
+        let response = self.objects().discover(pb::DiscoverRequest {}).await.map_err(failed)?.into_inner();
+        Object::from_slice(&response.json).map_err(Status::internal)
     }
 }
 

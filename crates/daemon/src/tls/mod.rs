@@ -5,6 +5,8 @@
 //! no reason can be given: the connection's [`crate::server::Peer`] says why it
 //! was refused, and its requests are answered with that.
 
+mod x509_v1;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +21,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConf
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
+use self::x509_v1::V1Certificate;
 use crate::Shutdown;
 
 /// How often the files are looked at.
@@ -47,8 +50,8 @@ pub struct ServerTls {
 #[derive(Clone)]
 pub struct Acceptance {
     pub(crate) config: Arc<ServerConfig>,
-    clients: Option<Arc<dyn ClientCertVerifier>>,
-    front_proxies: Option<Arc<dyn ClientCertVerifier>>,
+    clients: Option<Arc<ClientCa>>,
+    front_proxies: Option<Arc<ClientCa>>,
 }
 
 impl Acceptance {
@@ -58,19 +61,31 @@ impl Acceptance {
     /// Why it is not valid for a client now.
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
         let Some(verifier) = &self.clients else { return Err("no client CA is configured".to_owned()) };
-        verify(&**verifier, chain)
+        verifier.verify(chain)
     }
 
     /// Whether that chain is valid for a front proxy now.
     #[must_use]
     pub fn is_front_proxy(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.front_proxies.as_ref().is_some_and(|verifier| verify(&**verifier, chain).is_ok())
+        self.front_proxies.as_ref().is_some_and(|verifier| verifier.verify(chain).is_ok())
     }
 }
 
-fn verify(verifier: &dyn ClientCertVerifier, chain: &[CertificateDer<'_>]) -> Result<(), String> {
-    let (leaf, rest) = chain.split_first().ok_or("an empty chain")?;
-    verifier.verify_client_cert(leaf, rest, UnixTime::now()).map(drop).map_err(|error| error.to_string())
+/// A CA bundle for client certificates.
+struct ClientCa {
+    bundle: Vec<CertificateDer<'static>>,
+    webpki: Arc<dyn ClientCertVerifier>,
+}
+
+impl ClientCa {
+    fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+        let (leaf, rest) = chain.split_first().ok_or("empty certificate chain")?;
+        let result = match V1Certificate::parse(leaf) {
+            Some(leaf) => leaf.verify(&self.bundle, UnixTime::now()),
+            None => self.webpki.verify_client_cert(leaf, rest, UnixTime::now()).map(drop),
+        };
+        result.map_err(|error| error.to_string())
+    }
 }
 
 struct Loaded {
@@ -158,12 +173,12 @@ fn load(files: &ServerFiles) -> anyhow::Result<Loaded> {
     };
     let clients = verifier(&files.client_ca)?;
     let front_proxies = verifier(&files.front_proxy_ca)?;
-    let builder = match Deferred::new(clients.iter().chain(&front_proxies)) {
+    let builder = match Deferred::new(clients.iter().chain(&front_proxies).map(|ca| &ca.webpki)) {
         Some(deferred) => builder.with_client_cert_verifier(Arc::new(deferred)),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_single_cert(chain, key).with_context(|| {
-        format!("certificate {} and key {} do not fit", files.certificate.display(), files.key.display())
+        format!("certificate {} and key {} do not match", files.certificate.display(), files.key.display())
     })?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     config.send_half_rtt_data = false;
@@ -213,7 +228,10 @@ impl ClientCertVerifier for Deferred {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signatures.verify_tls12_signature(message, certificate, signed)
+        match V1Certificate::parse(certificate) {
+            Some(certificate) => certificate.verify_tls12_signature(message, signed),
+            None => self.signatures.verify_tls12_signature(message, certificate, signed),
+        }
     }
 
     fn verify_tls13_signature(
@@ -222,7 +240,10 @@ impl ClientCertVerifier for Deferred {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signatures.verify_tls13_signature(message, certificate, signed)
+        match V1Certificate::parse(certificate) {
+            Some(certificate) => certificate.verify_tls13_signature(message, signed),
+            None => self.signatures.verify_tls13_signature(message, certificate, signed),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -234,14 +255,16 @@ fn client_verifier(
     bundle: &[u8],
     path: &Path,
     provider: Arc<CryptoProvider>,
-) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
+) -> anyhow::Result<Arc<ClientCa>> {
+    let bundle = certificates(bundle, path)?;
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(bundle, path)? {
+    for certificate in bundle.iter().cloned() {
         roots.add(certificate).with_context(|| format!("bad CA certificate in {}", path.display()))?;
     }
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .allow_unauthenticated()
         .build()
+        .map(|webpki| Arc::new(ClientCa { bundle, webpki }))
         .with_context(|| format!("client CA {}", path.display()))
 }
 

@@ -1,4 +1,4 @@
-//! The API servers of a cluster, for daemons that must outlive the one that their kubeconfig names.
+//! API server failover: keeps the list of a highly available cluster's servers current.
 //!
 //! A kubeconfig names one server. Ours may add a file with all of them, a URL a line:
 //!
@@ -15,40 +15,20 @@
 //! Like certificates, the file is read at each new connection. The kubelet keeps it ([`keep`]).
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use api::types::discovery::v1::EndpointSlice;
-use http::Uri;
-use serde_json::Value;
 use tokio::sync::watch as latest;
 
-use crate::cached::{Cache, Scope};
+use crate::informer::{Informer, Scope};
+pub use crate::server_list::EXTENSION;
 use crate::verbs::Client;
 
-/// The name of the kubeconfig's extension.
-pub const EXTENSION: &str = "corten.dev/api-servers";
 /// The service whose endpoints are the API servers, and its namespace.
 const SERVICE: (&str, &str) = ("kubernetes", "default");
 
-/// The file that a cluster's extensions name.
-pub(crate) fn file(extensions: Option<&Value>) -> Option<PathBuf> {
-    let extensions = extensions?.as_array()?.iter();
-    let ours = extensions.filter(|one| one["name"] == EXTENSION);
-    ours.filter_map(|one| one["extension"]["file"].as_str()).map(PathBuf::from).next()
-}
-
-/// The servers that a file names, in an order of chance: those who lost theirs must not all go to
-/// the same.
-pub(crate) fn read(file: &Path) -> Vec<Uri> {
-    // A cluster with one server may have no such file.
-    let text = std::fs::read_to_string(file).unwrap_or_default();
-    let mut servers: Vec<Uri> = text.lines().filter_map(|line| line.trim().parse().ok()).collect();
-    servers.sort_by_cached_key(|_| rand::random::<u32>());
-    servers
-}
-
-/// Where the API servers are, a URL each, as they come and go; empty until that is known.
+/// Watches the URLs of the ready API servers; empty until the first list.
 #[must_use]
 pub fn follow(client: &Client) -> latest::Receiver<Vec<String>> {
     let (name, namespace) = SERVICE;
@@ -57,34 +37,35 @@ pub fn follow(client: &Client) -> latest::Receiver<Vec<String>> {
         fields: format!("metadata.name={name}"),
         ..Scope::default()
     };
-    let slices: Arc<Cache<EndpointSlice>> = Cache::start(client, scope);
-    let (tell, told) = latest::channel(Vec::new());
-    let wanted = tell.clone();
+    let slices: Arc<Informer<EndpointSlice>> = Informer::start(client, scope);
+    let (sender, receiver) = latest::channel(Vec::new());
+    let wanted = sender.clone();
     slices.subscribe(move |change| {
         let servers = change.new.map(|slice| ready(slice)).unwrap_or_default();
-        tell.send_if_modified(|known| {
-            // A cluster without a server has nobody to say so: it is a moment of its start.
-            let is_news = !servers.is_empty() && *known != servers;
-            if is_news {
+        sender.send_if_modified(|known| {
+            // The EndpointSlice is briefly empty while the first server starts.
+            let changed = !servers.is_empty() && *known != servers;
+            if changed {
                 *known = servers;
             }
-            is_news
+            changed
         });
     });
-    crate::spawn_task(async move {
+    crate::tasks::spawn_task(async move {
         wanted.closed().await;
         drop(slices);
     });
-    told
+    receiver
 }
 
-/// Follows where the API servers are, and writes it into `file`, for as long as this runs.
+/// Keeps `file` up to date with the API servers' URLs.
 pub async fn keep(client: &Client, file: &Path) {
-    let mut told = follow(client);
-    while told.changed().await.is_ok() {
-        let servers: String = told.borrow_and_update().iter().map(|server| format!("{server}\n")).collect();
+    let mut receiver = follow(client);
+    while receiver.changed().await.is_ok() {
+        let servers: String =
+            receiver.borrow_and_update().iter().map(|server| format!("{server}\n")).collect();
         if let Err(error) = replace(file, &servers) {
-            tracing::warn!(file = %file.display(), %error, "cannot note where the API servers are");
+            tracing::warn!(file = %file.display(), %error, "cannot write the API server list");
         }
     }
 }
@@ -95,8 +76,8 @@ fn ready(slice: &EndpointSlice) -> Vec<String> {
     let port = ports.filter_map(|port| u16::try_from(port.port?).ok()).next().unwrap_or(443);
     let endpoints = slice.endpoints.iter().flatten();
     let ready = endpoints
-        .filter(|one| one.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true));
-    let addresses = ready.flat_map(|one| &one.addresses).filter_map(|text| text.parse::<IpAddr>().ok());
+        .filter(|entry| entry.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true));
+    let addresses = ready.flat_map(|entry| &entry.addresses).filter_map(|text| text.parse::<IpAddr>().ok());
     addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect()
 }
 
@@ -112,7 +93,8 @@ fn replace(file: &Path, text: &str) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::server_list::{file, read};
+    use serde_json::{Value, json};
 
     #[test]
     fn servers_go_through_their_file() {

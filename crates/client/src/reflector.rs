@@ -1,5 +1,5 @@
-//! A watch that heals: it lists, follows, resumes after a lost connection from
-//! where it was, and lists again only when the server no longer has the past.
+//! The reflector: lists, then watches. It resumes from the last resource version after a lost
+//! connection, and relists only when that version has been compacted.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use wire::objects::{Target, WatchRequest};
 
 use crate::verbs::{Client, ListOptions, of_grpc};
 
-/// What a healing watch reports, in order.
+/// An update from the reflector.
 #[derive(Debug)]
 pub enum Step {
     /// The complete state at a revision; what is not in it is gone.
@@ -42,7 +42,7 @@ pub enum Step {
     },
 }
 
-/// What is watched.
+/// The resource and selectors of a watch.
 #[derive(Clone, Debug)]
 pub struct Watched {
     /// The resource, and the namespace if one.
@@ -187,9 +187,9 @@ async fn once(
     Ok(Ended::ByServer)
 }
 
-/// What an event of type error says.
+/// The Status in a watch event of type ERROR.
 #[must_use]
 pub fn failure(json: &[u8]) -> Status {
     let status = serde_json::from_slice(json).ok().as_ref().and_then(Status::from_json);
-    status.unwrap_or_else(|| Status::internal("unreadable error in a watch"))
+    status.unwrap_or_else(|| Status::internal("cannot decode a watch error event"))
 }

@@ -1,5 +1,5 @@
-//! The way to an API server: straight, or through the proxy of a site, which a kubeconfig names
-//! (`proxy-url`) or, for people's programs, the environment (`HTTPS_PROXY`, `NO_PROXY`).
+//! HTTP CONNECT and SOCKS5 proxies, from a kubeconfig's `proxy-url` or from `HTTPS_PROXY` and
+//! `NO_PROXY`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use tower::Service;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Who is asked to connect to a server.
+/// Proxy selection for connections to an API server.
 #[derive(Clone, Debug, Default)]
 pub enum Route {
-    /// Nobody else.
+    /// A direct connection.
     #[default]
     Straight,
     /// This proxy.
     Proxy(Intercept),
-    /// Whom the environment names for a server; nobody for one on this machine.
+    /// The environment's proxy, except for loopback addresses.
     Environment(Arc<Matcher>),
 }
 
@@ -33,14 +33,14 @@ impl Route {
     /// before the host if it wants them.
     ///
     /// # Errors
-    /// It is no such URL.
+    /// The URL is invalid or has another scheme.
     pub fn through(url: &str) -> Result<Self, &'static str> {
         let scheme = url.split_once("://").map(|(scheme, _)| scheme);
         if !matches!(scheme, Some("http" | "socks5" | "socks5h")) {
             return Err("must be a URL that begins with http://, socks5:// or socks5h://");
         }
         let proxy = Matcher::builder().all(url).build().intercept(&Uri::from_static("https://server"));
-        proxy.map(Self::Proxy).ok_or("is no URL")
+        proxy.map(Self::Proxy).ok_or("is not a valid URL")
     }
 
     /// What `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` say, as curl reads them.
@@ -98,15 +98,15 @@ async fn tunnel(
             .await
             .map_err(Failure::from)
         }
-        scheme => Err(format!("proxies of {} are not supported", scheme.unwrap_or_default()).into()),
+        scheme => Err(format!("unsupported proxy scheme {:?}", scheme.unwrap_or_default()).into()),
     };
-    connected.map_err(|error| format!("by the proxy {at}: {}", api::text::chain(&*error)).into())
+    connected.map_err(|error| format!("through proxy {at}: {}", api::text::chain(&*error)).into())
 }
 
 /// Connects by a route, for a client that speaks HTTP itself.
 #[derive(Clone, Debug)]
 pub struct Connector {
-    /// By whom.
+    /// The proxy selection.
     pub route: Route,
     /// How connections are made.
     pub straight: HttpConnector,
@@ -169,7 +169,7 @@ mod tests {
     async fn a_proxy_is_asked_to_connect() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://me:secret@{}", listener.local_addr().expect("an address"));
-        let answer = |line: &'static str| async {
+        let response = |line: &'static str| async {
             let (mut stream, _) = listener.accept().await.expect("a client");
             let mut asked = vec![0; 4096];
             let length = stream.read(&mut asked).await.expect("a request");
@@ -179,7 +179,7 @@ mod tests {
         let route = Route::through(&url).expect("a route");
         let server = Uri::from_static("https://api.example:6443");
         let (connected, (asked, mut other)) =
-            tokio::join!(route.by_proxy(&server), answer("HTTP/1.1 200 OK\r\n\r\n"));
+            tokio::join!(route.by_proxy(&server), response("HTTP/1.1 200 OK\r\n\r\n"));
         assert!(asked.starts_with("CONNECT api.example:6443 HTTP/1.1\r\n"), "{asked}");
         assert!(asked.contains("Proxy-Authorization: Basic bWU6c2VjcmV0\r\n"), "{asked}");
         let mut stream = connected.expect("a proxy").expect("a connection");
@@ -190,10 +190,12 @@ mod tests {
 
         let (refused, _) = tokio::join!(
             route.by_proxy(&server),
-            answer("HTTP/1.1 407 Proxy Authentication Required\r\n\r\n")
+            response("HTTP/1.1 407 Proxy Authentication Required\r\n\r\n")
         );
         let error = refused.expect("a proxy").expect_err("no way in").to_string();
-        assert!(error.contains("by the proxy http://127.0.0.1:") && error.contains("authorization required"));
+        assert!(
+            error.contains("through proxy http://127.0.0.1:") && error.contains("authorization required")
+        );
         assert!(!error.contains("secret"), "{error}");
     }
 }

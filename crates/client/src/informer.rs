@@ -1,5 +1,4 @@
-//! A local, always current copy of the objects of one kind: what control loops
-//! read instead of asking the server.
+//! Informers: indexed local caches of one kind, kept current by list and watch.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
@@ -11,8 +10,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch as latest;
 
 use crate::decode::decode;
+use crate::reflector::{Step, Watched, follow};
 use crate::verbs::{Client, target};
-use crate::watch::{Step, Watched, follow};
 
 /// Kinds that can be cached.
 pub trait Cached:
@@ -63,17 +62,17 @@ struct State<K> {
     indexes: Vec<Index<K>>,
 }
 
-/// The copy. It follows the server for as long as somebody holds it.
-pub struct Cache<K> {
+/// A shared informer. It watches the API server until it is dropped.
+pub struct Informer<K> {
     state: RwLock<State<K>>,
     subscribers: Mutex<Vec<Subscriber<K>>>,
-    /// Takes from an object what nobody reads here.
+    /// Transform that strips unused fields before an object is cached.
     lighten: fn(&mut K),
-    /// The revision up to which the copy is complete; 0 before the first list.
+    /// The revision up to which the cache is complete; 0 before the first list.
     revision: latest::Sender<u64>,
 }
 
-impl<K: Cached> Cache<K> {
+impl<K: Cached> Informer<K> {
     /// A cache of all objects of the kind.
     #[must_use]
     pub fn start(client: &Client, scope: Scope) -> Arc<Self> {
@@ -98,7 +97,7 @@ impl<K: Cached> Cache<K> {
             Watched { target: target::<K>(&scope.namespace, ""), labels: scope.labels, fields: scope.fields };
         let weak = Arc::downgrade(&cache);
         let client = client.clone();
-        crate::spawn_task(async move {
+        crate::tasks::spawn_task(async move {
             follow(&client, &watched, |step| apply(&weak, step)).await;
         });
         cache
@@ -157,7 +156,7 @@ impl<K: Cached> Cache<K> {
     #[must_use]
     pub fn indexed(&self, index: &str, term: &str) -> Vec<Arc<K>> {
         let state = self.state.read();
-        let Some(index) = state.indexes.iter().find(|one| one.name == index) else { return Vec::new() };
+        let Some(index) = state.indexes.iter().find(|entry| entry.name == index) else { return Vec::new() };
         let keys = index.keys.get(term).into_iter().flatten();
         keys.filter_map(|key| state.objects.get(key).cloned()).collect()
     }
@@ -193,7 +192,7 @@ impl<K: Cached> Cache<K> {
         self.subscribers.lock().clear();
     }
 
-    /// The revision up to which the copy is complete.
+    /// The revision up to which the cache is complete.
     #[must_use]
     pub fn revision(&self) -> u64 {
         *self.revision.borrow()
@@ -210,7 +209,7 @@ impl<K: Cached> Cache<K> {
         self.reached(1).await;
     }
 
-    /// Waits until the copy has every change up to a revision.
+    /// Waits until the cache has every change up to a revision.
     pub async fn reached(&self, revision: u64) {
         let mut follower = self.revision.subscribe();
         // An error means that the cache is gone, and this borrow says it is not.
@@ -248,12 +247,12 @@ impl<K: Cached> Cache<K> {
         self.change(&key, Some(object));
     }
 
-    /// Takes an object's end.
+    /// Removes an object.
     pub fn remove(&self, key: &ObjectKey) {
         self.change(key, None);
     }
 
-    /// Says that every change up to a revision was taken.
+    /// Marks the cache as complete up to a revision.
     pub fn advance(&self, revision: u64) {
         self.revision.send_if_modified(|now| {
             let newer = revision > *now;
@@ -300,7 +299,7 @@ impl<K> Index<K> {
     }
 }
 
-fn apply<K: Cached>(cache: &Weak<Cache<K>>, step: Step) -> bool {
+fn apply<K: Cached>(cache: &Weak<Informer<K>>, step: Step) -> bool {
     let Some(cache) = cache.upgrade() else { return false };
     match step {
         Step::Listed { items, revision } => {
@@ -327,7 +326,7 @@ fn read<K: Cached>(json: &[u8]) -> Option<K> {
     match decode(json) {
         Ok(object) => Some(object),
         Err(error) => {
-            tracing::error!(kind = K::KIND, %error, "the server sent an object that cannot be read");
+            tracing::error!(kind = K::KIND, %error, "cannot decode a watched object");
             None
         }
     }
@@ -353,7 +352,7 @@ mod tests {
 
     #[test]
     fn subscribers_see_each_change_once_and_indexes_follow() {
-        let cache = Cache::<ConfigMap>::empty(vec![("label", by_label)]);
+        let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]);
         cache.insert(config_map("a", "1", "x"));
         let seen = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&seen);

@@ -13,14 +13,14 @@ use tokio::time::Instant;
 
 use crate::verbs::Client;
 
-/// The names and times of an election.
+/// Leader election settings.
 #[derive(Clone, Debug)]
-pub struct Election {
+pub struct LeaderElection {
     /// Namespace of the lease.
     pub namespace: String,
     /// Name of the lease.
     pub name: String,
-    /// Who we are; unique.
+    /// This candidate's unique holder identity.
     pub identity: String,
     /// A candidate waits this long after the last renewal that it saw.
     pub lease: Duration,
@@ -30,7 +30,7 @@ pub struct Election {
     pub retry: Duration,
 }
 
-impl Election {
+impl LeaderElection {
     /// An election in `kube-system` with upstream's times: 15, 10 and 2 seconds.
     #[must_use]
     pub fn new(name: &str, identity: &str) -> Self {
@@ -57,16 +57,17 @@ impl Election {
                 Ok(true) => break started,
                 Ok(false) => {}
                 Err(status) => {
-                    tracing::warn!(lease = %self.name, error = %status, "cannot ask for leadership")
+                    tracing::warn!(lease = %self.name, error = %status, "cannot acquire the leader lease")
                 }
             }
             tokio::time::sleep(self.retry.mul_f64(rand::random_range(1.0..1.2))).await;
         };
-        tracing::info!(lease = %self.name, identity = %self.identity, "leading");
+        tracing::info!(lease = %self.name, identity = %self.identity, "acquired the leader lease");
         let (stop, stopped) = oneshot::channel();
         let (lost, is_lost) = oneshot::channel();
         let client = client.clone();
-        let done = crate::spawn_task(async move { self.hold(&client, now, acquired, stopped, lost).await });
+        let done =
+            crate::tasks::spawn_task(async move { self.hold(&client, now, acquired, stopped, lost).await });
         Leadership { stop: Some(stop), lost: is_lost, done }
     }
 
@@ -79,7 +80,7 @@ impl Election {
     ) -> Result<bool, Status> {
         let attempt = tokio::time::timeout_at(deadline, self.try_take(client, seen, now)).await;
         attempt.unwrap_or_else(|_| {
-            Err(Status::new(api::Reason::Timeout, "the API server did not answer in time"))
+            Err(Status::new(api::Reason::Timeout, "the request to the API server timed out"))
         })
     }
 
@@ -182,7 +183,9 @@ impl Election {
                         return;
                     }
                 }
-                Err(status) => tracing::warn!(lease = %self.name, error = %status, "cannot renew"),
+                Err(status) => {
+                    tracing::warn!(lease = %self.name, error = %status, "cannot renew the leader lease")
+                }
             }
         }
     }
@@ -210,8 +213,10 @@ impl Election {
         };
         match tokio::time::timeout(Duration::from_secs(2), released).await {
             Ok(Ok(())) => {}
-            Ok(Err(status)) => tracing::warn!(lease = %self.name, error = %status, "cannot release"),
-            Err(_) => tracing::warn!(lease = %self.name, "cannot release in time"),
+            Ok(Err(status)) => {
+                tracing::warn!(lease = %self.name, error = %status, "cannot release the leader lease")
+            }
+            Err(_) => tracing::warn!(lease = %self.name, "timed out releasing the leader lease"),
         }
     }
 }
@@ -237,7 +242,7 @@ impl Leadership {
             let _ = stop.send(());
         }
         if self.done.await.is_err() {
-            tracing::warn!("the task that held leadership ended badly");
+            tracing::warn!("the lease renewal task panicked");
         }
     }
 }
