@@ -6,10 +6,11 @@ use clap::{ArgAction, Args, ValueEnum};
 use client::{Patch, WriteOptions};
 use serde_json::{Value, json};
 
-use crate::discovery::Resource;
+use crate::connection::discovery::Resource;
 use crate::error::Error;
-use crate::kube::{Info, Kube};
-use crate::output::{self, Style};
+use crate::kube::Kube;
+use crate::printers::{self, Style};
+use crate::resource_info::Info;
 use crate::three_way::{self, LAST_APPLIED};
 
 /// What the server says before the fields that a kind does not have.
@@ -29,8 +30,8 @@ impl DryRun {
             "none" | "false" => Ok(Self::None),
             "client" => Ok(Self::Client),
             "server" => Ok(Self::Server),
-            "unchanged" => Err(Error::said("a value is needed: --dry-run=client or --dry-run=server")),
-            other => Err(Error::said(format!(
+            "unchanged" => Err(Error::message("a value is needed: --dry-run=client or --dry-run=server")),
+            other => Err(Error::message(format!(
                 "Invalid dry-run value ({other}). Must be \"none\", \"server\", or \"client\"."
             ))),
         }
@@ -66,7 +67,7 @@ pub(crate) enum Validation {
 
 /// `--dry-run`, `-o`, and what else all verbs that write have.
 #[derive(Args, Clone, Default)]
-pub(crate) struct How {
+pub(crate) struct WriteFlags {
     /// none, client, or server
     #[arg(long, default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "unchanged")]
     pub(crate) dry_run: String,
@@ -86,7 +87,7 @@ pub(crate) struct How {
     pub(crate) is_local: bool,
 }
 
-impl How {
+impl WriteFlags {
     pub(crate) fn dry_run(&self) -> Result<DryRun, Error> {
         DryRun::parse(&self.dry_run)
     }
@@ -100,10 +101,10 @@ impl How {
     }
 
     /// Whether nothing is written anywhere.
-    pub(crate) fn is_rehearsal(&self) -> Result<bool, Error> {
+    pub(crate) fn is_client_side(&self) -> Result<bool, Error> {
         let dry_run = self.dry_run()?;
         if self.is_local && dry_run == DryRun::Server {
-            return Err(Error::said(
+            return Err(Error::message(
                 "cannot specify --local and --dry-run=server - did you mean --dry-run=client?",
             ));
         }
@@ -114,11 +115,11 @@ impl How {
     pub(crate) fn report(&self, label: &str, object: Object, done: &str) -> Result<(), Error> {
         let format = self.style.format(&self.output)?;
         if format.is_table() {
-            output::line(format!("{label} {done}{}", self.dry_run()?.suffix()))
+            printers::line(format!("{label} {done}{}", self.dry_run()?.suffix()))
         } else {
             let mut value = object.into_value();
             self.style.trim(&mut value);
-            output::write(&format.print(&value, true)?)
+            printers::write(&format.print(&value, true)?)
         }
     }
 
@@ -130,7 +131,7 @@ impl How {
         before: &Object,
         after: Object,
     ) -> Result<Object, Error> {
-        if self.is_rehearsal()? {
+        if self.is_client_side()? {
             return Ok(after);
         }
         let patch = between(kube, &info.resource, before, &after).await?;
@@ -177,7 +178,7 @@ impl How {
 pub(crate) async fn change_each(
     kube: &Kube,
     infos: &[Info],
-    how: &How,
+    how: &WriteFlags,
     mut change: impl FnMut(&mut Value, &Info) -> Result<Option<String>, Error>,
 ) -> Result<(), Error> {
     let mut errors = Vec::new();
@@ -195,17 +196,17 @@ pub(crate) async fn change_each(
             }
         }
     }
-    Error::of_all(errors)
+    Error::aggregate(errors)
 }
 
 async fn write(
     kube: &Kube,
     info: &Info,
-    how: &How,
+    how: &WriteFlags,
     (before, after): (&Object, Value),
     done: &str,
 ) -> Result<(), Error> {
-    let after = Object::from_value(after).map_err(|error| Error::said(error.to_string()))?;
+    let after = Object::from_value(after).map_err(|error| Error::message(error.to_string()))?;
     let after = how.change(kube, info, before, after).await?;
     how.report(&info.label(), after, done)
 }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::error::Error;
+
 /// The time now.
 #[expect(clippy::disallowed_methods, reason = "a command line has no daemon's clock; this is its only one")]
 pub(crate) fn now() -> Timestamp {
@@ -21,6 +23,15 @@ pub(crate) fn age(text: &str, now: Timestamp) -> String {
 /// When a wait that may last this long is over; zero is for ever.
 pub(crate) fn deadline(limit: Duration) -> Option<tokio::time::Instant> {
     (!limit.is_zero()).then(|| tokio::time::Instant::now() + limit)
+}
+
+/// A duration as flags take it: `30s`, `1m30s`, `2h`, or bare seconds.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, Error> {
+    if text.is_empty() {
+        return Ok(Duration::ZERO);
+    }
+    let read = text.parse().map(Duration::from_secs).ok().or_else(|| api::duration::parse(text));
+    read.ok_or_else(|| Error::message(format!("invalid duration {text:?}")))
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use api::{Object, Reason};
 use serde_json::Value;
 
 use crate::error::Error;
-use crate::kube::Info;
-use crate::{output, yaml};
+use crate::printers;
+use crate::resource_info::Info;
+use api::yaml;
 
 /// What the user reads above an object.
 pub(crate) const HEADER: &str = "\
@@ -42,7 +43,7 @@ pub(crate) fn is_json(output: &str) -> Result<bool, Error> {
     match output {
         "yaml" => Ok(false),
         "json" => Ok(true),
-        other => Err(Error::said(format!("The flag 'output' must be one of yaml|json, not {other:?}"))),
+        other => Err(Error::message(format!("The flag 'output' must be one of yaml|json, not {other:?}"))),
     }
 }
 
@@ -141,7 +142,7 @@ fn shown(infos: &[Info], is_json: bool) -> Result<String, Error> {
         [only] => only.clone(),
         several => serde_json::json!({"apiVersion": "v1", "items": several, "kind": "List", "metadata": {}}),
     };
-    if is_json { output::json_text(&value) } else { Ok(yaml::format(&value)) }
+    if is_json { printers::json_text(&value) } else { Ok(yaml::to_string(&value)) }
 }
 
 fn read(text: &str) -> Result<Vec<Object>, String> {
@@ -180,7 +181,7 @@ fn open(text: &str, ending: &str) -> Result<(String, PathBuf), Error> {
     let editor = set("KUBE_EDITOR").or_else(|| set("EDITOR")).unwrap_or_else(|| "vi".to_owned());
     let file = tempfile::Builder::new().prefix("kubectl-edit-").suffix(&format!(".{ending}")).tempfile()?;
     std::fs::write(file.path(), text)?;
-    let (_, path) = file.keep().map_err(|error| Error::said(error.to_string()))?;
+    let (_, path) = file.keep().map_err(|error| Error::message(error.to_string()))?;
     // The editor may have arguments; the file's name is one more.
     let ended = std::process::Command::new("sh")
         .arg("-c")
@@ -200,7 +201,7 @@ fn open(text: &str, ending: &str) -> Result<(String, PathBuf), Error> {
 /// An error after which the user finds their text again.
 fn preserved(file: &Path, why: &str) -> Error {
     eprintln!("A copy of your changes has been stored to {:?}", file.display().to_string());
-    Error::said(why)
+    Error::message(why)
 }
 
 #[cfg(test)]

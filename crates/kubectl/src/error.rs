@@ -15,7 +15,7 @@ pub(crate) enum Error {
         status: Status,
     },
     /// The command line, a file, or the cluster's state does not allow it.
-    Said(String),
+    Message(String),
     /// Several, one line each.
     Many(Vec<Error>),
     /// A remote command ended with this code.
@@ -25,8 +25,8 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    pub(crate) fn said(text: impl Into<String>) -> Self {
-        Self::Said(text.into())
+    pub(crate) fn message(text: impl Into<String>) -> Self {
+        Self::Message(text.into())
     }
 
     /// Adds what was being done to a server's answer.
@@ -57,7 +57,7 @@ impl Error {
     }
 
     /// Nothing, the only failure, or all of them.
-    pub(crate) fn of_all(mut errors: Vec<Self>) -> Result<(), Self> {
+    pub(crate) fn aggregate(mut errors: Vec<Self>) -> Result<(), Self> {
         match errors.len() {
             0 => Ok(()),
             1 => Err(errors.remove(0)),
@@ -83,20 +83,20 @@ impl From<std::io::Error> for Error {
         if error.kind() == std::io::ErrorKind::BrokenPipe {
             Self::Exit(1)
         } else {
-            Self::Said(error.to_string())
+            Self::Message(error.to_string())
         }
     }
 }
 
 impl From<api::jsonpath::BadPath> for Error {
     fn from(error: api::jsonpath::BadPath) -> Self {
-        Self::said(error.to_string())
+        Self::message(error.to_string())
     }
 }
 
 impl From<serde_json::Error> for Error {
     fn from(error: serde_json::Error) -> Self {
-        Self::Said(format!("unable to decode: {error}"))
+        Self::Message(format!("unable to decode: {error}"))
     }
 }
 
@@ -108,7 +108,7 @@ impl From<client::kubeconfig::KubeconfigError> for Error {
             text = format!("{text}: {cause}");
             source = cause.source();
         }
-        Self::Said(text)
+        Self::Message(text)
     }
 }
 
@@ -116,7 +116,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Server { doing, status } => write_status(f, doing, status),
-            Self::Said(text) => write!(f, "error: {text}"),
+            Self::Message(text) => write!(f, "error: {text}"),
             Self::Many(errors) => {
                 for (index, error) in errors.iter().enumerate() {
                     if index > 0 {
@@ -182,6 +182,12 @@ fn write_status(f: &mut fmt::Formatter<'_>, doing: &str, status: &Status) -> fmt
                 write!(f, ": {doing}: {}", status.message)
             }
         }
+    }
+}
+
+impl From<kustomize::BuildError> for Error {
+    fn from(error: kustomize::BuildError) -> Self {
+        Self::message(error.to_string())
     }
 }
 

@@ -1,8 +1,8 @@
 //! What every verb is given: the kubeconfig in use, the client, discovery, and
 //! the requests that all verbs share.
 
+use crate::clock::parse_duration;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Object, Status};
@@ -15,11 +15,11 @@ use tokio::sync::OnceCell;
 use tonic::Streaming;
 use wire::objects as pb;
 
-use crate::credential_plugin::Plugin;
-use crate::discovery::Discovery;
+use crate::connection::discovery::Discovery;
+use crate::connection::exec_plugin::Plugin;
+use crate::connection::request_log::{Asked, RequestLog};
 use crate::error::Error;
 use crate::kuberc;
-use crate::request_log::{Asked, RequestLog};
 use crate::schema::Schema;
 
 /// What flags say instead of the kubeconfig.
@@ -127,7 +127,7 @@ impl Kube {
         match (found, missing) {
             (Some(config), _) => Ok(config),
             (None, Some(error)) => Err(error.into()),
-            (None, None) => Err(Error::said("no kubeconfig is named")),
+            (None, None) => Err(Error::message("no kubeconfig is named")),
         }
     }
 
@@ -191,7 +191,7 @@ impl Kube {
         }
         session.trust = match (&over.authority, over.takes_any) {
             (Some(_), true) => {
-                return Err(Error::said(
+                return Err(Error::message(
                     "specifying a root certificates file with the insecure flag is not allowed",
                 ));
             }
@@ -244,7 +244,7 @@ impl Kube {
     }
 
     /// The namespace that the command line demands, if it does.
-    pub(crate) fn demanded_namespace(&self) -> Option<&str> {
+    pub(crate) fn explicit_namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
     }
 
@@ -327,7 +327,7 @@ impl Kube {
         }
         match tokio::time::timeout(limit, request).await {
             Ok(answer) => Ok(answer?),
-            Err(_) => Err(Error::said(format!("no answer from the server within {limit:?}"))),
+            Err(_) => Err(Error::message(format!("no answer from the server within {limit:?}"))),
         }
     }
 
@@ -489,49 +489,9 @@ fn add(first: &mut Kubeconfig, more: Kubeconfig) {
 
 fn finish(answer: &pb::Object) -> Result<Object, Error> {
     for warning in &answer.warnings {
-        eprintln!("Warning: {}", crate::output::escape(warning));
+        eprintln!("Warning: {}", crate::printers::escape(warning));
     }
     Ok(Object::from_slice(&answer.json)?)
-}
-
-/// A duration as flags take it: `30s`, `1m30s`, `2h`, or bare seconds.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, Error> {
-    if text.is_empty() {
-        return Ok(Duration::ZERO);
-    }
-    let read = text.parse().map(Duration::from_secs).ok().or_else(|| api::time::parse_duration(text));
-    read.ok_or_else(|| Error::said(format!("invalid duration {text:?}")))
-}
-
-/// What one object is called in messages, and where it is.
-#[derive(Clone, Debug)]
-pub(crate) struct Info {
-    pub(crate) resource: Arc<crate::discovery::Resource>,
-    pub(crate) namespace: String,
-    pub(crate) name: String,
-    /// The object as a file has it, or as the server had it.
-    pub(crate) object: Option<Object>,
-    /// The file.
-    pub(crate) source: Option<String>,
-}
-
-impl Info {
-    pub(crate) fn target(&self) -> Target {
-        self.resource.target(&self.namespace, &self.name)
-    }
-
-    /// `deployment.apps/web`.
-    pub(crate) fn label(&self) -> String {
-        format!("{}/{}", self.resource.label(), self.name)
-    }
-
-    /// Adds the file to an error.
-    pub(crate) fn blame(&self, doing: &str, error: Error) -> Error {
-        match &self.source {
-            Some(source) => error.while_doing(format!("error when {doing} {source:?}")),
-            None => error,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -542,7 +502,7 @@ mod tests {
     fn the_last_of_a_flag_counts() {
         let namespace = |line: &[&str]| {
             let kube = Kube::from_flags(&crate::command().try_get_matches_from(line).expect("matches"));
-            kube.demanded_namespace().map(str::to_owned)
+            kube.explicit_namespace().map(str::to_owned)
         };
         assert_eq!(namespace(&["kubectl", "-n", "a", "--namespace=b", "get", "pods"]).as_deref(), Some("b"));
         assert_eq!(namespace(&["kubectl", "-n", "a", "get", "pods", "-n", "c"]).as_deref(), Some("c"));

@@ -67,7 +67,7 @@ pub(crate) fn apply(args: Vec<String>, root: &Command) -> Result<Vec<String>, Er
         return Ok(args);
     }
     match load(named.as_deref())? {
-        Some(preferences) => preferences.expand(args, root).map_err(Error::said),
+        Some(preferences) => preferences.expand(args, root).map_err(Error::message),
         None => Ok(args),
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn apply(args: Vec<String>, root: &Command) -> Result<Vec<String>, Er
 /// # Errors
 /// The refusal, or preferences that contradict themselves.
 pub(crate) fn check_plugin(named: Option<&str>, command: &str) -> Result<(), Error> {
-    load(named)?.unwrap_or_default().check_plugin(command).map_err(Error::said)
+    load(named)?.unwrap_or_default().check_plugin(command).map_err(Error::message)
 }
 
 /// The file with the preferences, and whether the user named it; `None` if there shall be none.
@@ -87,9 +87,9 @@ pub(crate) fn check_plugin(named: Option<&str>, command: &str) -> Result<(), Err
 pub(crate) fn file(named: Option<&str>) -> Result<Option<(PathBuf, bool)>, Error> {
     let own = std::env::var("KUBERC").unwrap_or_default();
     match (named, own.as_str()) {
-        (Some(_), "off") => {
-            Err(Error::said("disabling kuberc via KUBERC=off and passing kuberc flag are mutually exclusive"))
-        }
+        (Some(_), "off") => Err(Error::message(
+            "disabling kuberc via KUBERC=off and passing kuberc flag are mutually exclusive",
+        )),
         (None, "off") => Ok(None),
         (Some(path), _) => Ok(Some((PathBuf::from(path), true))),
         (None, "") => {
@@ -112,7 +112,7 @@ fn load(named: Option<&str>) -> Result<Option<Preferences>, Error> {
     match read {
         Ok(preferences) => Ok(Some(preferences)),
         Err(why) if is_asked_for => {
-            Err(Error::said(format!("kuberc error kuberc: open {}: {why}", path.display())))
+            Err(Error::message(format!("kuberc error kuberc: open {}: {why}", path.display())))
         }
         Err(why) => {
             eprintln!("kuberc: no preferences loaded from {}: {why}", path.display());
@@ -145,7 +145,7 @@ fn named_file(args: &[String]) -> Result<Option<String>, Error> {
         match value {
             Some(path) if !path.is_empty() => return Ok(Some(path)),
             None if !arg.starts_with("--kuberc") => {}
-            _ => return Err(Error::said("kuberc file is not found")),
+            _ => return Err(Error::message("kuberc file is not found")),
         }
     }
     Ok(None)

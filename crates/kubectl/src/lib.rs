@@ -2,38 +2,32 @@
 //!
 //! It knows no kind by itself where the server can tell: names and verbs come
 //! from discovery, shapes from OpenAPI, columns from server-side tables. Start
-//! reading in [`verbs`], the table of verbs, then in `kube` for what each verb
+//! reading in [`commands`], the table of verbs, then in `kube` for what each verb
 //! is given.
 #![expect(clippy::print_stderr, reason = "a command line talks on standard error")]
 
 mod changes;
 mod clock;
-mod credential_plugin;
-mod discovery;
-mod download;
+pub mod commands;
+pub mod connection;
 mod editor;
 mod error;
-mod gotemplate;
 mod kube;
 mod kuberc;
-mod kustomize;
-mod output;
 mod plugin;
 mod pods;
+mod printers;
+mod raw;
 mod recreate;
 mod remote;
-mod request_log;
 mod resource_builder;
-mod rest;
+mod resource_info;
 mod schema;
 mod terminal;
 mod three_way;
-pub mod verbs;
-mod yaml;
 
 use std::ffi::OsString;
 
-use api::jsonpath;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use error::Error;
@@ -42,7 +36,7 @@ use kube::Kube;
 /// Gives a shell the words that may come next, if one asks for them; the exit code then.
 #[must_use]
 pub fn complete(args: impl IntoIterator<Item = OsString>) -> Option<u8> {
-    match verbs::completion::answer(args.into_iter().collect()) {
+    match commands::completion::answer(args.into_iter().collect()) {
         Ok(false) => None,
         Ok(true) => Some(0),
         Err(error) => {
@@ -79,7 +73,7 @@ pub async fn run(args: impl IntoIterator<Item = OsString>) -> u8 {
         Err(error) => {
             let text = error.to_string();
             if !text.is_empty() {
-                eprintln!("{}", output::escape(&text));
+                eprintln!("{}", printers::escape(&text));
             }
             error.code()
         }
@@ -98,11 +92,11 @@ fn preferred(args: Vec<OsString>) -> Result<Vec<OsString>, Error> {
 async fn dispatch(matches: &ArgMatches) -> Result<(), Error> {
     let kube = Kube::from_flags(matches);
     let Some((name, below)) = matches.subcommand() else {
-        return Err(Error::said("a command is required; see kubectl --help"));
+        return Err(Error::message("a command is required; see kubectl --help"));
     };
-    match verbs::TABLE.iter().find(|entry| entry.name == name) {
+    match commands::TABLE.iter().find(|entry| entry.name == name) {
         Some(entry) => (entry.run)(below, &kube).await,
-        None => Err(Error::said(format!("unknown command {name:?} for \"kubectl\""))),
+        None => Err(Error::message(format!("unknown command {name:?} for \"kubectl\""))),
     }
 }
 
@@ -174,7 +168,7 @@ pub fn command() -> Command {
                 .action(ArgAction::Set)
                 .global(true),
         );
-    for entry in verbs::TABLE {
+    for entry in commands::TABLE {
         // `augment` sets the description from the doc comments of the flag structs.
         let verb = (entry.augment)(Command::new(entry.name));
         command = command.subcommand(verb.about(entry.about).long_about(None));
@@ -201,6 +195,11 @@ fn with_values(command: Command) -> Command {
     })
 }
 
+mod released;
+
+#[doc(hidden)]
+pub use released::*;
+
 #[cfg(test)]
 mod tests {
     #[test]
@@ -223,7 +222,7 @@ mod tests {
     #[test]
     fn help_describes_commands_and_not_their_flag_structs() {
         let root = super::command();
-        for entry in super::verbs::TABLE {
+        for entry in super::commands::TABLE {
             let verb = root.find_subcommand(entry.name).expect("a subcommand");
             assert_eq!(verb.get_about().map(ToString::to_string).as_deref(), Some(entry.about));
             for nested in verb.get_subcommands() {

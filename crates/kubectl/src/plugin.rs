@@ -6,8 +6,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::commands;
 use crate::error::Error;
-use crate::verbs;
 
 const PREFIX: &str = "kubectl-";
 
@@ -15,7 +15,7 @@ const PREFIX: &str = "kubectl-";
 /// it means none, or if that one cannot be run.
 pub(crate) fn run(arguments: &[OsString]) -> Result<(), Error> {
     let words: Vec<&str> = arguments.iter().skip(1).map_while(|word| word.to_str()).collect();
-    let is_own = |word: &&str| verbs::TABLE.iter().any(|verb| verb.name == *word) || *word == "help";
+    let is_own = |word: &&str| commands::TABLE.iter().any(|verb| verb.name == *word) || *word == "help";
     if words.first().is_none_or(is_own) {
         return Ok(());
     }
@@ -25,7 +25,7 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<(), Error> {
         let name = format!("{PREFIX}{}", names[..length].join("-"));
         if let Some(program) = folders().map(|folder| folder.join(&name)).find(|path| is_program(path)) {
             let error = Command::new(&program).args(&arguments[length + 1..]).exec();
-            return Err(Error::said(format!("run {}: {error}", program.display())));
+            return Err(Error::message(format!("run {}: {error}", program.display())));
         }
     }
     Ok(())
@@ -55,7 +55,7 @@ pub(crate) fn all() -> Vec<(PathBuf, Option<String>)> {
 fn trouble(path: &Path, name: &OsStr, before: &[(PathBuf, Option<String>)]) -> Option<String> {
     let words = name.to_string_lossy();
     let command = words.trim_start_matches(PREFIX).replace('-', " ").replace('_', "-");
-    if verbs::TABLE.iter().any(|verb| Some(verb.name) == command.split(' ').next()) {
+    if commands::TABLE.iter().any(|verb| Some(verb.name) == command.split(' ').next()) {
         return Some(format!("{words} overwrites existing command: \"kubectl {command}\""));
     }
     if !is_program(path) {

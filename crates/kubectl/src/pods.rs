@@ -8,7 +8,7 @@ use wire::node::{LogsRequest, PodRef};
 
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::{output, resource_builder};
+use crate::{printers, resource_builder};
 
 /// The pod that `POD` or `TYPE/NAME` means. Of a workload or service it is the
 /// pod that is most alive; where there is none yet it is waited for.
@@ -19,7 +19,7 @@ pub(crate) async fn of_word(kube: &Kube, word: &str, limit: Duration) -> Result<
     if !word.contains('/') {
         return kube.get(pods.target(&namespace, word)).await;
     }
-    let wanted = resource_builder::read_words(discovery, std::slice::from_ref(&word.to_owned()))?.remove(0);
+    let wanted = resource_builder::parse_args(discovery, std::slice::from_ref(&word.to_owned()))?.remove(0);
     let object = kube.get(wanted.resource.target(&namespace, &wanted.name.unwrap_or_default())).await?;
     if wanted.resource == pods { Ok(object) } else { of_object(kube, &object, limit).await }
 }
@@ -31,7 +31,7 @@ pub(crate) async fn of_object(kube: &Kube, object: &Object, limit: Duration) -> 
     }
     let pods = kube.discovery().await?.of_kind("v1", "Pod")?;
     let selector = selector_of(object)
-        .ok_or_else(|| Error::said(format!("cannot attach to *{}: selector not found", object.kind())))?;
+        .ok_or_else(|| Error::message(format!("cannot attach to *{}: selector not found", object.kind())))?;
     let until = crate::clock::deadline(limit);
     loop {
         let found = kube.list(pods.target(object.namespace(), ""), &selector, "").await?;
@@ -40,7 +40,7 @@ pub(crate) async fn of_object(kube: &Kube, object: &Object, limit: Duration) -> 
             return Ok(first);
         }
         if until.is_some_and(|until| tokio::time::Instant::now() >= until) {
-            return Err(Error::said("timed out waiting for the condition"));
+            return Err(Error::message("timed out waiting for the condition"));
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
@@ -51,7 +51,7 @@ pub(crate) async fn print_log(kube: &Kube, pod: &Object, container: &str) -> Res
     let request = LogsRequest { pod: Some(reference(pod, container.to_owned())), ..LogsRequest::default() };
     let mut chunks = kube.client().await?.node().logs(request).await?.into_inner();
     while let Some(chunk) = chunks.message().await? {
-        output::write_bytes(&chunk.data)?;
+        printers::write_bytes(&chunk.data)?;
     }
     Ok(())
 }
@@ -147,7 +147,7 @@ pub(crate) fn pairs(text: &str) -> Result<serde_json::Map<String, Value>, Error>
             Some((key, value)) if !key.is_empty() && !value.contains('=') => {
                 found.insert(key.to_owned(), value.into());
             }
-            _ => return Err(Error::said(format!("unexpected label spec: {pair}"))),
+            _ => return Err(Error::message(format!("unexpected label spec: {pair}"))),
         }
     }
     Ok(found)
@@ -183,7 +183,7 @@ pub(crate) fn container(pod: &Object, wanted: Option<&str>, quiet: bool) -> Resu
         return if plain.iter().chain(&init).chain(&ephemeral).any(|name| *name == wanted) {
             Ok(wanted.to_owned())
         } else {
-            Err(Error::said(format!("container {wanted} not found in pod {}", pod.name())))
+            Err(Error::message(format!("container {wanted} not found in pod {}", pod.name())))
         };
     }
     if let Some(name) = pod.annotation("kubectl.kubernetes.io/default-container") {
@@ -195,7 +195,7 @@ pub(crate) fn container(pod: &Object, wanted: Option<&str>, quiet: bool) -> Resu
         }
     }
     let Some(first) = plain.first() else {
-        return Err(Error::said(format!("pod {} has no containers", pod.name())));
+        return Err(Error::message(format!("pod {} has no containers", pod.name())));
     };
     let mut all: Vec<String> = plain.iter().map(|name| (*name).to_owned()).collect();
     all.extend(ephemeral.iter().map(|name| format!("{name} (ephem)")));

@@ -4,12 +4,13 @@
 use api::{Object, Reason};
 use client::WriteOptions;
 
-use crate::changes::{How, Validation};
+use crate::changes::{Validation, WriteFlags};
 use crate::error::Error;
-use crate::kube::{Info, Kube};
+use crate::kube::Kube;
+use crate::resource_info::Info;
 
 /// Checks with a server-side dry run that the replacement could be created.
-pub(crate) async fn validate(kube: &Kube, how: &How, info: &Info, new: &Object) -> Result<(), Error> {
+pub(crate) async fn validate(kube: &Kube, how: &WriteFlags, info: &Info, new: &Object) -> Result<(), Error> {
     let strict = how.validate == Validation::Strict;
     let options = WriteOptions { dry_run: true, strict, ..WriteOptions::default() };
     let Err(error) = kube.create(info.resource.target(&info.namespace, ""), new, &options).await else {
@@ -28,7 +29,7 @@ pub(crate) async fn validate(kube: &Kube, how: &How, info: &Info, new: &Object) 
 /// Creates the replacement of a deleted object. If that fails, creates the old object again.
 pub(crate) async fn create_or_restore(
     kube: &Kube,
-    how: &How,
+    how: &WriteFlags,
     info: &Info,
     new: &Object,
     old: Option<&Object>,
@@ -42,7 +43,7 @@ pub(crate) async fn create_or_restore(
     }
     match kube.create(target, &old, &WriteOptions::default()).await {
         Ok(_) => created,
-        Err(worse) => Err(Error::said(format!(
+        Err(worse) => Err(Error::message(format!(
             "An error occurred force-replacing the existing object with the newly provided \
              one:\n\n{error}.\n\nAdditionally, an error occurred attempting to restore the original \
              object:\n\n{worse}"

@@ -13,7 +13,7 @@ use wire::node::{ExecInput, ExecOutput, ExecStart, exec_input, exec_output};
 
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::{output, terminal};
+use crate::{printers, terminal};
 
 /// Messages under way to the server.
 const QUEUE: usize = 16;
@@ -53,7 +53,7 @@ pub(crate) async fn open(kube: &Kube, call: Call, start: ExecStart) -> Result<Re
     // The queue is empty and its receiver is held.
     inputs
         .try_send(input(exec_input::Input::Start(start)))
-        .map_err(|error| Error::said(error.to_string()))?;
+        .map_err(|error| Error::message(error.to_string()))?;
     let mut node = kube.client().await?.node();
     let queue = ReceiverStream::new(queue);
     let answer = match call {
@@ -120,8 +120,8 @@ async fn follow_size(inputs: mpsc::Sender<ExecInput>) {
 async fn show(outputs: &mut Streaming<ExecOutput>) -> Result<(), Error> {
     while let Some(message) = outputs.message().await? {
         match message.output {
-            Some(exec_output::Output::Stdout(bytes)) => output::write_bytes(&bytes)?,
-            Some(exec_output::Output::Stderr(bytes)) => output::error_bytes(&bytes)?,
+            Some(exec_output::Output::Stdout(bytes)) => printers::write_bytes(&bytes)?,
+            Some(exec_output::Output::Stderr(bytes)) => printers::error_bytes(&bytes)?,
             Some(exec_output::Output::Status(json)) => return outcome(&json),
             None => {}
         }
@@ -142,10 +142,10 @@ pub(crate) fn outcome(json: &[u8]) -> Result<(), Error> {
         return match code {
             // Codes of processes are bytes.
             Some(code) => Err(Error::Ended(u8::try_from(code & 0xff).unwrap_or(1))),
-            None => Err(Error::said("error stream protocol error: unknown error")),
+            None => Err(Error::message("error stream protocol error: unknown error")),
         };
     }
-    Err(Error::Said(status["message"].as_str().unwrap_or("the command failed").to_owned()))
+    Err(Error::Message(status["message"].as_str().unwrap_or("the command failed").to_owned()))
 }
 
 #[cfg(test)]

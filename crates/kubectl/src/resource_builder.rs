@@ -11,11 +11,11 @@ use api::text::chain;
 use clap::Args;
 use serde_json::Value;
 
-use crate::discovery::{Discovery, Resource};
-use crate::download;
+use crate::connection::discovery::{Discovery, Resource};
 use crate::error::Error;
-use crate::kube::{Info, Kube};
-use crate::kustomize;
+use crate::kube::Kube;
+use crate::resource_info::Info;
+use kustomize::download;
 
 /// `-f`, `-k` and `-R`.
 #[derive(Args, Clone, Debug, Default)]
@@ -42,10 +42,10 @@ impl Files {
             return Ok(());
         }
         if !self.filenames.is_empty() {
-            return Err(Error::said("only one of -f or -k can be specified"));
+            return Err(Error::message("only one of -f or -k can be specified"));
         }
         if self.recursive {
-            return Err(Error::said("the -k flag can't be used with -f or -R"));
+            return Err(Error::message("the -k flag can't be used with -f or -R"));
         }
         Ok(())
     }
@@ -64,24 +64,24 @@ pub(crate) struct Selectors {
 
 /// A resource, and one object of it or all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct ResourceArg {
     pub(crate) resource: Arc<Resource>,
     pub(crate) name: Option<String>,
 }
 
 /// Reads `TYPE`, `TYPE NAME...`, `TYPE/NAME...`, `TYPE,TYPE`, and categories.
-pub(crate) fn read_words(discovery: &Discovery, words: &[String]) -> Result<Vec<Wanted>, Error> {
+pub(crate) fn parse_args(discovery: &Discovery, words: &[String]) -> Result<Vec<ResourceArg>, Error> {
     if words.iter().any(|word| word.contains('/')) {
         return words
             .iter()
             .map(|word| match word.split_once('/') {
                 Some((kind, name)) if !kind.is_empty() && !name.is_empty() && !name.contains('/') => {
-                    Ok(Wanted { resource: discovery.find(kind)?, name: Some(name.to_owned()) })
+                    Ok(ResourceArg { resource: discovery.find(kind)?, name: Some(name.to_owned()) })
                 }
-                Some(_) => Err(Error::said(
+                Some(_) => Err(Error::message(
                     "arguments in resource/name form must have a single resource and name",
                 )),
-                None => Err(Error::said("there is no need to specify a resource type as a separate argument when passing arguments in \
+                None => Err(Error::message("there is no need to specify a resource type as a separate argument when passing arguments in \
                      resource/name form (e.g. 'kubectl get resource/<resource_name>' instead of \
                      'kubectl get resource resource/<resource_name>'".to_string())),
             })
@@ -101,10 +101,10 @@ pub(crate) fn read_words(discovery: &Discovery, words: &[String]) -> Result<Vec<
     let mut wanted = Vec::new();
     for resource in resources {
         if names.is_empty() {
-            wanted.push(Wanted { resource, name: None });
+            wanted.push(ResourceArg { resource, name: None });
         } else {
             wanted.extend(
-                names.iter().map(|name| Wanted { resource: resource.clone(), name: Some(name.clone()) }),
+                names.iter().map(|name| ResourceArg { resource: resource.clone(), name: Some(name.clone()) }),
             );
         }
     }
@@ -118,15 +118,15 @@ pub(crate) async fn from_files(kube: &Kube, files: &Files) -> Result<Vec<Info>, 
         found.push(locate(kube, object, &source).await?);
     }
     if found.is_empty() {
-        return Err(Error::said("no objects passed to apply"));
+        return Err(Error::message("no objects passed to apply"));
     }
     Ok(found)
 }
 
 /// The objects in files, without a server that would know their types.
-pub(crate) async fn from_files_alone(words: &[String], files: &Files) -> Result<Vec<Info>, Error> {
+pub(crate) async fn from_local_files(words: &[String], files: &Files) -> Result<Vec<Info>, Error> {
     if !words.is_empty() || files.is_empty() {
-        return Err(Error::said(
+        return Err(Error::message(
             "you must specify resources by --filename when --local is set.\nExample resource specifications include:\n   \
              '-f rsrc.yaml'\n   '--filename=rsrc.json'",
         ));
@@ -156,9 +156,9 @@ async fn objects_of(files: &Files) -> Result<Vec<(String, Object)>, Error> {
     let mut found = Vec::new();
     for (source, text) in read_files(files).await? {
         let documents = api::yaml::parse_all(&text)
-            .map_err(|error| Error::said(format!("error parsing {source}: {}", chain(&error))))?;
+            .map_err(|error| Error::message(format!("error parsing {source}: {}", chain(&error))))?;
         for document in documents {
-            let objects = objects(document).map_err(|why| Error::said(format!("{source}: {why}")))?;
+            let objects = objects(document).map_err(|why| Error::message(format!("{source}: {why}")))?;
             found.extend(objects.into_iter().map(|object| (source.clone(), object)));
         }
     }
@@ -167,7 +167,7 @@ async fn objects_of(files: &Files) -> Result<Vec<(String, Object)>, Error> {
 
 /// Those whose objects have some labels.
 pub(crate) fn labelled(infos: Vec<Info>, selector: &str) -> Result<Vec<Info>, Error> {
-    let selector = Labels::parse(selector).map_err(|error| Error::said(error.to_string()))?;
+    let selector = Labels::parse(selector).map_err(|error| Error::message(error.to_string()))?;
     let is_meant = |info: &Info| {
         let labels = info.object.as_ref().and_then(|object| object.at(&["metadata", "labels"]));
         selector.matches(&labels.and_then(Value::as_object))
@@ -190,15 +190,17 @@ fn objects(document: Value) -> Result<Vec<Object>, String> {
 /// An object with where it belongs; `source` is where it was read.
 pub(crate) async fn locate(kube: &Kube, mut object: Object, source: &str) -> Result<Info, Error> {
     if object.kind().is_empty() {
-        return Err(Error::said(format!("error validating {source:?}: error validating data: kind not set")));
+        return Err(Error::message(format!(
+            "error validating {source:?}: error validating data: kind not set"
+        )));
     }
     if object.api_version().is_empty() {
-        return Err(Error::said(format!(
+        return Err(Error::message(format!(
             "error validating {source:?}: error validating data: apiVersion not set"
         )));
     }
     let resource = kube.discovery().await?.of_kind(object.api_version(), object.kind()).map_err(|_| {
-        Error::said(format!(
+        Error::message(format!(
             "resource mapping not found for name: {:?} namespace: {:?} from {source:?}: no matches for kind {:?} in \
              version {:?}\nensure CRDs are installed first",
             object.name(),
@@ -209,9 +211,9 @@ pub(crate) async fn locate(kube: &Kube, mut object: Object, source: &str) -> Res
     })?;
     let mut namespace = String::new();
     if resource.namespaced {
-        match (kube.demanded_namespace(), object.namespace()) {
+        match (kube.explicit_namespace(), object.namespace()) {
             (Some(demanded), own) if !own.is_empty() && own != demanded => {
-                return Err(Error::said(format!(
+                return Err(Error::message(format!(
                     "the namespace from the provided object {own:?} does not match the namespace {demanded:?}. You \
                      must pass '--namespace={own}' to perform this operation."
                 )));
@@ -243,10 +245,16 @@ async fn read_files(files: &Files) -> Result<Vec<(String, String)>, Error> {
             std::io::stdin().read_to_string(&mut text)?;
             texts.push(("STDIN".to_owned(), text));
         } else if download::is_url(name) {
-            texts.push((name.clone(), download::text(name).await?));
+            texts.push((
+                name.clone(),
+                api::yaml::decode_text(
+                    &download::fetch(name).await.map_err(|error| Error::message(error.to_string()))?,
+                )
+                .into_owned(),
+            ));
         } else {
             let path = Path::new(name);
-            let absent = || Error::said(format!("the path {name:?} does not exist"));
+            let absent = || Error::message(format!("the path {name:?} does not exist"));
             let about = std::fs::metadata(path).map_err(|_| absent())?;
             let mut paths = Vec::new();
             if about.is_dir() {
@@ -256,7 +264,7 @@ async fn read_files(files: &Files) -> Result<Vec<(String, String)>, Error> {
             }
             for path in paths {
                 let text = std::fs::read_to_string(&path)
-                    .map_err(|error| Error::said(format!("read {}: {error}", path.display())))?;
+                    .map_err(|error| Error::message(format!("read {}: {error}", path.display())))?;
                 texts.push((path.display().to_string(), text));
             }
         }
@@ -313,7 +321,7 @@ impl<'a> Selection<'a> {
         } else {
             return Ok(());
         };
-        Err(Error::said(conflict))
+        Err(Error::message(conflict))
     }
 
     /// Whether the arguments name objects, and not only resource types.
@@ -325,7 +333,7 @@ impl<'a> Selection<'a> {
     pub(crate) fn reject_all_with_selector(&self) -> Result<(), Error> {
         let selectors = [("--selector", self.labels), ("--field-selector", self.fields)];
         match selectors.into_iter().find(|(_, value)| self.all && !value.is_empty()) {
-            Some((flag, _)) => Err(Error::said(format!("cannot set --all and {flag} at the same time"))),
+            Some((flag, _)) => Err(Error::message(format!("cannot set --all and {flag} at the same time"))),
             None => Ok(()),
         }
     }
@@ -338,16 +346,16 @@ pub(crate) async fn resolve(kube: &Kube, selection: &Selection<'_>) -> Result<Ve
     if !selection.files.is_empty() {
         return labelled(from_files(kube, selection.files).await?, selection.labels);
     }
-    let wanted = read_words(kube.discovery().await?, selection.words)?;
+    let wanted = parse_args(kube.discovery().await?, selection.words)?;
     if wanted.is_empty() {
-        return Err(Error::said("You must provide one or more resources by argument or filename."));
+        return Err(Error::message("You must provide one or more resources by argument or filename."));
     }
     if selection.all_namespaces && wanted.iter().any(|one| one.name.is_some()) {
-        return Err(Error::said("a resource cannot be retrieved by name across all namespaces"));
+        return Err(Error::message("a resource cannot be retrieved by name across all namespaces"));
     }
     let namespace = if selection.all_namespaces { String::new() } else { kube.namespace()? };
     let mut found = Vec::new();
-    for Wanted { resource, name } in wanted {
+    for ResourceArg { resource, name } in wanted {
         match name {
             Some(name) => {
                 let namespace = if resource.namespaced { namespace.clone() } else { String::new() };
@@ -367,7 +375,7 @@ pub(crate) async fn resolve(kube: &Kube, selection: &Selection<'_>) -> Result<Ve
                     source: None,
                 }));
             }
-            None => return Err(Error::said("resource(s) were provided, but no name was specified")),
+            None => return Err(Error::message("resource(s) were provided, but no name was specified")),
         }
     }
     Ok(found)
@@ -376,11 +384,11 @@ pub(crate) async fn resolve(kube: &Kube, selection: &Selection<'_>) -> Result<Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::discovery::tests::sample;
+    use crate::connection::discovery::tests::sample;
 
     fn read(words: &[&str]) -> Result<Vec<(String, Option<String>)>, String> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        match read_words(&sample(), &words) {
+        match parse_args(&sample(), &words) {
             Ok(wanted) => Ok(wanted.into_iter().map(|one| (one.resource.plural.clone(), one.name)).collect()),
             Err(error) => Err(error.to_string()),
         }

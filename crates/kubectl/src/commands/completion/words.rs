@@ -1,0 +1,264 @@
+//! What may come next on a command line: types and names of objects, containers, contexts,
+//! files. An error, or a server that is slow to answer, gives no words.
+
+use std::ffi::OsStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Arg, ArgMatches, Command, ValueHint};
+use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
+use wire::objects as pb;
+
+use crate::connection::discovery::{Discovery, Resource};
+use crate::error::Error;
+use crate::kube::Kube;
+use crate::resource_builder::parse_args;
+
+/// How long somebody who pressed a key is kept waiting.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// What an argument stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Meaning {
+    /// TYPE NAME..., or TYPE/NAME...
+    Objects,
+    /// TYPE
+    Type,
+    /// POD, or TYPE/NAME; then a container
+    Pod,
+    /// The same without a container
+    OnlyPod,
+    /// Objects of one type
+    Of(&'static str),
+    /// A container of the pod that is named
+    Container,
+    /// A context of the kubeconfig
+    Context,
+    /// A cluster of the kubeconfig
+    Cluster,
+    /// A user of the kubeconfig
+    User,
+}
+
+/// The meaning of the verbs' arguments that are no flags; the rest are new names.
+fn meaning(verb: &[String], id: &str) -> Option<Meaning> {
+    let verb: Vec<&str> = verb.iter().map(String::as_str).collect();
+    Some(match (verb.as_slice(), id) {
+        (["logs"], "words") => Meaning::Pod,
+        (["exec" | "attach" | "port-forward"], "words") | (["debug"], "names") => Meaning::OnlyPod,
+        (["cordon" | "uncordon" | "drain"], "nodes") | (["top", "node"], "name") => Meaning::Of("nodes"),
+        (["top", "pod"], "name") => Meaning::Of("pods"),
+        (["certificate", _], "names") => Meaning::Of("certificatesigningrequests"),
+        (["explain"], "words") => Meaning::Type,
+        (["config", "use-context" | "delete-context" | "set-context"], "name")
+        | (["config", "rename-context"], "old")
+        | (["config", "get-contexts"], "names") => Meaning::Context,
+        (["config", "delete-cluster" | "set-cluster"], "name") => Meaning::Cluster,
+        (["config", "delete-user" | "set-credentials"], "name") => Meaning::User,
+        (["cp" | "run"] | ["auth", _], _) => return None,
+        (_, "words") => Meaning::Objects,
+        _ => return None,
+    })
+}
+
+/// The meaning of flags, wherever they are.
+fn meaning_of_flag(long: &str) -> Option<Meaning> {
+    Some(match long {
+        "namespace" => Meaning::Of("namespaces"),
+        "container" => Meaning::Container,
+        "context" => Meaning::Context,
+        "cluster" => Meaning::Cluster,
+        "user" => Meaning::User,
+        _ => return None,
+    })
+}
+
+/// The command line, where the arguments know what they may be, after what was typed `before`
+/// the `current` word.
+pub(super) fn command(before: &[String], current: &str) -> Command {
+    let before: Arc<[String]> = before.into();
+    let command = equip(crate::command(), &[], &before);
+    // Flags are for those who begin one.
+    if current.starts_with('-') { command } else { without_flags(command) }
+}
+
+fn without_flags(command: Command) -> Command {
+    let hide = |arg: Arg| if arg.is_positional() { arg } else { arg.hide(true) };
+    command.disable_help_flag(true).mut_args(hide).mut_subcommands(without_flags)
+}
+
+fn equip(command: Command, verb: &[String], before: &Arc<[String]>) -> Command {
+    command.mut_args(|arg| with_words(arg, verb, before)).mut_subcommands(|below| {
+        let verb: Vec<String> = verb.iter().cloned().chain([below.get_name().to_owned()]).collect();
+        equip(below, &verb, before)
+    })
+}
+
+fn with_words(arg: Arg, verb: &[String], before: &Arc<[String]>) -> Arg {
+    let meaning = match arg.get_long() {
+        None => meaning(verb, arg.get_id().as_str()),
+        Some("filename" | "kubeconfig" | "patch-file") => return arg.value_hint(ValueHint::AnyPath),
+        Some("kustomize") => return arg.value_hint(ValueHint::DirPath),
+        Some(long) => meaning_of_flag(long),
+    };
+    let Some(meaning) = meaning else { return arg };
+    let before = Arc::clone(before);
+    arg.add(ArgValueCompleter::new(move |current: &OsStr| {
+        let current = current.to_string_lossy();
+        let words = find(meaning, &before, &current).unwrap_or_default();
+        let fits = |word: &String| word.starts_with(&*current);
+        words.into_iter().filter(fits).map(CompletionCandidate::new).collect::<Vec<_>>()
+    }))
+}
+
+fn find(meaning: Meaning, before: &[String], current: &str) -> Result<Vec<String>, Error> {
+    let typed = crate::command().ignore_errors(true).try_get_matches_from(before);
+    let typed = typed.map_err(|error| Error::message(error.to_string()))?;
+    let kube = Kube::from_flags(&typed);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let found = tokio::time::timeout(PATIENCE, ask(&kube, meaning, &positional(&typed), current)).await;
+        found.unwrap_or_else(|_| Ok(Vec::new()))
+    })
+}
+
+/// The words of the verb that were typed.
+fn positional(typed: &ArgMatches) -> Vec<String> {
+    let mut verb = typed;
+    while let Some((_, below)) = verb.subcommand() {
+        verb = below;
+    }
+    let all = |id: &str| verb.try_get_many::<String>(id).ok().flatten();
+    ["words", "names", "nodes"].iter().find_map(|id| all(id)).into_iter().flatten().cloned().collect()
+}
+
+async fn ask(kube: &Kube, meaning: Meaning, typed: &[String], current: &str) -> Result<Vec<String>, Error> {
+    let config = || kube.config();
+    match meaning {
+        Meaning::Context => Ok(config()?.contexts.into_iter().map(|one| one.name).collect()),
+        Meaning::Cluster => Ok(config()?.clusters.into_iter().map(|one| one.name).collect()),
+        Meaning::User => Ok(config()?.users.into_iter().map(|one| one.name).collect()),
+        Meaning::Type if typed.is_empty() => Ok(types(kube.discovery().await?)),
+        Meaning::Type => Ok(Vec::new()),
+        Meaning::Of(plural) => {
+            let resource = kube.discovery().await?.find(plural)?;
+            Ok(without(names(kube, &resource).await?, typed))
+        }
+        Meaning::Container => containers(kube, typed).await,
+        Meaning::Pod if typed.len() == 1 => containers(kube, typed).await,
+        Meaning::Pod | Meaning::OnlyPod if !typed.is_empty() => Ok(Vec::new()),
+        Meaning::Objects | Meaning::Pod | Meaning::OnlyPod => {
+            let discovery = kube.discovery().await?;
+            if let Some((kind, _)) = current.split_once('/') {
+                let found = names(kube, &*discovery.find(kind)?).await?;
+                return Ok(without(found.into_iter().map(|name| format!("{kind}/{name}")).collect(), typed));
+            }
+            match typed.first() {
+                None if meaning != Meaning::Objects => names(kube, &*discovery.find("pods")?).await,
+                None => Ok(types(discovery)),
+                Some(first) if first.contains('/') => Ok(Vec::new()),
+                Some(kind) => Ok(without(names(kube, &*discovery.find(kind)?).await?, typed)),
+            }
+        }
+    }
+}
+
+/// What is not on the command line yet.
+fn without(words: Vec<String>, typed: &[String]) -> Vec<String> {
+    words.into_iter().filter(|word| !typed.contains(word)).collect()
+}
+
+/// Each type by its shortest clear name: `deployments`, but `pods.metrics.k8s.io`.
+fn types(discovery: &Discovery) -> Vec<String> {
+    let mut types: Vec<String> = discovery
+        .preferred()
+        .filter(|one| one.can("get"))
+        .map(|one| match discovery.find(&one.plural) {
+            Ok(found) if found.group == one.group => one.plural.clone(),
+            _ => one.qualified(),
+        })
+        .collect();
+    types.sort();
+    types
+}
+
+async fn names(kube: &Kube, resource: &Resource) -> Result<Vec<String>, Error> {
+    let namespace = if resource.namespaced { kube.namespace()? } else { String::new() };
+    let request = pb::ListRequest {
+        target: Some(resource.target(&namespace, "")),
+        form: pb::Form::Metadata.into(),
+        ..Default::default()
+    };
+    let mut pages = kube.client().await?.objects().list(request).await?.into_inner();
+    let mut names = Vec::new();
+    while let Some(page) = pages.message().await? {
+        for item in &page.items {
+            let item: serde_json::Value = api::nesting::decode(item)?;
+            names.extend(item["metadata"]["name"].as_str().map(str::to_owned));
+        }
+    }
+    Ok(names)
+}
+
+/// The containers of the pod that the first word names.
+async fn containers(kube: &Kube, typed: &[String]) -> Result<Vec<String>, Error> {
+    let Some(word) = typed.first() else { return Ok(Vec::new()) };
+    let word = if word.contains('/') { word.clone() } else { format!("pods/{word}") };
+    let Some(wanted) = parse_args(kube.discovery().await?, &[word])?.pop() else { return Ok(Vec::new()) };
+    let target = wanted.resource.target(&kube.namespace()?, &wanted.name.unwrap_or_default());
+    let object = kube.get(target).await?;
+    let template = object.at(&["spec", "template", "spec"]).or_else(|| object.at(&["spec"]));
+    let lists = ["containers", "initContainers", "ephemeralContainers"];
+    let all = lists.iter().filter_map(|list| template?[list].as_array()).flatten();
+    Ok(all.filter_map(|one| one["name"].as_str()).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connection::discovery::tests::sample;
+
+    #[test]
+    fn words_have_meanings() {
+        let of = |verb: &str, id: &str| meaning(&verb.split(' ').map(str::to_owned).collect::<Vec<_>>(), id);
+        assert_eq!(of("get", "words"), Some(Meaning::Objects));
+        assert_eq!(of("rollout status", "words"), Some(Meaning::Objects));
+        assert_eq!(of("logs", "words"), Some(Meaning::Pod));
+        assert_eq!(of("exec", "words"), Some(Meaning::OnlyPod), "a command follows");
+        assert_eq!(of("drain", "nodes"), Some(Meaning::Of("nodes")));
+        assert_eq!(of("create deployment", "name"), None, "it is new");
+        assert_eq!(of("run", "words"), None, "a command");
+    }
+
+    #[test]
+    fn every_argument_keeps_its_place() {
+        command(&[], "").debug_assert();
+    }
+
+    #[test]
+    fn types_by_their_shortest_name() {
+        let types = types(&sample());
+        assert!(types.contains(&"deployments".to_owned()) && types.is_sorted(), "{types:?}");
+    }
+
+    #[test]
+    fn what_was_typed_says_where_to_look() {
+        let before = ["kubectl", "-n", "web", "get", "pods", "a", "--context"].map(str::to_owned);
+        let typed = crate::command().ignore_errors(true).try_get_matches_from(before).expect("matches");
+        assert_eq!(positional(&typed), ["pods", "a"]);
+        assert_eq!(Kube::from_flags(&typed).explicit_namespace(), Some("web"));
+    }
+
+    #[test]
+    fn contexts_come_from_the_kubeconfig() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let file = dir.path().join("config");
+        std::fs::write(&file, "contexts: [{name: first, context: {}}, {name: second, context: {}}]")
+            .expect("write");
+        let before = ["kubectl", "--kubeconfig", &file.display().to_string()].map(str::to_owned);
+        let found = find(Meaning::Context, &before, "f").expect("found");
+        assert_eq!(found, ["first", "second"]);
+        let missing = ["kubectl", "--kubeconfig", "/nowhere"].map(str::to_owned);
+        assert!(find(Meaning::Context, &missing, "").is_err());
+    }
+}

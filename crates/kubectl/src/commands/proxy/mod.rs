@@ -1,0 +1,246 @@
+//! `proxy`: the API server on a local port, as the kubeconfig's user.
+
+mod calls;
+mod files;
+mod filter;
+
+use std::convert::Infallible;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use http::header::UPGRADE;
+use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, UnixListener};
+
+use super::Verb;
+use crate::clock::parse_duration;
+use crate::error::Error;
+use crate::kube::Kube;
+use crate::printers;
+use crate::raw::{Body, Rest};
+use files::say;
+use filter::{Filter, Patterns};
+
+/// What is accepted where the command line does not say it.
+const HOSTS: &str = r"^localhost$,^127\.0\.0\.1$,^\[::1\]$";
+const PATHS: &str = "^.*";
+const REJECTED: &str = "^/api/.*/pods/.*/exec,^/api/.*/pods/.*/attach";
+const METHODS: &str = "^$";
+const PORT: u16 = 8001;
+
+#[derive(Args)]
+pub(crate) struct Proxy {
+    /// The port to serve on; 0 for any that is free
+    #[arg(short = 'p', long, default_value_t = PORT)]
+    port: u16,
+    /// The address to serve on
+    #[arg(long, default_value = "127.0.0.1")]
+    address: String,
+    /// A Unix socket to serve on
+    #[arg(short = 'u', long)]
+    unix_socket: Option<PathBuf>,
+    /// Where the API is
+    #[arg(long, default_value = "/")]
+    api_prefix: String,
+    /// A folder with files to serve too
+    #[arg(short = 'w', long)]
+    www: Option<PathBuf>,
+    /// Where the files are
+    #[arg(short = 'P', long, default_value = "/static/")]
+    www_prefix: String,
+    /// Hosts that requests may name, as regular expressions
+    #[arg(long, default_value = HOSTS)]
+    accept_hosts: String,
+    /// Paths that may be asked for, as regular expressions
+    #[arg(long, default_value = PATHS)]
+    accept_paths: String,
+    /// Paths that may not be asked for, as regular expressions
+    #[arg(long, default_value = REJECTED)]
+    reject_paths: String,
+    /// Methods that may not be used, as regular expressions
+    #[arg(long, default_value = METHODS)]
+    reject_methods: String,
+    /// Put the path of the server's address before each request's
+    #[arg(long)]
+    append_server_path: bool,
+    /// Take all requests: other web pages could then act as you
+    #[arg(long)]
+    disable_filter: bool,
+    /// How long a silent connection to the server is let be before it is probed; 0 for no probes
+    #[arg(long, default_value = "0s")]
+    keepalive: String,
+}
+
+/// What each connection needs.
+struct Gate {
+    rest: Rest,
+    /// For gRPC.
+    channel: tonic::transport::Channel,
+    filter: Option<Filter>,
+    api_prefix: String,
+    files: Option<(String, PathBuf)>,
+    append_server_path: bool,
+}
+
+impl Verb for Proxy {
+    async fn run(self, kube: &Kube) -> Result<(), Error> {
+        if self.port != PORT && self.unix_socket.is_some() {
+            return Err(Error::message("cannot set --unix-socket and --port at the same time"));
+        }
+        let gate = Arc::new(self.gate(kube)?);
+        let Some(path) = &self.unix_socket else {
+            let address = format!("{}:{}", self.address, self.port);
+            let failed = |error| Error::message(format!("listen tcp {address}: bind: {error}"));
+            let listener = TcpListener::bind(&address).await.map_err(failed)?;
+            printers::line(format!("Starting to serve on {}", listener.local_addr()?))?;
+            loop {
+                let (stream, _) = listener.accept().await?;
+                client::spawn_task(serve(gate.clone(), stream));
+            }
+        };
+        if std::fs::symlink_metadata(path).is_ok_and(|about| about.file_type().is_socket()) {
+            std::fs::remove_file(path)?;
+        }
+        // Whoever can open the socket acts as the kubeconfig's user.
+        let before = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
+        let listener = UnixListener::bind(path);
+        nix::sys::stat::umask(before);
+        let listener = listener
+            .map_err(|error| Error::message(format!("listen unix {}: bind: {error}", path.display())))?;
+        printers::line(format!("Starting to serve on {}", path.display()))?;
+        loop {
+            let (stream, _) = listener.accept().await?;
+            client::spawn_task(serve(gate.clone(), stream));
+        }
+    }
+}
+
+fn boxed(body: Incoming) -> Body {
+    body.map_err(Into::into).boxed_unsync()
+}
+
+/// A prefix with a slash at its end.
+fn prefix(text: &str) -> String {
+    if text.ends_with('/') { text.to_owned() } else { format!("{text}/") }
+}
+
+impl Proxy {
+    fn gate(&self, kube: &Kube) -> Result<Gate, Error> {
+        let session = kube.signed_session()?;
+        let rest = Rest::new(&session, parse_duration(&self.keepalive)?)?;
+        let channel = session
+            .channel()
+            .map_err(|error| Error::message(format!("server address {:?}: {error}", session.server)))?;
+        if !self.append_server_path && !rest.folder.is_empty() {
+            eprintln!(
+                "Your kube context contains a server path {}, use --append-server-path to automatically append the path \
+                 to each request",
+                rest.folder
+            );
+        }
+        if self.disable_filter && self.unix_socket.is_none() {
+            eprintln!(
+                "Request filter disabled, your proxy is vulnerable to XSRF attacks, please be cautious"
+            );
+        }
+        if let Some(folder) = self.www.as_deref().filter(|folder| !folder.is_dir()) {
+            eprintln!("Static file directory {} is not a directory", folder.display());
+        }
+        let patterns = Patterns {
+            accepted_paths: &self.accept_paths,
+            rejected_paths: &self.reject_paths,
+            accepted_hosts: &self.accept_hosts,
+            rejected_methods: &self.reject_methods,
+        };
+        Ok(Gate {
+            rest,
+            channel,
+            filter: if self.disable_filter { None } else { Some(Filter::new(&patterns)?) },
+            api_prefix: prefix(&self.api_prefix),
+            files: self.www.clone().map(|folder| (prefix(&self.www_prefix), folder)),
+            append_server_path: self.append_server_path,
+        })
+    }
+}
+
+/// Answers all requests of one connection.
+async fn serve(gate: Arc<Gate>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+    let service = service_fn(move |request| {
+        let gate = gate.clone();
+        async move { Ok::<_, Infallible>(gate.answer(request).await) }
+    });
+    let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
+    // A client that hangs up is no news.
+    builder.serve_connection_with_upgrades(TokioIo::new(stream), service).await.ok();
+}
+
+/// The host that a request names: HTTP/2 has it in the address.
+fn host<B>(request: &Request<B>) -> &str {
+    let header = request.headers().get("host").and_then(|host| host.to_str().ok());
+    header.or_else(|| request.uri().authority().map(|host| host.as_str())).unwrap_or_default()
+}
+
+impl Gate {
+    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+        if calls::is_call(&request) {
+            return self.call(request).await;
+        }
+        let path = request.uri().path().to_owned();
+        let files = self.files.as_ref().filter(|(prefix, _)| path.starts_with(prefix.as_str()));
+        if let Some((prefix, folder)) = files.filter(|(prefix, _)| prefix.len() > self.api_prefix.len()) {
+            return files::serve(folder, &path[prefix.len()..]);
+        }
+        if !path.starts_with(&self.api_prefix) {
+            return say(StatusCode::NOT_FOUND, "404 page not found");
+        }
+        let path = if self.api_prefix.starts_with("/api") {
+            path.as_str()
+        } else {
+            &path[self.api_prefix.len() - 1..]
+        };
+        let accepts = |filter: &Filter| filter.accepts(request.method().as_str(), path, host(&request));
+        if !self.filter.as_ref().is_none_or(accepts) {
+            return say(StatusCode::FORBIDDEN, "Forbidden");
+        }
+        let folder = if self.append_server_path { self.rest.folder.as_str() } else { "" };
+        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let target = format!("{folder}{path}{query}");
+        match self.pass(&target, request).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                let text = error.to_string();
+                say(StatusCode::INTERNAL_SERVER_ERROR, text.trim_start_matches("error: "))
+            }
+        }
+    }
+
+    /// Sends a request on. Where both sides agree to speak something else, they are connected.
+    async fn pass(&self, target: &str, mut request: Request<Incoming>) -> Result<Response<Body>, Error> {
+        let asks_for_more = request.headers().contains_key(UPGRADE);
+        let below = asks_for_more.then(|| hyper::upgrade::on(&mut request));
+        if !asks_for_more {
+            for name in ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding"] {
+                request.headers_mut().remove(name);
+            }
+        }
+        let mut answer = self.rest.send(target, request.map(boxed)).await?;
+        if let Some(below) = below.filter(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS) {
+            let above = hyper::upgrade::on(&mut answer);
+            client::spawn_task(async move {
+                if let (Ok(below), Ok(above)) = tokio::join!(below, above) {
+                    let (mut below, mut above) = (TokioIo::new(below), TokioIo::new(above));
+                    // It ends when one side hangs up, which is no failure.
+                    tokio::io::copy_bidirectional(&mut below, &mut above).await.ok();
+                }
+            });
+        }
+        Ok(answer.map(boxed))
+    }
+}

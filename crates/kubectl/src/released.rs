@@ -1,0 +1,5 @@
+//! Public paths of release 0.1.0, kept for programs written against it. Do not use them here.
+
+#![allow(missing_docs, reason = "documented at their current paths")]
+
+pub use crate::commands as verbs;
