@@ -5,23 +5,26 @@
 //! reading in [`object`] for what travels through the system, then [`schema`]
 //! for what is known about its shape.
 
+pub mod duration;
 pub mod field;
 pub mod json;
 pub mod jsonpath;
 pub mod managed;
+pub mod names;
 pub mod nesting;
 pub mod object;
 pub mod patch;
+pub mod pod_resources;
 pub mod protobuf;
 pub mod quantity;
 pub mod quota;
+pub mod regexp;
 pub mod schedule;
 pub mod schema;
 pub mod selector;
 pub mod status;
 pub mod text;
 pub mod time;
-pub mod yaml;
 
 pub use field::{ErrorList, FieldError, Path};
 pub use k8s_openapi as openapi;
@@ -33,3 +36,6 @@ pub use object::{Object, ObjectKey, OwnerReference};
 pub use quantity::Quantity;
 pub use selector::{FieldSelector, LabelSelector};
 pub use status::{Reason, Status};
+pub use yaml;
+
+mod released;

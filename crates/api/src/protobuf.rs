@@ -325,7 +325,7 @@ impl<'s> Decoder<'s> {
             (Shape::IntOrString, Wire::Bytes(bytes)) => int_or_string(bytes)?,
             (Shape::Time, Wire::Bytes(bytes)) => timestamp(bytes, time::format)?,
             (Shape::MicroTime, Wire::Bytes(bytes)) => timestamp(bytes, time::format_micro)?,
-            (Shape::Duration, Wire::Bytes(bytes)) => go_duration(numbers(bytes)?.0).into(),
+            (Shape::Duration, Wire::Bytes(bytes)) => crate::duration::format_nanos(numbers(bytes)?.0).into(),
             (Shape::Any | Shape::Fields, Wire::Bytes(bytes)) => match raw_field(bytes)? {
                 Some([]) => Value::Null,
                 Some(raw) => serde_json::from_slice(raw).map_err(|_| unsupported())?,
@@ -419,24 +419,6 @@ fn timestamp(bytes: &[u8], format: fn(Timestamp) -> String) -> Result<Value, Pro
     Ok(format(time).into())
 }
 
-/// A duration as Go prints it: `1h2m3.5s`.
-fn go_duration(nanos: i64) -> String {
-    let sign = if nanos < 0 { "-" } else { "" };
-    let total = nanos.unsigned_abs();
-    let (seconds, fraction) = (total / 1_000_000_000, total % 1_000_000_000);
-    let (hours, minutes, rest) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let fraction = if fraction == 0 {
-        String::new()
-    } else {
-        format!(".{fraction:09}").trim_end_matches('0').to_owned()
-    };
-    match (hours, minutes) {
-        (0, 0) => format!("{sign}{rest}{fraction}s"),
-        (0, _) => format!("{sign}{minutes}m{rest}{fraction}s"),
-        _ => format!("{sign}{hours}h{minutes}m{rest}{fraction}s"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -451,19 +433,6 @@ mod tests {
             b"k8s\0\x12\x05a",
         ] {
             assert!(open(bytes).is_err(), "{bytes:?}");
-        }
-    }
-
-    #[test]
-    fn durations() {
-        for (nanos, text) in [
-            (0, "0s"),
-            (90_000_000_000, "1m30s"),
-            (1_500_000_000, "1.5s"),
-            (3_600_000_000_000, "1h0m0s"),
-            (-1_000_000_000, "-1s"),
-        ] {
-            assert_eq!(go_duration(nanos), text);
         }
     }
 

@@ -1,6 +1,5 @@
-//! What objects use of a namespace's quotas, and which quotas they fall under:
-//! the arithmetic that the API server, which charges, and the controller, which
-//! recounts, must do alike (upstream: `pkg/quota/v1/evaluator/core`).
+//! ResourceQuota usage and scopes, shared by quota admission and the quota controller (upstream:
+//! `pkg/quota/v1/evaluator/core`).
 
 mod devices;
 mod scopes;
@@ -13,10 +12,10 @@ use serde_json::{Map, Value};
 pub use devices::{as_resources, paid_by_pod, pod_of};
 pub use scopes::covers;
 
+use crate::json::Fields as _;
+use crate::pod_resources::{PodResources, is_extended, raise};
+pub use crate::pod_resources::{ResourceList as Amounts, add, list_from_json as amounts};
 use crate::{Object, Quantity};
-
-/// Amounts by the name of the resource.
-pub type Amounts = BTreeMap<String, Quantity>;
 
 const BY_CLASS: &str = ".storageclass.storage.k8s.io/";
 /// What every container has to say where a quota limits it.
@@ -24,13 +23,6 @@ const EXPLICIT: [&str; 6] =
     ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
 /// Resources that are counted under a name of their own too, beside `count/...`.
 const NAMED: [&str; 5] = ["configmaps", "secrets", "replicationcontrollers", "resourcequotas", "services"];
-
-/// Reads a JSON map of quantities; what is none is left out.
-#[must_use]
-pub fn amounts(value: &Value) -> Amounts {
-    let read = |(name, amount): (&String, &Value)| Some((name.clone(), amount.as_str()?.parse().ok()?));
-    value.as_object().into_iter().flatten().filter_map(read).collect()
-}
 
 /// The JSON map of amounts.
 #[must_use]
@@ -46,67 +38,15 @@ pub fn to_text(amounts: &Amounts) -> String {
     pairs.join(",")
 }
 
-/// Adds to a total.
-pub fn add(total: &mut Amounts, more: &Amounts) {
-    for (name, amount) in more {
-        let sum = total.get(name).map_or(*amount, |before| *before + *amount);
-        total.insert(name.clone(), sum);
-    }
-}
-
-fn raise(least: &mut Amounts, to: &Amounts) {
-    for (name, amount) in to {
-        let most = least.get(name).map_or(*amount, |before| (*before).max(*amount));
-        least.insert(name.clone(), most);
-    }
-}
-
 fn list<'a>(object: &'a Object, path: &[&str]) -> &'a [Value] {
     object.at(path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// The requests and the limits of a whole pod, by its spec.
+/// The effective requests and limits of a Pod, without its overhead.
 #[must_use]
 pub fn pod_resources(pod: &Object) -> (Amounts, Amounts) {
-    (pod_total(pod, "requests"), pod_total(pod, "limits"))
-}
-
-/// Containers and sidecars together, or what an init container needs beside the
-/// sidecars before it, if that is more; what the pod says as a whole counts instead.
-fn pod_total(pod: &Object, part: &str) -> Amounts {
-    let mut total = Amounts::new();
-    for container in list(pod, &["spec", "containers"]) {
-        add(&mut total, &amounts(&container["resources"][part]));
-    }
-    let (mut sidecars, mut starting) = (Amounts::new(), Amounts::new());
-    for container in list(pod, &["spec", "initContainers"]) {
-        let mut needed = amounts(&container["resources"][part]);
-        if container["restartPolicy"] == "Always" {
-            add(&mut total, &needed);
-            add(&mut sidecars, &needed);
-            raise(&mut starting, &sidecars);
-        } else {
-            add(&mut needed, &sidecars);
-            raise(&mut starting, &needed);
-        }
-    }
-    raise(&mut total, &starting);
-    let whole = amounts(pod.at(&["spec", "resources", part]).unwrap_or(&Value::Null));
-    let counts = |name: &str| matches!(name, "cpu" | "memory") || name.starts_with("hugepages-");
-    total.extend(whole.into_iter().filter(|(name, _)| counts(name)));
-    total
-}
-
-/// The requests and limits with what running the pod costs, which limits only
-/// contain where there are any.
-fn with_overhead(pod: &Object) -> (Amounts, Amounts) {
-    let (mut requests, mut limits) = pod_resources(pod);
-    let overhead = amounts(pod.at(&["spec", "overhead"]).unwrap_or(&Value::Null));
-    add(&mut requests, &overhead);
-    for (name, limit) in limits.iter_mut().filter(|(_, limit)| !limit.is_zero()) {
-        *limit += overhead.get(name).copied().unwrap_or_default();
-    }
-    (requests, limits)
+    let resources = PodResources { overhead: Amounts::new(), ..PodResources::from_json(pod.field("spec")) };
+    (resources.requests(), resources.limits())
 }
 
 /// The name under which a resource's objects are counted.
@@ -129,9 +69,9 @@ pub fn usage(group: &str, resource: &str, object: &Object, now: Timestamp) -> Am
     used.extend(named_count(group, resource).map(|name| (name.to_owned(), one)));
     match (group, resource) {
         ("", "pods") if is_charged(object, now) => {
-            let (requests, limits) = with_overhead(object);
+            let resources = PodResources::from_json(object.field("spec"));
             used.insert("pods".to_owned(), one);
-            used.extend(compute(&requests, &limits));
+            used.extend(compute(&resources.requests(), &resources.limits()));
         }
         ("", "services") => used.extend(service(object)),
         ("", "persistentvolumeclaims") => used.extend(claim(object)),
@@ -156,10 +96,6 @@ fn is_charged(pod: &Object, now: Timestamp) -> bool {
         }
         _ => true,
     }
-}
-
-fn is_extended(name: &str) -> bool {
-    name.contains('/') && !name.contains("kubernetes.io/") && !name.starts_with("requests.")
 }
 
 fn compute(requests: &Amounts, limits: &Amounts) -> Amounts {

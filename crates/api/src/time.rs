@@ -57,31 +57,6 @@ pub fn has_negative_year(text: &str) -> bool {
     })
 }
 
-/// Reads a duration as Go writes it: `300ms`, `10s`, `1h30m`, or `0`. Nothing if it is none, if
-/// it is negative, or if it has units below a millisecond.
-#[must_use]
-pub fn parse_duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let (mut rest, mut total) = (text, Duration::ZERO);
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let seconds = match unit {
-            "ms" => 0.001,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * seconds).ok()?;
-        total = total.checked_add(part)?;
-        rest = after;
-    }
-    (!text.is_empty()).then_some(total)
-}
-
 /// An age as kubectl shows it: `5s`, `3m20s`, `2h`, `4d3h`, `1y20d`, following
 /// `k8s.io/apimachinery/pkg/util/duration.HumanDuration`. Negative ages up to
 /// two seconds are `0s`, older ones `<invalid>`.
@@ -107,6 +82,9 @@ pub fn human_duration(seconds: i64) -> String {
         _ => format!("{}y", seconds / DAY / 365),
     }
 }
+
+#[doc(hidden)]
+pub use crate::released::in_time::*;
 
 #[cfg(test)]
 mod tests {

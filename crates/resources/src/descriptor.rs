@@ -150,3 +150,10 @@ impl std::fmt::Debug for Descriptor {
         write!(f, "{}/{}", self.api_version(), self.resource)
     }
 }
+
+/// The CEL type of a kind's objects.
+#[must_use]
+pub fn cel_type(kind: &Descriptor) -> cel::Type {
+    let (schema, root) = &**kind.shape;
+    cel::type_of_struct(schema, *root)
+}

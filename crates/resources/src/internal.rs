@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::fields::Fields;
+use api::json::Fields;
 
 /// What a field holds, and so what stands for nothing.
 #[derive(Clone, Copy)]

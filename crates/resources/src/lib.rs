@@ -10,7 +10,6 @@
 //! reading in [`descriptor`], then [`strategy`], then any file in `kinds/`.
 
 pub mod catalogue;
-pub mod cel;
 pub mod custom;
 mod descriptions;
 pub mod descriptor;
@@ -19,7 +18,6 @@ pub mod flow_control;
 mod internal;
 pub mod kinds;
 pub mod metadata;
-pub mod names;
 pub mod openapi;
 pub mod ratcheting;
 mod report;
@@ -30,3 +28,8 @@ pub use catalogue::Catalogue;
 pub use descriptor::{Column, Descriptor, Subresource};
 pub use strategy::{Part, Strategy};
 pub use tables::{package, schema};
+
+mod released;
+
+#[doc(hidden)]
+pub use released::*;

@@ -6,8 +6,10 @@ use api::{ErrorList, FieldError, Object, Path};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::fields::{Fields, same};
-use crate::{Descriptor, Part, names};
+use crate::fields::same;
+use crate::{Descriptor, Part};
+use api::json::Fields;
+use api::names;
 
 /// The message for a field that may not change.
 pub const IMMUTABLE: &str = "field is immutable";

@@ -3,7 +3,8 @@
 
 use api::{ErrorList, FieldError, Object};
 
-use crate::{Part, Strategy, names};
+use crate::{Part, Strategy};
+use api::names;
 
 /// The errors of an update, without those about addresses that `old` already has.
 #[must_use]

@@ -3,7 +3,7 @@
 use api::{ErrorList, FieldError, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
+use api::json::Fields;
 
 /// Adds errors to a list.
 pub(crate) trait Report {
@@ -95,7 +95,7 @@ pub(crate) trait Report {
 
     /// A number that must be one of a port.
     fn port(&mut self, path: &Path<'_>, number: i64) {
-        for message in crate::names::port_number(number) {
+        for message in api::names::port_number(number) {
             self.invalid(path, number, message);
         }
     }

@@ -5,7 +5,7 @@ use api::{ErrorList, Object};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use crate::names;
+use api::names;
 
 /// The part of an object that a request writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 
 use api::schema::conform;
 use api::{FieldSelector, LabelSelector, Object, protobuf, yaml};
+use cel::{Program, Type};
 use proptest::prelude::*;
-use resources::cel::{Program, Type};
 use serde_json::{Value, json};
 
 /// A change to some bytes.

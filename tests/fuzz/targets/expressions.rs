@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use resources::cel::{Budget, Error, Program, Type, Value, Variables};
+use cel::{Budget, Error, Program, Type, Value, Variables};
 use serde_json::json;
 
 struct Itself(Value);

@@ -131,6 +131,8 @@ impl<'s> Walk<'s> {
             }
             (Shape::Bytes, Value::String(text)) => {
                 use base64::Engine as _;
+                // Go's decoder skips line breaks, which the `base64` command writes by default.
+                text.retain(|character| !matches!(character, '\r' | '\n'));
                 match base64::engine::general_purpose::STANDARD.decode(text.as_bytes()) {
                     Ok(_) => Ok(()),
                     Err(error) => Err(TypeMismatch(illegal_base64(text, &error))),

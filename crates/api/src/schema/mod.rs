@@ -6,6 +6,8 @@
 //! patching, encoding and documentation all read the same value.
 
 mod conform;
+pub mod format;
+pub mod structural;
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -4,8 +4,8 @@ use api::jsonpath::Template;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::{Column, metadata};
+use api::json::Fields;
 
 /// A column and where its cells come from.
 pub(super) struct Printed {

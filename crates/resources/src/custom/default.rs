@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::structural::Structural;
+use api::schema::structural::Structural;
 
 /// Fills in defaults, and drops nulls where the schema takes none.
 pub(super) fn fill(map: &mut Map<String, Value>, of: &Structural) {

@@ -1,20 +1,17 @@
 //! Custom resources: from a definition to the same descriptors that built-in
 //! kinds have, so that they take the same path.
 //!
-//! Start reading in [`descriptors`], then [`structural`] for what a schema is.
+//! Start reading in [`descriptors`], then [`api::schema::structural`] for what a schema is.
 
 mod columns;
 mod default;
-mod format;
 mod ownership;
 mod paths;
 mod prune;
 mod rules;
 mod strategy;
-pub(crate) mod structural;
 mod validate;
 
-pub(crate) use format::{fits as has_format, is_known as is_format};
 pub(crate) use paths::{FieldPath, can_be_selected, field_path};
 pub(crate) use rules::{Measured, measure as measure_rules};
 
@@ -26,10 +23,10 @@ use api::jsonpath::Template;
 use serde_json::Value;
 
 use crate::descriptor::ScalePaths;
-use crate::fields::Fields;
 use crate::{Descriptor, Subresource};
+use api::json::Fields;
+use api::schema::structural::Structural;
 use strategy::{Compiled, Custom, Read, Selectable};
-use structural::Structural;
 
 /// What clients may do to custom resources.
 const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::schema::{Field, ListType, MapType, Schema, Shape, StructId};
 
-use super::structural::{JsonType, Structural};
+use api::schema::structural::{JsonType, Structural};
 
 /// The schema of a kind, and the struct of its objects.
 pub(super) fn schema(name: &str, of: &Structural) -> (Arc<Schema>, StructId) {

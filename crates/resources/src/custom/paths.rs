@@ -1,6 +1,6 @@
 //! Paths in a definition that lead through its schema, such as `.spec.parts['a.b']`.
 
-use super::structural::{JsonType, Structural};
+use api::schema::structural::{JsonType, Structural};
 
 /// Where a path leads.
 #[derive(Debug)]

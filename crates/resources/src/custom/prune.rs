@@ -3,8 +3,8 @@
 use api::schema::{TypeMismatch, conform};
 use serde_json::{Map, Value};
 
-use super::structural::Structural;
 use crate::tables;
+use api::schema::structural::Structural;
 
 /// What was found on the way.
 #[derive(Debug, Default)]

@@ -13,10 +13,11 @@ use api::{ErrorList, FieldError, Object, Path};
 use serde_json::{Value, json};
 
 use super::paths::field_path;
-use super::structural::Structural;
-use crate::cel::{self, Bounds, Budget, Error, Extent, Program, Type};
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
+use api::json::Fields;
+use api::schema::structural::Structural;
+use cel::{Bounds, Budget, Error, Extent, Program, Type};
 
 /// The longest message that an expression may make.
 const MAX_MESSAGE: usize = 5 * 1024;
@@ -324,7 +325,7 @@ impl Walk {
 
     /// An error of an evaluation, not of the value.
     fn trouble(&mut self, here: &Here<'_>, why: String) {
-        let kind = here.schema.kind.map_or("", super::structural::JsonType::name);
+        let kind = here.schema.kind.map_or("", api::schema::structural::JsonType::name);
         self.report(&here.at, |path| FieldError::invalid(path, kind, why.clone()));
     }
 

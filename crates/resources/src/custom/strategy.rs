@@ -12,10 +12,10 @@ use serde_json::{Map, Value};
 use super::columns::Printed;
 use super::prune::{self, Pruned};
 use super::rules::Checks;
-use super::structural::Structural;
 use super::{default, rules, validate};
 use crate::fields::same;
 use crate::{Part, Strategy, metadata};
+use api::schema::structural::Structural;
 
 /// One version of a custom resource.
 pub(super) struct Custom {

@@ -6,9 +6,9 @@ use api::schema::ListType;
 use api::{ErrorList, FieldError, Path};
 use serde_json::{Map, Value};
 
-use super::format;
-use super::structural::{JsonType, Structural};
 use crate::report::Report;
+use api::schema::format;
+use api::schema::structural::{JsonType, Structural};
 
 /// Where a value is, as a schema may name it: any depth, made as it goes.
 #[derive(Clone)]
@@ -212,7 +212,7 @@ fn string(text: &str, value: &Value, of: &Structural, at: &At, errors: &mut Erro
 
 fn number(value: &Value, of: &Structural, at: &At, errors: &mut ErrorList) {
     let Some(number) = value.as_f64() else { return };
-    let bound = |limit: &super::structural::Limit| limit.value.as_f64().unwrap_or_default();
+    let bound = |limit: &api::schema::structural::Limit| limit.value.as_f64().unwrap_or_default();
     if let Some(limit) = &of.rules.maximum {
         let breaks = if limit.is_exclusive { number >= bound(limit) } else { number > bound(limit) };
         if breaks {

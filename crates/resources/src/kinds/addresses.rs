@@ -3,9 +3,10 @@
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 /// Rules for an address (`ValidateIPAddress`).
 pub(super) fn ip_address(object: &Object) -> ErrorList {

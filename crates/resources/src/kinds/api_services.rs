@@ -5,9 +5,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
-use crate::fields::Fields;
+use crate::Part;
 use crate::report::Report;
-use crate::{Part, names};
+use api::json::Fields;
+use api::names;
 
 /// Rules for a service by itself (`ValidateAPIService`).
 pub(super) fn service(object: &Object) -> ErrorList {

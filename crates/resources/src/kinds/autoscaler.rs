@@ -7,8 +7,9 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::{cells, defaults, scaling};
-use crate::fields::{Fields, object_in};
+use crate::fields::object_in;
 use crate::{Part, Strategy, metadata, tables};
+use api::json::Fields;
 
 /// The behaviour of `autoscaling/v2`.
 pub(super) struct Autoscaler(pub(super) StructId);

@@ -8,8 +8,8 @@ use api::Object;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::metadata::{age, since};
+use api::json::Fields;
 
 /// A function that fills a row.
 pub(crate) type Cells = fn(&Object, Timestamp) -> Vec<Value>;

@@ -5,9 +5,11 @@ use serde_json::Value;
 
 use super::pod::resources::{quantity, value};
 use super::pod::scheduling;
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 const MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 const FROZEN: &str = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";

@@ -7,10 +7,12 @@ use serde_json::Value;
 
 use super::pod::{resources, scheduling};
 use super::storage;
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::internal::{self, Field, Holds};
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 fn unchanged(field: &str, new: &Object, old: &Object, errors: &mut ErrorList) {
     metadata::immutable(new.field(field), old.field(field), &Path::new(field), errors);

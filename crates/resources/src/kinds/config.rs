@@ -6,9 +6,11 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::advice;
-use crate::fields::{Fields, default_text, objects_in, same};
+use crate::fields::{default_text, objects_in, same};
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 /// The largest config map or secret, in bytes.
 const MAX_SIZE: usize = 1024 * 1024;

@@ -4,7 +4,8 @@ use api::Object;
 use serde_json::{Map, Value, json};
 
 use super::{pod, volume_sources};
-use crate::fields::{Fields, default_text, default_to, object_at, object_in, objects_in};
+use crate::fields::{default_text, default_to, object_at, object_in, objects_in};
+use api::json::Fields;
 
 type Json = Map<String, Value>;
 

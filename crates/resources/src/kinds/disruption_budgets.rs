@@ -6,8 +6,8 @@ use serde_json::Value;
 use super::pod::scheduling::label_selector;
 use super::workload::{at_most_all, int_or_percent, shown_selector};
 use crate::Part;
-use crate::fields::Fields;
 use crate::report::Report;
+use api::json::Fields;
 
 const COUNTERS: [&str; 4] = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"];
 

@@ -8,9 +8,11 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{advice, cells};
-use crate::fields::{Fields, default_text, default_to, objects_in};
+use crate::fields::{default_text, default_to, objects_in};
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 

@@ -6,10 +6,11 @@ use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::metadata::since;
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 /// The behaviour of the core group's events.
 pub(super) struct CoreEvent;

@@ -4,10 +4,11 @@
 use api::{ErrorList, FieldError, Object, Path};
 use serde_json::{Value, json};
 
-use crate::fields::{Fields, default_number, default_to, object_at, object_in};
+use crate::fields::{default_number, default_to, object_at, object_in};
 use crate::flow_control::{CATCH_ALL, EXEMPT, mandatory_level, mandatory_schema};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const VERBS: [&str; 9] =
     ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];

@@ -9,7 +9,8 @@ use super::advice::{self, Advice};
 use super::cells::{self, Cells};
 use super::rules::{self, Changed, Rules};
 use super::{api_services, claims, defaults, persistent_volumes};
-use crate::{Part, Strategy, metadata, names, tables};
+use crate::{Part, Strategy, metadata, tables};
+use api::names;
 
 /// Prepares an object for the store.
 type Prepare = fn(&mut Object, Option<&Object>);

@@ -3,9 +3,10 @@
 use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 const CLASS: &str = "kubernetes.io/ingress.class";
 const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];

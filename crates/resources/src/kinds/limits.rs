@@ -7,9 +7,10 @@ use api::{ErrorList, Object, Path, Quantity};
 use serde_json::Value;
 
 use super::pod::resources::{self, quantity};
-use crate::fields::Fields;
+use crate::Part;
 use crate::report::Report;
-use crate::{Part, names};
+use api::json::Fields;
+use api::names;
 
 const STANDARD_QUOTA: [&str; 19] = [
     "cpu",

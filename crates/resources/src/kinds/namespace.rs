@@ -4,9 +4,11 @@ use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::fields::{Fields, default_text, object_at};
+use crate::fields::{default_text, object_at};
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 /// The behaviour of namespaces.
 pub(super) struct Namespace;

@@ -5,9 +5,9 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::pod::scheduling::label_selector;
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const TYPES: [&str; 2] = ["Ingress", "Egress"];
 

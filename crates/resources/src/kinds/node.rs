@@ -9,9 +9,10 @@ use serde_json::Value;
 use super::advice;
 use super::cells::{or, or_none};
 use super::pod::{scheduling, value};
-use crate::fields::Fields;
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 /// The behaviour of nodes.
 pub(super) struct Node;

@@ -9,9 +9,11 @@ use super::pod::resources::{quantity, value};
 use super::pod::{scheduling, volumes};
 use super::storage::driver_name;
 use super::volume_sources;
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 const POLICIES: [&str; 3] = ["Delete", "Recycle", "Retain"];
 /// The fields that say where the data is, in upstream's order.

@@ -4,8 +4,9 @@
 use api::{ErrorList, Object, Path};
 
 use crate::Part;
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
+use api::json::Fields;
 
 /// Above it are the system's classes.
 const HIGHEST: i64 = 1_000_000_000;

@@ -5,9 +5,11 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{cells, pod::scheduling};
-use crate::fields::{Fields, default_text, object_at, objects_in, same};
+use crate::fields::{default_text, object_at, objects_in, same};
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 

@@ -5,9 +5,10 @@ use api::{ErrorList, Object, Path, Quantity};
 use serde_json::Value;
 
 use super::pod::resources::{container_resource_name, quantity};
-use crate::fields::Fields;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 const METRICS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
 /// The fields that say what is measured, in the order in which they are looked at.

@@ -9,9 +9,11 @@ use serde_json::Value;
 use super::persistent_volumes;
 use super::pod::resources::quantity;
 use super::pod::scheduling::label_selector;
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 /// The most that keys and values of parameters, or of what an attacher notes, may take.
 const MAX_PARAMETERS: usize = 256 * 1024;

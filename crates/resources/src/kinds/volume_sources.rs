@@ -5,9 +5,10 @@ use api::{ErrorList, FieldError, Path};
 use serde_json::{Map, Value};
 
 use super::storage::driver_name;
-use crate::fields::{Fields, default_text, default_to, object_in};
-use crate::names;
+use crate::fields::{default_text, default_to, object_in};
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const DISK_FORMATS: [&str; 2] = [
     "/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}",

@@ -4,10 +4,10 @@ use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
 use super::rules::match_resources;
-use crate::fields::Fields;
 use crate::kinds::pod::scheduling::label_selector;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const ACTIONS: [&str; 3] = ["Audit", "Deny", "Warn"];
 

@@ -11,11 +11,11 @@ pub(super) use webhooks::webhooks;
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
-use crate::cel::admission::{PolicyTypes, compile, compile_condition, compile_mutation, evaluating_to};
-use crate::cel::{self, Program, Type};
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
+use cel::admission::{PolicyTypes, compile, compile_condition, compile_mutation, evaluating_to};
+use cel::{Program, Type};
 
 /// How many conditions a webhook or a policy may have.
 const MAX_CONDITIONS: usize = 64;

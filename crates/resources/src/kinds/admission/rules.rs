@@ -3,10 +3,10 @@
 use api::{ErrorList, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::kinds::pod::scheduling::label_selector;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const SCOPES: [&str; 3] = ["*", "Cluster", "Namespaced"];
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];

@@ -4,12 +4,12 @@ use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
 use super::{FAILURE_POLICIES, REINVOCATION_POLICIES, conditions, rules};
-use crate::cel::admission::known;
-use crate::fields::Fields;
 use crate::kinds::pod::scheduling::label_selector;
 use crate::kinds::webhook_client::{client_config, review_versions};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
+use cel::admission::known;
 
 const SIDE_EFFECTS: [&str; 2] = ["None", "NoneOnDryRun"];
 const WAITS: std::ops::RangeInclusive<i64> = 1..=30;

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use ipnet::Ipv6Net;
 use serde_json::Value;
 
-use crate::fields::Fields;
+use api::json::Fields;
 
 /// Advice on an address at a path.
 pub(super) fn on_ip(text: &str, path: &str) -> Option<String> {

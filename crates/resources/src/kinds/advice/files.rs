@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::fields::Fields;
+use api::json::Fields;
 
 /// A file, and where it comes from.
 #[derive(Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Deprecated;
-use crate::fields::Fields;
+use api::json::Fields;
 
 const DEPRECATED: &Deprecated = &[
     ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),

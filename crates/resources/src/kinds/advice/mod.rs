@@ -10,8 +10,8 @@ use api::Object;
 use serde_json::Value;
 
 use super::workload;
-use crate::fields::Fields;
-use crate::names;
+use api::json::Fields;
+use api::names;
 
 pub(super) use pods::{on_pod, on_template};
 

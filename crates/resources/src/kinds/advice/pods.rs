@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     Deprecated, addresses, files, labels, on_annotations, on_bytes, on_claim_spec, on_host_name, on_kinds,
 };
-use crate::fields::Fields;
+use api::json::Fields;
 
 const ANNOTATIONS: &Deprecated = &[
     (

@@ -11,9 +11,11 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::cells;
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 /// The behaviour of certificate signing requests.
 pub(super) struct SigningRequest;

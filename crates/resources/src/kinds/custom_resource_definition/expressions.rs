@@ -5,10 +5,10 @@ use api::{ErrorList, FieldError, Path};
 use serde_json::Value;
 
 use super::internal;
-use crate::custom::structural::Structural;
 use crate::custom::{self, Measured};
-use crate::fields::Fields;
 use crate::report::Report;
+use api::json::Fields;
+use api::schema::structural::Structural;
 
 /// What one rule may cost at most, and what all of a schema may.
 const RULE_LIMIT: u64 = 10_000_000;

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::internal::{Field, Holds, list, show};
+use api::json::Fields;
 
 const RULE: &[Field] = &[
     ("rule", "Rule", Holds::Text),

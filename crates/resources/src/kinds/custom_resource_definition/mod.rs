@@ -17,9 +17,10 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{cells, defaults};
-use crate::fields::Fields;
 use crate::report::Report;
-use crate::{Part, Strategy, custom, metadata, names, tables};
+use crate::{Part, Strategy, custom, metadata, tables};
+use api::json::Fields;
+use api::names;
 
 /// Holds a definition until its objects are gone.
 pub const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";

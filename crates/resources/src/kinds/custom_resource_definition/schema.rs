@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 use super::expressions::{self, Total};
 use super::{internal, structural};
 use crate::custom;
-use crate::custom::structural::Structural;
-use crate::fields::Fields;
 use crate::report::Report;
+use api::json::Fields;
+use api::schema::structural::Structural;
 
 /// The deepest schema: deeper ones are refused before anything walks through them.
 const MAX_DEPTH: usize = 100;
@@ -160,7 +160,7 @@ pub(super) fn unknown_formats(spec: &Value) -> Vec<String> {
         let format = schema.text("format");
         let is_known = match schema.text("type") {
             _ if format.is_empty() => true,
-            "" | "string" => custom::is_format(format),
+            "" | "string" => api::schema::format::is_known(format),
             "integer" => matches!(format, "int32" | "int64"),
             "number" => matches!(format, "float" | "double"),
             _ => false,

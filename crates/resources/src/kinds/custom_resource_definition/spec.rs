@@ -7,12 +7,13 @@ use api::{ErrorList, FieldError, Path};
 use serde_json::Value;
 
 use super::{internal, names_errors, schema};
-use crate::custom::structural::Structural;
 use crate::custom::{self, FieldPath};
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::kinds::webhook_client::{client_config, review_versions};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
+use api::schema::structural::Structural;
 
 /// How many fields selectors may name.
 const MAX_SELECTABLE: usize = 8;

@@ -4,8 +4,8 @@
 use api::{ErrorList, Path};
 use serde_json::{Value, json};
 
-use crate::fields::Fields;
 use crate::report::Report;
+use api::json::Fields;
 
 /// Where in a schema a part stands.
 #[derive(Clone, Copy, PartialEq)]
@@ -131,7 +131,7 @@ fn rules(schema: &Value, (skips_any, skips_first): (bool, bool), path: &Path<'_>
     }
     nested(schema.field("not"), false, &path.child("not"), errors);
     let pattern = schema.text("pattern");
-    if let Err(error) = regex::Regex::new(pattern) {
+    if let Err(error) = api::regexp::compile(pattern, api::regexp::SIZE_LIMIT) {
         let error = error.to_string();
         let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         let detail = format!(

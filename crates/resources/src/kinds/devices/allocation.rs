@@ -10,10 +10,11 @@ use super::{
     MAX_CONFIGURATIONS, MAX_REQUESTS, binding_conditions, configuration, driver_name, is_short, label,
     pool_name, raw, set, text_of,
 };
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::kinds::pod::scheduling::node_selector;
 use crate::report::Report;
 use crate::{Part, metadata};
+use api::json::Fields;
 
 const MAX_USERS: usize = 256;
 const MAX_CONDITIONS: usize = 8;
@@ -115,7 +116,7 @@ fn interface_address(address: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     if text.parse::<ipnet::IpNet>().is_err() {
         let detail = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)";
         errors.invalid(path, text, detail);
-    } else if let Some(detail) = crate::names::cidr_ambiguity(text) {
+    } else if let Some(detail) = api::names::cidr_ambiguity(text) {
         errors.invalid(path, text, detail);
     }
 }

@@ -9,10 +9,12 @@ use super::{
     EFFECTS, MAX_CONFIGURATIONS, MAX_REQUESTS, configuration, fully_qualified, is_short, label, name_of,
     selectors, set, text_of,
 };
-use crate::fields::{Fields, default_number, default_text, object_in, objects_in};
+use crate::fields::{default_number, default_text, object_in, objects_in};
 use crate::kinds::pod::is_extended;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 const MAX_ALTERNATIVES: usize = 8;
 const NO_REQUEST: &str =

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::slice::{named_counters, ways_of};
 use super::{EFFECTS, binding_conditions, is_short, label, qualified, set};
-use crate::fields::Fields;
 use crate::kinds::pod::resources::{is_standard, quantity};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const MAX_NAMES: usize = 32;
 const MAX_VALUES: usize = 48;

@@ -16,10 +16,10 @@ pub(super) use claim::{claim, default_claim, default_template, device_class, tem
 pub(super) use slice::{slice, slice_update};
 
 use super::storage::driver_name;
-use crate::cel::{Bounds, Extent, Program, Type};
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
+use cel::{Bounds, Extent, Program, Type};
 
 /// The most requests, and the most names of requests in a list.
 const MAX_REQUESTS: usize = 32;

@@ -4,11 +4,12 @@ use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
 use super::{device, driver_name, name_of, pool_name, set};
-use crate::fields::Fields;
 use crate::internal::{self, Field, Holds};
 use crate::kinds::pod::scheduling::node_selector;
 use crate::report::Report;
-use crate::{Part, metadata, names};
+use crate::{Part, metadata};
+use api::json::Fields;
+use api::names;
 
 const MAX_COUNTER_SETS: usize = 8;
 const MAX_COUNTERS: usize = 32;

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::spec;
 use crate::Part;
-use crate::fields::Fields;
 use crate::kinds::workload::shown_selector;
 use crate::report::Report;
+use api::json::Fields;
 
 /// The longest name of a job, without what is added to that of its cron job.
 const LONGEST_NAME: usize = 63 - 11;

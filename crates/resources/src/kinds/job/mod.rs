@@ -12,9 +12,11 @@ use serde_json::{Map, Value, json};
 
 use super::cells;
 use super::{advice, pod};
-use crate::fields::{Fields, default_text, default_to, object_at, object_in, objects_in};
+use crate::fields::{default_text, default_to, object_at, object_in, objects_in};
 use crate::report::Report;
-use crate::{Part, Strategy, metadata, names};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 pub(super) use cron::{cron_job, cron_job_update};
 

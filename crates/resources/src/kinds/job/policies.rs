@@ -6,10 +6,10 @@ use api::{ErrorList, FieldError, Path};
 use serde_json::Value;
 
 use super::indexes;
-use crate::fields::Fields;
 use crate::internal::{self, Field, Holds};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const ACTIONS: [&str; 4] = ["Count", "FailIndex", "FailJob", "Ignore"];
 /// Rules of a policy, and patterns of a rule.

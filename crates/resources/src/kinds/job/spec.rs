@@ -4,11 +4,13 @@ use api::{ErrorList, FieldError, Object, Path};
 use serde_json::{Map, Value};
 
 use super::{NAME_LABELS, UID_LABELS, is_true, policies};
-use crate::fields::{Fields, object_in, objects_in, same};
+use crate::fields::{object_in, objects_in, same};
 use crate::kinds::pod::{self, scheduling};
 use crate::kinds::workload::selects;
+use crate::metadata;
 use crate::report::Report;
-use crate::{metadata, names};
+use api::json::Fields;
+use api::names;
 
 /// How many pods of an indexed job may run at once, and how many of its indexes may fail.
 const MOST_INDEXES: i64 = 100_000;

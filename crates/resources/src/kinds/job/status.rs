@@ -9,9 +9,10 @@ use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
 use super::{indexes, is_true};
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::internal::{self, Field, Holds};
 use crate::report::Report;
+use api::json::Fields;
 
 const UNCOUNTED: &[Field] = &[("succeeded", "Succeeded", Holds::Any), ("failed", "Failed", Holds::Any)];
 

@@ -4,9 +4,9 @@ use api::Object;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::kinds::cells::or_none;
 use crate::metadata::age;
+use api::json::Fields;
 
 pub(super) fn row(pod: &Object, now: Timestamp) -> Vec<Value> {
     let (spec, status) = (pod.field("spec"), pod.field("status"));

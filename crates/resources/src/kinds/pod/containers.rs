@@ -7,9 +7,10 @@ use serde_json::Value;
 
 use super::spec::Context;
 use super::{env, probes, resources, security, volumes};
-use crate::fields::{Fields, is_empty};
-use crate::names;
+use crate::fields::is_empty;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 /// Rules for all containers of a pod.
 pub(super) fn validate_all(context: &Context<'_>, path: &Path<'_>, errors: &mut ErrorList) {

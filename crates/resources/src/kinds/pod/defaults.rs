@@ -6,8 +6,9 @@
 use api::Object;
 use serde_json::{Map, Value, json};
 
-use crate::fields::{Fields, default_number, default_text, default_to, object_at, object_in, objects_in};
+use crate::fields::{default_number, default_text, default_to, object_at, object_in, objects_in};
 use crate::kinds::volume_sources;
+use api::json::Fields;
 
 type Json = Map<String, Value>;
 

@@ -4,9 +4,9 @@
 use api::{ErrorList, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const ENV_FIELDS: [&str; 9] = [
     "metadata.name",

@@ -26,10 +26,11 @@ use serde_json::{Value, json};
 
 pub use qos::qos_class;
 
-use crate::fields::{Fields, default_to};
+use crate::fields::default_to;
 use crate::kinds::advice;
 use crate::strategy::Grace;
 use crate::{Part, Strategy, metadata};
+use api::json::Fields;
 
 /// The behaviour of pods.
 pub(crate) struct Pod;

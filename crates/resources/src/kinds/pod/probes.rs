@@ -4,9 +4,9 @@ use api::{ErrorList, Path};
 use serde_json::Value;
 
 use super::spec::Context;
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 /// Rules for a probe; `kind` is the field that holds it.
 pub(super) fn probe(

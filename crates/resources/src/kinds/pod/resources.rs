@@ -6,9 +6,9 @@ use api::{ErrorList, FieldError, Path, Quantity};
 use serde_json::{Map, Value};
 
 use super::spec::Context;
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 /// A quantity; zero where there is none.
 pub(crate) fn quantity(value: &Value) -> Quantity {

@@ -6,9 +6,9 @@ use std::collections::HashSet;
 use api::{ErrorList, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const POSITIVE: &str = "must be greater than zero";
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];

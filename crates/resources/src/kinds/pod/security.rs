@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::spec::Context;
 use super::volumes;
-use crate::fields::Fields;
 use crate::internal::{self, Field, Holds};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const PROFILES: [&str; 3] = ["Localhost", "RuntimeDefault", "Unconfined"];
 

@@ -6,9 +6,9 @@ use api::{ErrorList, Path};
 use serde_json::Value;
 
 use super::{containers, env, resources, scheduling, security, volumes, windows};
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 /// What the rules for a pod's parts need to know of the whole.
 pub(super) struct Context<'a> {

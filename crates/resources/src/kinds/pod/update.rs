@@ -4,9 +4,10 @@ use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
 
 use super::{MIRROR, containers, qos_class, spec};
-use crate::fields::{Fields, same};
-use crate::names;
+use crate::fields::same;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const UPDATABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 

@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::env;
 use super::spec::Context;
-use crate::fields::Fields;
 use crate::kinds::{claims, volume_sources};
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const FILE_MODE: &str = "must be a number between 0 and 0777 (octal), both inclusive";
 

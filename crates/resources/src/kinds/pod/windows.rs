@@ -3,9 +3,9 @@
 use api::{ErrorList, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 /// The largest specification of credentials, in KiB.
 const MAX_CREDENTIALS: usize = 64;

@@ -5,7 +5,8 @@ use api::Object;
 use serde_json::Value;
 
 use super::is_external;
-use crate::fields::{Fields, object_in, objects_in, same};
+use crate::fields::{object_in, objects_in, same};
+use api::json::Fields;
 
 /// Whether the service has an address of its own, or says that it has none.
 #[must_use]

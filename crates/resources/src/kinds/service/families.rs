@@ -5,8 +5,9 @@ use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
 use super::{is_headless, needs_cluster_ip, validate};
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::report::Report;
+use api::json::Fields;
 
 const SINGLE: &str = "SingleStack";
 const PREFER: &str = "PreferDualStack";

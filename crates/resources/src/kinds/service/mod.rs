@@ -10,8 +10,10 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{advice, cells};
-use crate::fields::{Fields, default_text, default_to, object_at, objects_in};
-use crate::{Part, Strategy, metadata, names};
+use crate::fields::{default_text, default_to, object_at, objects_in};
+use crate::{Part, Strategy, metadata};
+use api::json::Fields;
+use api::names;
 
 pub use allocation::{
     has_node_ports, is_headless, needs_cluster_ip, needs_health_check, needs_node_port, requested_node_ports,

@@ -6,12 +6,12 @@ use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
 use super::{is_external, is_headless, needs_health_check};
-use crate::fields::Fields;
 use crate::kinds::endpoints::reachable;
 use crate::kinds::pod::port_rules;
 use crate::metadata;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const ONCE: &str = "may not change once set";
 

@@ -3,9 +3,9 @@
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
-use crate::fields::Fields;
 use crate::report::Report;
 use crate::{Part, metadata};
+use api::json::Fields;
 
 /// Rules for a revision by itself (`ValidateControllerRevision`).
 pub(in crate::kinds) fn controller_revision(object: &Object) -> ErrorList {

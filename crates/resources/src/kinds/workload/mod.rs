@@ -22,10 +22,10 @@ pub(super) use stateful_set::{stateful_set, stateful_set_update};
 
 use super::advice;
 use super::pod::{scheduling, spec};
-use crate::fields::Fields;
 use crate::metadata;
-use crate::names;
 use crate::report::Report;
+use api::json::Fields;
+use api::names;
 
 const POSITIVE_INT: [&str; 2] = ["minReadySeconds", "revisionHistoryLimit"];
 

@@ -4,10 +4,11 @@ use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::fields::{Fields, default_to, object_at};
+use crate::fields::{default_to, object_at};
 use crate::kinds::{cells, pod};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
+use api::json::Fields;
 
 /// The behaviour of replica sets.
 pub(in crate::kinds) struct ReplicaSet;

@@ -3,9 +3,10 @@
 use api::{ErrorList, Object, Path};
 
 use crate::Part;
-use crate::fields::{Fields, is_empty};
+use crate::fields::is_empty;
 use crate::kinds::pod::spec;
 use crate::report::Report;
+use api::json::Fields;
 
 /// Rules for a controller by itself (`ValidateReplicationController`).
 pub(in crate::kinds) fn replication_controller(object: &Object) -> ErrorList {

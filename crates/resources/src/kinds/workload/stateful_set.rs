@@ -6,11 +6,12 @@ use api::{ErrorList, Object, Path};
 use serde_json::{Value, json};
 
 use super::{at_most_all, int_or_percent, selected_template};
-use crate::fields::{Fields, same};
+use crate::fields::same;
 use crate::internal::{self, Field, Holds};
-use crate::names;
 use crate::report::Report;
 use crate::{Part, kinds::claims};
+use api::json::Fields;
+use api::names;
 
 const UPDATABLE: &str = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
 const MAY_CHANGE: [&str; 7] = [

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::time;
-use crate::cel::eval::{Outcome, Run, failed};
-use crate::cel::value::Value;
+use crate::eval::{Outcome, Run, failed};
+use crate::value::Value;
 
 pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
     let [of] = args else { return None };
@@ -37,7 +37,7 @@ pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome>
         "duration" => match of {
             Value::Duration(_) => Some(Ok(of.clone())),
             Value::Int(nanos) => Some(Ok(Value::Duration(jiff::SignedDuration::from_nanos(*nanos)))),
-            Value::Text(text) => Some(match time::duration(text) {
+            Value::Text(text) => Some(match api::duration::parse_signed(text) {
                 Some(duration) => Ok(Value::Duration(duration)),
                 None => failed(format!("time: invalid duration {text:?}")),
             }),

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use ipnet::IpNet;
 
 /// Whether a format is one that upstream knows; dashes do not count.
-pub(crate) fn is_known(format: &str) -> bool {
+pub fn is_known(format: &str) -> bool {
     const KNOWN: [&str; 27] = [
         "bsonobjectid",
         "uri",
@@ -40,7 +40,7 @@ pub(crate) fn is_known(format: &str) -> bool {
 }
 
 /// Whether a text has a format; one that is not known here takes any text.
-pub(crate) fn fits(format: &str, text: &str) -> bool {
+pub fn fits(format: &str, text: &str) -> bool {
     match format {
         "date-time" | "datetime" => text.parse::<jiff::Timestamp>().is_ok(),
         "date" => text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10,

@@ -3,10 +3,10 @@
 
 use super::size::{Size, scaled};
 use super::{Arg, Estimator};
-use crate::cel::ast::Expr;
-use crate::cel::signatures::Overload;
-use crate::cel::types::Type;
-use crate::cel::value::Value;
+use crate::ast::Expr;
+use crate::signatures::Overload;
+use crate::types::Type;
+use crate::value::Value;
 
 /// Going through one character.
 const CHARACTER: f64 = 0.1;

@@ -1,17 +1,19 @@
-//! A structural schema: what a custom resource's version says about its values.
+//! Structural schemas: the OpenAPI v3 subset that describes a version of a CRD.
+
+#![expect(missing_docs, reason = "fields and variants mirror JSON Schema's keywords")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use api::schema::{ListType, MapType};
+use crate::schema::{ListType, MapType};
 use regex::Regex;
 use serde_json::Value;
 
-use crate::fields::Fields;
+use crate::json::Fields;
 
 /// The type of a JSON value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JsonType {
+pub enum JsonType {
     Object,
     Array,
     String,
@@ -21,7 +23,7 @@ pub(crate) enum JsonType {
 }
 
 impl JsonType {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "object" => Self::Object,
             "array" => Self::Array,
@@ -33,7 +35,7 @@ impl JsonType {
         })
     }
 
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Object => "object",
             Self::Array => "array",
@@ -45,7 +47,7 @@ impl JsonType {
     }
 
     /// Whether a value is of the type. A number without a fraction is an integer too.
-    pub(super) fn fits(self, value: &Value) -> bool {
+    pub fn fits(self, value: &Value) -> bool {
         match self {
             Self::Object => value.is_object(),
             Self::Array => value.is_array(),
@@ -61,66 +63,66 @@ impl JsonType {
 
 /// A schema, or a part of one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Structural {
-    pub(crate) kind: Option<JsonType>,
-    pub(crate) properties: BTreeMap<String, Box<Structural>>,
+pub struct Structural {
+    pub kind: Option<JsonType>,
+    pub properties: BTreeMap<String, Box<Structural>>,
     /// The schema of further properties: `Some(None)` is any value.
-    pub(crate) additional: Option<Option<Box<Structural>>>,
-    pub(crate) items: Option<Box<Structural>>,
-    pub(crate) preserves_unknown: bool,
-    pub(crate) is_int_or_string: bool,
-    pub(crate) is_embedded: bool,
-    pub(crate) is_nullable: bool,
-    pub(crate) default: Option<Value>,
-    pub(crate) list_type: ListType,
-    pub(crate) map_type: MapType,
+    pub additional: Option<Option<Box<Structural>>>,
+    pub items: Option<Box<Structural>>,
+    pub preserves_unknown: bool,
+    pub is_int_or_string: bool,
+    pub is_embedded: bool,
+    pub is_nullable: bool,
+    pub default: Option<Value>,
+    pub list_type: ListType,
+    pub map_type: MapType,
     /// `x-kubernetes-validations`, as they were given.
-    pub(super) expressions: Vec<Value>,
+    pub expressions: Vec<Value>,
     /// Shared by all that have none.
-    pub(crate) rules: Arc<Rules>,
+    pub rules: Arc<Rules>,
 }
 
 /// Rules for values, beside their type.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rules {
-    pub(super) format: String,
-    pub(crate) allowed: Vec<Value>,
-    pub(super) minimum: Option<Limit>,
-    pub(super) maximum: Option<Limit>,
-    pub(super) multiple_of: Option<f64>,
-    pub(crate) length: (Option<u64>, Option<u64>),
-    pub(crate) items: (Option<u64>, Option<u64>),
-    pub(crate) properties: (Option<u64>, Option<u64>),
-    pub(super) unique: bool,
-    pub(super) pattern: Option<Regex>,
-    pub(crate) required: Vec<String>,
-    pub(super) all_of: Vec<Structural>,
-    pub(super) any_of: Vec<Structural>,
-    pub(super) one_of: Vec<Structural>,
-    pub(super) not: Option<Box<Structural>>,
+pub struct Rules {
+    pub format: String,
+    pub allowed: Vec<Value>,
+    pub minimum: Option<Limit>,
+    pub maximum: Option<Limit>,
+    pub multiple_of: Option<f64>,
+    pub length: (Option<u64>, Option<u64>),
+    pub items: (Option<u64>, Option<u64>),
+    pub properties: (Option<u64>, Option<u64>),
+    pub unique: bool,
+    pub pattern: Option<Regex>,
+    pub required: Vec<String>,
+    pub all_of: Vec<Structural>,
+    pub any_of: Vec<Structural>,
+    pub one_of: Vec<Structural>,
+    pub not: Option<Box<Structural>>,
 }
 
 /// A bound on a number.
 #[derive(Clone, Debug)]
-pub(super) struct Limit {
-    pub(super) value: Value,
-    pub(super) is_exclusive: bool,
+pub struct Limit {
+    pub value: Value,
+    pub is_exclusive: bool,
 }
 
 impl Structural {
     /// A schema that only says what one property is.
-    pub(crate) fn of_property(name: &str, of: Self) -> Self {
+    pub fn of_property(name: &str, of: Self) -> Self {
         Self { properties: [(name.to_owned(), Box::new(of))].into(), ..Self::default() }
     }
 
     /// The format of its texts, or empty.
-    pub(crate) fn format(&self) -> &str {
+    pub fn format(&self) -> &str {
         &self.rules.format
     }
 
     /// Reads a schema. What it does not understand, the definition's own rules
     /// have refused before.
-    pub(crate) fn read(schema: &Value) -> Self {
+    pub fn read(schema: &Value) -> Self {
         let additional = match schema.field("additionalProperties") {
             Value::Bool(true) => Some(None),
             of @ Value::Object(_) => Some(Some(Box::new(Self::read(of)))),
@@ -197,7 +199,7 @@ impl Rules {
             unique: schema.flag("uniqueItems"),
             pattern: Some(schema.text("pattern"))
                 .filter(|text| !text.is_empty())
-                .and_then(|text| Regex::new(text).ok()),
+                .and_then(|text| crate::regexp::compile_stored(text, crate::regexp::SIZE_LIMIT).ok()),
             required: schema.list("required").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             all_of: several("allOf"),
             any_of: several("anyOf"),

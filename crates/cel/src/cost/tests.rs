@@ -3,8 +3,8 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::cel::{Bounds, Extent, Program, type_of};
-use crate::custom::structural::Structural;
+use crate::{Bounds, Extent, Program, type_of};
+use api::schema::structural::Structural;
 
 /// The schema with every `"N"` replaced by a limit, or left out.
 fn limited(schema: &Json, limit: Option<u64>) -> Json {

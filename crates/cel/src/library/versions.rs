@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 
 use semver::Version;
 
-use crate::cel::eval::{Outcome, failed};
-use crate::cel::value::Value;
+use crate::eval::{Outcome, failed};
+use crate::value::Value;
 
 pub(super) fn call(name: &str, args: &[Value]) -> Option<Outcome> {
     let is = |order: Ordering, wanted: Ordering| Value::Bool(order == wanted);

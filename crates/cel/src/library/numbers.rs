@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 
 use api::Quantity;
 
-use crate::cel::eval::{Outcome, failed};
-use crate::cel::value::Value;
+use crate::eval::{Outcome, failed};
+use crate::value::Value;
 
 pub(super) fn call(name: &str, args: &[Value]) -> Option<Outcome> {
     match args {

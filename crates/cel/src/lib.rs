@@ -25,11 +25,11 @@ mod value;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-pub(crate) use cost::{Bounds, Extent};
+pub use cost::{Bounds, Extent};
 #[cfg(test)]
 use schema::escape;
-pub use schema::type_of_kind;
-pub(crate) use schema::{type_of, value_of};
+pub use schema::type_of_struct;
+pub use schema::{type_of, value_of};
 pub use types::Type;
 pub use value::{Foreign, Key, Value};
 
@@ -125,7 +125,7 @@ impl Budget {
 
     /// Spends what it took to make a value outside of expressions; says whether that
     /// was left.
-    pub(crate) fn pays_for(&self, value: &Value) -> bool {
+    pub fn pays_for(&self, value: &Value) -> bool {
         let (units, left) = (value.size(u64::MAX) / LOOKING, self.left.get());
         self.left.set(left.saturating_sub(units));
         units <= left
@@ -177,7 +177,7 @@ impl Program {
 
     /// The same, and what an evaluation can cost at most, where the variables' values
     /// have known bounds.
-    pub(crate) fn compile_bounded(
+    pub fn compile_bounded(
         source: &str,
         known: &dyn Fn(&str) -> Option<Type>,
         bounds: Option<Bounds<'_>>,
@@ -230,7 +230,7 @@ impl Program {
 }
 
 /// Whether a name cannot be a variable's.
-pub(crate) fn is_reserved(name: &str) -> bool {
+pub fn is_reserved(name: &str) -> bool {
     parser::RESERVED.contains(&name)
 }
 

@@ -1,8 +1,8 @@
 //! Functions of texts. Places are counted in characters.
 
-use crate::cel::Error;
-use crate::cel::eval::{Outcome, Run, failed};
-use crate::cel::value::Value;
+use crate::Error;
+use crate::eval::{Outcome, Run, failed};
+use crate::value::Value;
 
 pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
     if !matches!(args.first(), Some(Value::Text(_) | Value::Bytes(_))) {

@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
-use crate::cel::Error;
-use crate::cel::eval::{Outcome, Run, failed, ordered};
-use crate::cel::value::Value;
+use crate::Error;
+use crate::eval::{Outcome, Run, failed, ordered};
+use crate::value::Value;
 
 pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
     let count = |number: usize| Ok(Value::Int(i64::try_from(number).unwrap_or(i64::MAX)));

@@ -3,58 +3,8 @@
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::cel::eval::{Outcome, failed};
-use crate::cel::value::Value;
-
-/// The longest text of a duration that is read.
-const MAX_TEXT: usize = 200;
-
-/// Reads a duration as Go writes it, such as `1h30m`.
-pub(in crate::cel) fn duration(text: &str) -> Option<SignedDuration> {
-    if text.len() > MAX_TEXT {
-        return None;
-    }
-    let (is_negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(SignedDuration::ZERO);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    let mut total: i128 = 0;
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(rest.len());
-        let (number, unit) = rest.split_at(end);
-        let end = unit.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(unit.len());
-        let (unit, after) = unit.split_at(end);
-        let nanos: i128 = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
-            return None;
-        }
-        let whole: i128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-        total = total.checked_add(whole.checked_mul(nanos)?)?;
-        let fraction = &fraction[..fraction.len().min(15)];
-        if !fraction.is_empty() {
-            let scale = 10_i128.pow(u32::try_from(fraction.len()).ok()?);
-            total = total.checked_add(fraction.parse::<i128>().ok()? * nanos / scale)?;
-        }
-        rest = after;
-    }
-    let nanos = i64::try_from(if is_negative { -total } else { total }).ok()?;
-    Some(SignedDuration::from_nanos(nanos))
-}
+use crate::eval::{Outcome, failed};
+use crate::value::Value;
 
 /// A duration in seconds, as CEL writes it.
 pub(super) fn seconds(duration: SignedDuration) -> String {

@@ -1,4 +1,4 @@
-//! Why a text is no name, label, key or address, in upstream's words.
+//! Validation of names, labels, keys and IP addresses, with upstream's messages.
 //!
 //! Each function returns one message per broken rule, as
 //! `k8s.io/apimachinery/pkg/util/validation` and
@@ -35,7 +35,9 @@ pub fn between(low: i64, high: i64) -> String {
     format!("must be between {low} and {high}, inclusive")
 }
 
-pub(crate) fn shape_message(rule: &str, examples: &[&str], pattern: &str) -> String {
+/// Upstream's validation message for a string that does not match a pattern.
+#[must_use]
+pub fn shape_message(rule: &str, examples: &[&str], pattern: &str) -> String {
     let examples: Vec<String> = examples.iter().map(|one| format!("'{one}', ")).collect();
     if examples.is_empty() {
         format!("{rule} (regex used for validation is '{pattern}')")
@@ -432,7 +434,7 @@ pub fn cidr(text: &str) -> Vec<String> {
 }
 
 /// Why programs may disagree on the meaning of a text that `ipnet` parses.
-pub(crate) fn cidr_ambiguity(text: &str) -> Option<&'static str> {
+pub fn cidr_ambiguity(text: &str) -> Option<&'static str> {
     let (address, prefix) = text.split_once('/')?;
     match parse_ip(address) {
         Some(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => Some(CIDR_MAPPED),
@@ -442,7 +444,7 @@ pub(crate) fn cidr_ambiguity(text: &str) -> Option<&'static str> {
 }
 
 /// Whether a message is of `StrictIPCIDRValidation`, which stored objects may predate.
-pub(crate) fn is_strict_address_rule(message: &str) -> bool {
+pub fn is_strict_address_rule(message: &str) -> bool {
     [IP_MAPPED, CIDR_MAPPED, CIDR_LEADING_ZEROS, CIDR_HOST_BITS].contains(&message)
 }
 

@@ -1,9 +1,9 @@
 //! Named formats of texts: `format.dns1123Label().validate(text)`.
 
-use crate::cel::eval::{Outcome, Run};
-use crate::cel::value::Value;
-use crate::custom::has_format;
-use crate::names;
+use crate::eval::{Outcome, Run};
+use crate::value::Value;
+use api::names;
+use api::schema::format::fits as has_format;
 
 const KNOWN: [&str; 13] = [
     "dns1123Label",

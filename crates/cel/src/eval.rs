@@ -5,15 +5,18 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use regex::{Regex, RegexBuilder};
+use api::regexp::{self, RegexpError};
+use regex::Regex;
 
 use super::ast::{Comprehension, Expr, Gives, Node};
 use super::value::{Key, Value};
 use super::{Budget, Error, MAX_NESTING, Variables, check, library};
 
-/// How much memory a compiled regular expression may take.
-const REGEX_SIZE: usize = 256 << 10;
-/// How many of them an evaluation keeps.
+/// Compiled size, in bytes, above which a regular expression costs [`LARGE_REGEX_COST`].
+const SMALL_REGEX_SIZE: usize = 256 << 10;
+/// Bounds the time and memory that one evaluation spends on large regular expressions.
+const LARGE_REGEX_COST: u64 = 100_000;
+/// Compiled regular expressions that an evaluation keeps.
 const REGEXES: usize = 32;
 
 /// What an evaluation gives.
@@ -82,12 +85,12 @@ impl<'r> Run<'r> {
             return Ok(known.clone());
         }
         self.charge(10 + pattern.len() as u64)?;
-        let made = RegexBuilder::new(pattern).size_limit(REGEX_SIZE).dfa_size_limit(REGEX_SIZE).build();
-        let made = made.map_err(|error| {
-            let why = error.to_string();
-            let last = why.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-            Error::Failed(format!("error parsing regexp: {last}"))
-        })?;
+        let mut made = regexp::compile_stored(pattern, SMALL_REGEX_SIZE);
+        if matches!(made, Err(RegexpError::TooLarge)) {
+            self.charge(LARGE_REGEX_COST)?;
+            made = regexp::compile_stored(pattern, regexp::SIZE_LIMIT);
+        }
+        let made = made.map_err(|error| Error::Failed(error.to_string()))?;
         self.charge(100)?;
         let mut known = self.regexes.borrow_mut();
         if known.len() < REGEXES {

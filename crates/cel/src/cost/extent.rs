@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::size::Size;
-use crate::cel::schema::escape;
-use crate::custom::structural::{JsonType, Structural};
+use crate::schema::escape;
+use api::schema::structural::{JsonType, Structural};
 
 /// The largest request, in bytes.
 const REQUEST: u64 = 3 << 20;
@@ -16,7 +16,7 @@ const QUOTES: u64 = 2;
 
 /// How big a value can be, and its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Extent {
+pub struct Extent {
     /// The most characters, bytes, elements or entries; zero for what has none.
     most: u64,
     /// The fewest bytes that it takes as JSON.
@@ -31,12 +31,12 @@ pub(crate) struct Extent {
 
 impl Extent {
     /// A value without parts.
-    pub(crate) fn plain(most: u64, bytes: u64) -> Self {
+    pub fn plain(most: u64, bytes: u64) -> Self {
         Self { most, bytes, ..Self::default() }
     }
 
     /// An object with fields.
-    pub(crate) fn object(fields: impl IntoIterator<Item = (String, Self)>) -> Self {
+    pub fn object(fields: impl IntoIterator<Item = (String, Self)>) -> Self {
         Self { bytes: 2, fields: fields.into_iter().collect(), ..Self::default() }
     }
 
@@ -45,17 +45,17 @@ impl Extent {
     }
 
     /// A map with at most so many entries.
-    pub(crate) fn map(most: u64, each: Self) -> Self {
+    pub fn map(most: u64, each: Self) -> Self {
         Self { has_keys: true, ..Self::list(most, each) }
     }
 
     /// The same, but that its elements may be named like fields.
-    pub(crate) fn with_names(self) -> Self {
+    pub fn with_names(self) -> Self {
         Self { has_names: true, ..self }
     }
 
     /// What a schema allows; `None` where expressions do not see its values.
-    pub(crate) fn of(schema: &Structural, is_resource: bool) -> Option<Self> {
+    pub fn of(schema: &Structural, is_resource: bool) -> Option<Self> {
         if schema.is_int_or_string {
             let longest = schema.rules.length.1;
             return Some(Self::plain(longest.map_or(REQUEST - QUOTES, |most| most.saturating_mul(4)), 1));
@@ -82,7 +82,7 @@ impl Extent {
     }
 
     /// How often such a value fits into the largest request.
-    pub(crate) const fn most_in_a_request(&self) -> u64 {
+    pub const fn most_in_a_request(&self) -> u64 {
         REQUEST / (self.bytes + 1)
     }
 

@@ -16,7 +16,7 @@ use super::signatures::matching;
 use super::types::Type;
 use super::value::Value;
 
-pub(crate) use extent::Extent;
+pub use extent::Extent;
 use functions::{Call, LIST, MAP, STRUCT};
 use size::Size;
 
@@ -25,10 +25,11 @@ pub(super) type Types = HashMap<*const Node, Type>;
 
 /// The variables whose values have known bounds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds<'b> {
-    pub(crate) extent: &'b Extent,
+pub struct Bounds<'b> {
+    /// Maximum sizes of the value.
+    pub extent: &'b Extent,
     /// The one variable that has them; without a name, all have the same.
-    pub(crate) variable: Option<&'static str>,
+    pub variable: Option<&'static str>,
 }
 
 /// How big the keys and values of a list or a map are.

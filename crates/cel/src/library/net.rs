@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use crate::cel::eval::{Outcome, failed};
-use crate::cel::value::{Key, Value};
-use crate::names;
+use crate::eval::{Outcome, failed};
+use crate::value::{Key, Value};
+use api::names;
 
 /// The parts of a URL, as Go's `url.ParseRequestURI` divides it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
-    pub(in crate::cel) text: Arc<str>,
+    pub(crate) text: Arc<str>,
     scheme: String,
     host: String,
     path: String,

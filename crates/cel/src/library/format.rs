@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use super::{convert, time};
-use crate::cel::Error;
-use crate::cel::eval::{Outcome, Run, failed};
-use crate::cel::value::Value;
+use crate::Error;
+use crate::eval::{Outcome, Run, failed};
+use crate::value::Value;
 
 /// The most digits after the point.
 const MAX_PRECISION: usize = 1000;

@@ -240,30 +240,6 @@ fn hostile_types_stay_small() {
 }
 
 #[test]
-fn expressions_are_checked_against_the_types_of_a_kind() {
-    let kinds = crate::Catalogue::built_in();
-    let deployment = kinds.find("apps", "v1", "deployments").expect("built in");
-    let types = admission::PolicyTypes::new(false).of_kinds(type_of_kind(deployment), None);
-    let checked = |source: &str| admission::compile(source, &|name| types.known(name)).map(|_| ());
-    for right in [
-        "object.spec.replicas > 1 && object.metadata.name.startsWith('a')",
-        "object.spec.template.spec.containers.all(one, one.image != '')",
-        "oldObject.metadata.creationTimestamp < timestamp('2026-01-01T00:00:00Z')",
-        "object.spec.strategy.rollingUpdate.maxSurge == 1",
-    ] {
-        assert_eq!(checked(right), Ok(()), "{right}");
-    }
-    for (wrong, why) in [
-        ("object.spec.replicas > '1'", "found no matching overload for '_>_' applied to '(int, string)'"),
-        ("'got ' + object.spec.replicas", "found no matching overload for '_+_' applied to '(string, int)'"),
-        ("object.spec.replica > 1", "undefined field 'replica'"),
-    ] {
-        let told = checked(wrong).expect_err(wrong);
-        assert!(told.contains(why), "{told}");
-    }
-}
-
-#[test]
 fn every_prefix_and_every_cut_is_answered() {
     let source = r#"object.l.all(i, i > 0 ? [?x, {'a': b'\x00é'}] : cel.bind(y, -1.5e3, "\u00e9" + r'\'))"#;
     for (at, _) in source.char_indices() {

@@ -8,12 +8,10 @@ use api::schema::{Schema, Shape, StructId};
 use base64::Engine as _;
 use serde_json::{Map, Value as Json};
 
-use super::library::time;
 use super::parser::RESERVED;
 use super::types::Type;
 use super::value::{Key, Value};
-use crate::Descriptor;
-use crate::custom::structural::{JsonType, Structural};
+use api::schema::structural::{JsonType, Structural};
 
 /// A field's name as an identifier, following upstream's escaping; `None` if it
 /// cannot be one.
@@ -47,7 +45,7 @@ pub(crate) fn escape(name: &str) -> Option<String> {
 }
 
 /// The type of a schema's values; `None` where expressions do not see them.
-pub(crate) fn type_of(schema: &Structural, is_resource: bool) -> Option<Type> {
+pub fn type_of(schema: &Structural, is_resource: bool) -> Option<Type> {
     if schema.is_int_or_string {
         return Some(Type::Dyn);
     }
@@ -85,12 +83,10 @@ pub(crate) fn type_of(schema: &Structural, is_resource: bool) -> Option<Type> {
     })
 }
 
-/// The type of a kind's objects. A struct inside of itself counts as anything, and so
-/// does what has several forms.
+/// The CEL type of a struct. Recursive structs and unions such as IntOrString are `dyn`.
 #[must_use]
-pub fn type_of_kind(kind: &Descriptor) -> Type {
-    let (schema, root) = &**kind.shape;
-    Shapes { schema, known: HashMap::new() }.of_struct(*root)
+pub fn type_of_struct(schema: &Schema, root: StructId) -> Type {
+    Shapes { schema, known: HashMap::new() }.of_struct(root)
 }
 
 /// The types of a schema's structs; `None` while one is being made.
@@ -130,7 +126,7 @@ impl Shapes<'_> {
 }
 
 /// A value, as its schema says what it is. What the schema does not know is left out.
-pub(crate) fn value_of(json: &Json, schema: &Structural, is_resource: bool) -> Value {
+pub fn value_of(json: &Json, schema: &Structural, is_resource: bool) -> Value {
     match json {
         Json::Number(number) if schema.kind == Some(JsonType::Number) => {
             Value::Double(number.as_f64().unwrap_or_default())
@@ -155,7 +151,7 @@ fn text_value(text: &str, format: &str) -> Value {
         "byte" => {
             base64::engine::general_purpose::STANDARD.decode(text).ok().map(|of| Value::Bytes(of.into()))
         }
-        "duration" => time::duration(text).map(Value::Duration),
+        "duration" => api::duration::parse_signed(text).map(Value::Duration),
         "date-time" => text.parse().ok().map(Value::Timestamp),
         "date" => format!("{text}T00:00:00Z").parse().ok().map(Value::Timestamp),
         _ => None,

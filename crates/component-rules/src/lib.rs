@@ -1,0 +1,19 @@
+//! Pod and Node rules on which the daemons and kubectl must agree: a Pod that the scheduler binds
+//! has to pass the kubelet's admission. Upstream keeps them in `k8s.io/component-helpers`.
+//!
+//! Everything here is a pure function of API types.
+//!
+//! ```
+//! use component_rules::pod_resources::PodResources;
+//! use component_rules::qos::QosClass;
+//!
+//! let spec = serde_json::json!({"containers": [{"resources": {"requests": {"cpu": "1"}}}]});
+//! assert_eq!(QosClass::of(&PodResources::from_json(&spec)), QosClass::Burstable);
+//! ```
+
+pub mod node_affinity;
+pub mod qos;
+pub mod taints;
+
+// Defined one crate lower, because `api::quota` is a released path.
+pub use api::{pod_resources, quota};
