@@ -1,7 +1,7 @@
 //! `kube-apiserver`.
 
-use apiserver::config::Flags;
-use apiserver::persistence::RestoreFlags;
+use apiserver::flags::Flags;
+use apiserver::storage::backend::RestoreFlags;
 
 /// See docs/decisions/0013.
 #[global_allocator]

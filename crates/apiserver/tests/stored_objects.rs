@@ -25,8 +25,8 @@ async fn plant(plane: &mut ControlPlane, objects: Vec<(&str, &str, Value)>) -> a
     let store = Embedded::open(config, SystemClock::shared()).await?;
     for (group, resource, object) in objects {
         let object = Object::from_value(object)?;
-        let key = apiserver::cache::key(group, resource, object.namespace(), object.name());
-        let success = vec![Operation::put(key, apiserver::stored::encode(&object, &[]))];
+        let key = apiserver::storage::watch_cache::key(group, resource, object.namespace(), object.name());
+        let success = vec![Operation::put(key, apiserver::storage::stored::encode(&object, &[]))];
         store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
     }
     store.close().await?;

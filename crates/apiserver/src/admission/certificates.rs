@@ -17,9 +17,9 @@ use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer as _;
 
 use super::{Operation, Plugin, Request};
-use crate::ask::Attributes;
-use crate::authn::{MASTERS, STORE_MEMBERS, User};
-use crate::authz::Authorizer;
+use crate::filters::authn::{MASTERS, STORE_MEMBERS, User};
+use crate::filters::authz::Authorizer;
+use crate::request::RequestAttributes;
 
 const GROUP: &str = "certificates.k8s.io";
 const RESOURCE: &str = "certificatesigningrequests";
@@ -55,13 +55,13 @@ impl CertificateSigning {
 fn may(authorizer: &Authorizer, user: &User, verb: &str, signer: &str) -> bool {
     let domain = signer.split_once('/').map_or(signer, |(domain, _)| domain);
     [signer.to_owned(), format!("{domain}/*")].into_iter().any(|name| {
-        let ask = Attributes {
+        let ask = RequestAttributes {
             verb: verb.to_owned(),
             group: GROUP.to_owned(),
             version: "*".to_owned(),
             resource: "signers".to_owned(),
             name,
-            ..Attributes::default()
+            ..RequestAttributes::default()
         };
         authorizer.allows(user, &ask).is_ok()
     })

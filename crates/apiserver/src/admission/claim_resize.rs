@@ -6,9 +6,9 @@ use std::sync::Arc;
 use api::{Object, Quantity, Status};
 use futures::future::BoxFuture;
 
-use super::reading::find_object;
+use super::lookup::find_object;
 use super::{Operation, Plugin, Request};
-use crate::cache::WatchCache;
+use crate::storage::watch_cache::WatchCache;
 
 const UNBOUND: &str = "Only bound persistent volume claims can be expanded";
 const FIXED: &str = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";

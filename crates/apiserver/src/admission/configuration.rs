@@ -15,10 +15,10 @@ use serde_json::Value;
 
 use super::event_rate_limit::Limits;
 use super::image_policy::ImagePolicy;
+use super::plugin_config::from_value;
 use super::pod_node_selector::NodeSelectors;
 use super::pod_security::Settings as PodSecurity;
 use super::pod_tolerations::Tolerations;
-use super::told::from_value;
 
 /// What plugins are told.
 #[derive(Default)]
@@ -79,7 +79,7 @@ impl Configuration {
             (true, Value::Null) => return Ok(()),
             (true, value) => value,
             (false, Value::Null) => read_yaml(&directory.join(&entry.path))?,
-            (false, _) => bail!("has a path and a configuration; only one of them can be"),
+            (false, _) => bail!("path and configuration are mutually exclusive"),
         };
         match entry.name.as_str() {
             "PodSecurity" => self.pod_security = PodSecurity::read(value)?,
@@ -94,8 +94,8 @@ impl Configuration {
 }
 
 fn read_yaml(path: &Path) -> anyhow::Result<Value> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    api::yaml::parse(&text).with_context(|| format!("{} is no YAML", path.display()))
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    api::yaml::parse(&text).with_context(|| format!("{} is not valid YAML", path.display()))
 }
 
 #[cfg(test)]

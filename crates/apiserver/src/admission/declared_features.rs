@@ -7,10 +7,10 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
+use super::lookup::find_object;
 use super::pods::list;
-use super::reading::find_object;
 use super::{Operation, Plugin, Request};
-use crate::cache::WatchCache;
+use crate::storage::watch_cache::WatchCache;
 
 /// Features by upstream's names, in upstream's order, and whether a change needs them.
 const FEATURES: [(&str, fn(&Object, &Object) -> bool); 2] = [

@@ -8,7 +8,7 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 
 use super::{Operation, Plugin, Request};
-use crate::cache::WatchCache;
+use crate::storage::watch_cache::WatchCache;
 
 /// A kind whose objects have a class.
 struct Classed {

@@ -6,8 +6,8 @@ use api::{Object, Path, Status};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::{Operation, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::{Operation, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 const GROUP: &str = "resource.k8s.io";
 /// The label of a namespace from which devices may be administered.
@@ -39,7 +39,7 @@ impl DeviceAdminAccess {
             _ => None,
         };
         let Some(index) = asked else { return Ok(()) };
-        let namespace = reading::namespace(&self.cache, request.namespace).await?;
+        let namespace = lookup::namespace(&self.cache, request.namespace).await?;
         if namespace.labels().any(|label| label == (LABEL, "true")) {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use api::{Object, Status};
 use resources::Descriptor;
 
 use super::{Late, Request};
-use crate::conversion::Converter;
+use crate::extensions::conversion::Converter;
 
 /// As which kind a request is shown.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::told::{from_value, take_kind};
+use super::plugin_config::{from_value, take_kind};
 use super::{Operation, Parts, Plugin, Request};
 
 const GROUP: &str = "eventratelimit.admission.k8s.io/v1alpha1";

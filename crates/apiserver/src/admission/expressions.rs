@@ -4,15 +4,16 @@ use std::cell::OnceCell;
 use std::fmt;
 use std::sync::Arc;
 
-use resources::cel::{self, Budget, Error, Foreign, Program, Variables, admission};
-use resources::{Descriptor, names};
+use api::names;
+use cel::{Budget, Error, Foreign, Program, Variables, admission};
+use resources::Descriptor;
 use serde_json::{Value, json};
 
 use super::Request;
 use super::matching::verb;
-use crate::ask::Attributes;
-use crate::authn::User;
-use crate::authz::Authorizer;
+use crate::filters::authn::User;
+use crate::filters::authz::Authorizer;
+use crate::request::RequestAttributes;
 
 /// What runs when all that may be spent is.
 pub(super) const SPENT: &str =
@@ -108,14 +109,14 @@ impl Variables for About<'_> {
             "authorizer.requestResource" => {
                 let mut asking = Asking::new(self.authorizer, &self.request.caller.user);
                 asking.stage = Stage::Resource;
-                asking.attributes = Attributes {
+                asking.attributes = RequestAttributes {
                     group: self.request.kind.group.clone(),
                     version: "*".to_owned(),
                     resource: self.request.kind.resource.clone(),
                     subresource: self.request.subresource.to_owned(),
                     namespace: self.request.namespace.to_owned(),
                     name: self.request.name.to_owned(),
-                    ..Attributes::default()
+                    ..RequestAttributes::default()
                 };
                 asking.value()
             }
@@ -192,7 +193,7 @@ struct Asking {
     authorizer: Arc<Authorizer>,
     user: Arc<User>,
     stage: Stage,
-    attributes: Attributes,
+    attributes: RequestAttributes,
 }
 
 impl Asking {
@@ -201,7 +202,7 @@ impl Asking {
             authorizer: Arc::clone(authorizer),
             user: Arc::clone(user),
             stage: Stage::Authorizer,
-            attributes: Attributes { version: "*".to_owned(), ..Attributes::default() },
+            attributes: RequestAttributes { version: "*".to_owned(), ..RequestAttributes::default() },
         }
     }
 
@@ -287,7 +288,7 @@ impl Foreign for Asking {
                 self.with(Stage::Resource, |next| next.attributes.resource = resource)
             }
             (Stage::Resource | Stage::Path, "check", 1) => {
-                let asked = Attributes { verb: text(0)?, ..self.attributes.clone() };
+                let asked = RequestAttributes { verb: text(0)?, ..self.attributes.clone() };
                 let answer = self.authorizer.allows(&self.user, &asked);
                 self.with(Stage::Decision(answer), |_| ())
             }

@@ -14,12 +14,12 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::plugin_config::from_value;
 use super::pods::list;
-use super::told::from_value;
 use super::{Operation, Plugin, Request};
-use crate::audit;
-use crate::expiring::Expiring;
-use crate::remote::Remote;
+use crate::egress::webhook_client::WebhookClient;
+use crate::filters::audit;
+use crate::ttl_cache::TtlCache;
 
 /// Answers that are remembered.
 const REMEMBERED: usize = 1024;
@@ -34,14 +34,14 @@ const AUDIT: &str = "imagepolicywebhook.image-policy.k8s.io/";
 pub(super) struct ImagePolicy(Arc<Judge>);
 
 struct Judge {
-    remote: Remote,
+    remote: WebhookClient,
     /// After how long it is asked again for the first time.
     again: Duration,
     /// How long a yes is remembered, and a no.
     keep: (Duration, Duration),
     /// Whether a pod passes that the server gives no answer about.
     is_open: bool,
-    known: Expiring<String, Verdict>,
+    known: TtlCache<String, Verdict>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,13 +118,14 @@ impl ImagePolicy {
             "imagePolicy.kubeConfigFile: Required value"
         );
         let (allow, deny, again) = settings.times().context("imagePolicy")?;
-        let remote = Remote::load(&directory.join(&settings.kube_config_file), LIMIT, Arc::clone(clock))?;
+        let remote =
+            WebhookClient::load(&directory.join(&settings.kube_config_file), LIMIT, Arc::clone(clock))?;
         Ok(Self(Arc::new(Judge {
             remote,
             again,
             keep: (allow, deny),
             is_open: settings.default_allow,
-            known: Expiring::new(REMEMBERED, Arc::clone(clock)),
+            known: TtlCache::new(REMEMBERED, Arc::clone(clock)),
         })))
     }
 }
@@ -143,7 +144,7 @@ impl Plugin for ImagePolicyWebhook {
             let is_write = matches!(request.operation, Operation::Create | Operation::Update);
             let is_meant = request.is("", "pods", "") || request.is("", "pods", "ephemeralcontainers");
             let (true, Some(pod)) = (is_write && is_meant, &request.object) else { return Ok(()) };
-            let policy = self.0.as_ref().ok_or_else(|| request.forbidden("there is no image policy"))?;
+            let policy = self.0.as_ref().ok_or_else(|| request.forbidden("no image policy is configured"))?;
             let judged = policy.0.judge(spec(pod, request.subresource, request.namespace)).await;
             judged.map_err(|why| request.forbidden(&why))
         })
@@ -162,7 +163,7 @@ impl Judge {
                     verdict
                 }
                 Err(why) if self.is_open => {
-                    tracing::warn!(why, "the image policy gives no answer; the pod passes");
+                    tracing::warn!(why, "the image policy webhook failed; admitting the Pod");
                     audit::annotate(format!("{AUDIT}failed-open"), || "true".to_owned());
                     return Ok(());
                 }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
 use super::{Operation, Plugin, Request};
-use crate::cache::{Selected, WatchCache};
+use crate::storage::watch_cache::{Selected, WatchCache};
 
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 

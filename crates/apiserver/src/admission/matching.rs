@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 
 use super::equivalents::Seen;
 use super::{Operation, Request};
-use crate::cache::WatchCache;
-use crate::kinds::Kinds;
-use crate::texts::texts;
+use crate::json_strings::texts;
+use crate::registry::kinds::Kinds;
+use crate::storage::watch_cache::WatchCache;
 
 /// What a request does, as rules and reviews name it.
 pub(super) const fn verb(operation: Operation) -> &'static str {

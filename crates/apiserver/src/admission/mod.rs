@@ -1,4 +1,4 @@
-//! Admission: what the cluster, rather than the kind, has to say about a write.
+//! Admission control: the chain of built-in plugins, CEL admission policies and webhooks.
 //!
 //! Plugins run in a fixed order, first all that change, then all that judge.
 
@@ -19,12 +19,14 @@ mod expressions;
 mod extended_tolerations;
 mod image_policy;
 mod limit_ranger;
+mod lookup;
 mod matching;
 mod namespace_auto_provision;
 mod namespace_exists;
 mod namespace_lifecycle;
 mod node_restriction;
 mod owner_references;
+mod plugin_config;
 mod plugins;
 mod pod_node_selector;
 mod pod_resize;
@@ -34,13 +36,11 @@ mod pod_topology_labels;
 mod pods;
 mod policy;
 mod priority;
-mod reading;
 pub(crate) mod resource_quota;
 mod runtime_class;
 mod service_account;
 mod storage_protection;
 mod taint_nodes;
-mod told;
 mod tolerations;
 mod webhook;
 
@@ -48,7 +48,7 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 use resources::Descriptor;
 
-use crate::ask::Caller;
+use crate::request::Caller;
 
 pub use configuration::Configuration;
 pub use namespace_auto_provision::Registrar;

@@ -7,14 +7,14 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 use serde_json::json;
 
-use super::{Operation, Plugin, Request, reading};
-use crate::ask::{Address, Caller};
-use crate::cache::WatchCache;
-use crate::gate::Gate;
+use super::{Operation, Plugin, Request, lookup};
 use crate::registry::CreateOptions;
+use crate::request::{Address, Caller};
+use crate::service::ApiService;
+use crate::storage::watch_cache::WatchCache;
 
 /// The way to the registry, which is made after its plugins.
-pub type Registrar = Arc<OnceLock<Weak<Gate>>>;
+pub type Registrar = Arc<OnceLock<Weak<ApiService>>>;
 
 pub(super) struct NamespaceAutoProvision {
     cache: Arc<WatchCache>,
@@ -32,14 +32,14 @@ impl NamespaceAutoProvision {
         if !is_wanted || request.kind.resource == "namespaces" && request.kind.group.is_empty() {
             return Ok(());
         }
-        if reading::namespace(&self.cache, name).await.is_ok() {
+        if lookup::namespace(&self.cache, name).await.is_ok() {
             return Ok(());
         }
         let gate = self.registrar.get().and_then(Weak::upgrade);
         let gate = gate.ok_or_else(|| request.forbidden("not yet ready to handle request"))?;
         let registry = gate.registry();
         let kind = registry.kinds().find("", "v1", "namespaces");
-        let kind = kind.ok_or_else(|| Status::internal("there is no kind of namespaces"))?;
+        let kind = kind.ok_or_else(|| Status::internal("the Namespace kind is not served"))?;
         let mut object = Object::from_value(json!({"metadata": {"name": name}})).map_err(Status::internal)?;
         kind.conform(&mut object).map_err(Status::internal)?;
         let address = Address { kind, namespace: String::new(), name: name.to_owned() };

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use api::Status;
 use futures::future::BoxFuture;
 
-use super::{Operation, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::{Operation, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 pub(super) struct NamespaceExists(Arc<WatchCache>);
 
@@ -28,7 +28,7 @@ impl Plugin for NamespaceExists {
             {
                 return Ok(());
             }
-            reading::namespace(&self.0, name).await.map(drop)
+            lookup::namespace(&self.0, name).await.map(drop)
         })
     }
 }

@@ -7,8 +7,8 @@ use api::status::{Cause, Details};
 use api::{Reason, Status};
 use futures::future::BoxFuture;
 
-use super::{Operation, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::{Operation, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
 
@@ -33,7 +33,7 @@ impl NamespaceLifecycle {
         if request.kind.group == "authorization.k8s.io" {
             return Ok(());
         }
-        let namespace = reading::namespace(&self.cache, request.namespace).await?;
+        let namespace = lookup::namespace(&self.cache, request.namespace).await?;
         if namespace.field("status.phase") != Some("Terminating") {
             return Ok(());
         }

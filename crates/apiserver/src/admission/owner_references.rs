@@ -9,9 +9,9 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::{Operation, Plugin, Request};
-use crate::ask::Attributes;
-use crate::authz::Authorizer;
-use crate::kinds::Kinds;
+use crate::filters::authz::Authorizer;
+use crate::registry::kinds::Kinds;
+use crate::request::RequestAttributes;
 
 pub(super) struct OwnerReferences {
     authorizer: Arc<Authorizer>,
@@ -46,12 +46,12 @@ impl OwnerReferences {
         blocking.into_iter().try_for_each(|reference| self.may_block(request, reference))
     }
 
-    fn may(&self, request: &Request<'_>, ask: Attributes) -> Result<(), String> {
+    fn may(&self, request: &Request<'_>, ask: RequestAttributes) -> Result<(), String> {
         self.authorizer.allows(&request.caller.user, &ask).map(drop)
     }
 
     fn may_delete(&self, request: &Request<'_>) -> Result<(), Status> {
-        let ask = Attributes {
+        let ask = RequestAttributes {
             verb: "delete".to_owned(),
             group: request.kind.group.clone(),
             version: request.kind.version.clone(),
@@ -59,7 +59,7 @@ impl OwnerReferences {
             subresource: request.subresource.to_owned(),
             namespace: request.namespace.to_owned(),
             name: request.name.to_owned(),
-            ..Attributes::default()
+            ..RequestAttributes::default()
         };
         self.may(request, ask).map_err(|why| {
             request.forbidden(&format!("cannot set an ownerRef on a resource you can't delete: {why}, <nil>"))
@@ -115,15 +115,15 @@ fn is_new_block(reference: &Value, before: &[Value]) -> bool {
     blocks(reference) && !before.iter().any(|old| old["uid"] == reference["uid"] && blocks(old))
 }
 
-fn finalizers(group: &str, version: &str, resource: &str, name: &str) -> Attributes {
-    Attributes {
+fn finalizers(group: &str, version: &str, resource: &str, name: &str) -> RequestAttributes {
+    RequestAttributes {
         verb: "update".to_owned(),
         group: group.to_owned(),
         version: version.to_owned(),
         resource: resource.to_owned(),
         subresource: "finalizers".to_owned(),
         name: name.to_owned(),
-        ..Attributes::default()
+        ..RequestAttributes::default()
     }
 }
 

@@ -41,11 +41,11 @@ use super::storage_protection::StorageObjectInUseProtection;
 use super::taint_nodes::TaintNodesByCondition;
 use super::webhook::Webhooks;
 use super::{Plugin, Request};
-use crate::authz::Authorizer;
-use crate::cache::WatchCache;
-use crate::conversion::Converter;
-use crate::kinds::Kinds;
-use crate::outward::Outward;
+use crate::egress::EgressClient;
+use crate::extensions::conversion::Converter;
+use crate::filters::authz::Authorizer;
+use crate::registry::kinds::Kinds;
+use crate::storage::watch_cache::WatchCache;
 
 /// What plugins are made of.
 pub struct Parts {
@@ -56,7 +56,7 @@ pub struct Parts {
     /// Who may do what.
     pub authorizer: Arc<Authorizer>,
     /// The way to webhooks.
-    pub outward: Arc<Outward>,
+    pub outward: Arc<EgressClient>,
     /// The way between versions.
     pub converter: Arc<Converter>,
     /// The way to the registry, which is made after them.
@@ -196,7 +196,7 @@ pub enum ChoiceError {
         name: String,
     },
     /// A plugin that works only with a configuration.
-    #[error("the admission plugin {0:?} needs its part of --admission-control-config-file")]
+    #[error("the admission plugin {0:?} needs an entry in --admission-control-config-file")]
     Untold(&'static str),
     /// Turned on and off.
     #[error("the admission plugin {0:?} is both enabled and disabled")]

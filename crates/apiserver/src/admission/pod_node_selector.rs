@@ -14,9 +14,9 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::told::from_value;
-use super::{Operation, Parts, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::plugin_config::from_value;
+use super::{Operation, Parts, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
 /// The entry that is about all namespaces without an annotation.
@@ -56,7 +56,7 @@ impl PodNodeSelector {
 
     /// What the pods of a namespace select.
     async fn of_namespace(&self, name: &str) -> Result<Labels, Status> {
-        let namespace = reading::namespace_object(&self.cache, name).await?;
+        let namespace = lookup::namespace_object(&self.cache, name).await?;
         match namespace.annotation(ANNOTATION) {
             Some(text) => labels(text).map_err(|error| Status::internal(error.to_string())),
             None => Ok(self.selectors.0.get(DEFAULT).cloned().unwrap_or_default()),

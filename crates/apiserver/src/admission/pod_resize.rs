@@ -8,9 +8,9 @@ use api::{Object, Quantity, Status, quota};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::reading::find_object;
+use super::lookup::find_object;
 use super::{Operation, Plugin, Request};
-use crate::cache::WatchCache;
+use crate::storage::watch_cache::WatchCache;
 
 pub(super) struct PodResizeValidator {
     cache: Arc<WatchCache>,

@@ -11,11 +11,11 @@ use resources::kinds::pod::qos_class;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::plugin_config::{from_value, take_kind};
 use super::pods::list;
-use super::told::{from_value, take_kind};
 use super::tolerations::{includes, merged};
-use super::{Operation, Parts, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::{Operation, Parts, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 const GROUP: &str = "podtolerationrestriction.admission.k8s.io/v1alpha1";
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
@@ -47,7 +47,7 @@ impl PodTolerationRestriction {
     }
 
     async fn merge(&self, request: &mut Request<'_>) -> Result<(), Status> {
-        let namespace = reading::namespace_object(&self.cache, request.namespace).await?;
+        let namespace = lookup::namespace_object(&self.cache, request.namespace).await?;
         let Some(pod) = &mut request.object else { return Ok(()) };
         let mut more = Vec::new();
         if request.operation == Operation::Create {
@@ -66,7 +66,7 @@ impl PodTolerationRestriction {
     }
 
     async fn judge(&self, request: &Request<'_>) -> Result<(), Status> {
-        self.judge_in(request, &reading::namespace_object(&self.cache, request.namespace).await?)
+        self.judge_in(request, &lookup::namespace_object(&self.cache, request.namespace).await?)
     }
 
     fn judge_in(&self, request: &Request<'_>, namespace: &Object) -> Result<(), Status> {

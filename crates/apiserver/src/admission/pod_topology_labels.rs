@@ -8,7 +8,7 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 
 use super::{Operation, Plugin, Request};
-use crate::cache::WatchCache;
+use crate::storage::watch_cache::WatchCache;
 
 const COPIED: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
 

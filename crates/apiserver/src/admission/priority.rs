@@ -8,9 +8,9 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Operation, Plugin, Request, reading};
-use crate::cache::WatchCache;
-use crate::stored::{Corrupt, Stored};
+use super::{Operation, Plugin, Request, lookup};
+use crate::storage::stored::{Corrupt, Stored};
+use crate::storage::watch_cache::WatchCache;
 
 const GROUP: &str = "scheduling.k8s.io";
 const RESOURCE: &str = "priorityclasses";
@@ -49,7 +49,7 @@ impl Priority {
     }
 
     async fn named(&self, name: &str) -> Result<Option<Class>, Status> {
-        let found = reading::find(&self.cache, (GROUP, RESOURCE), "", name).await?;
+        let found = lookup::find(&self.cache, (GROUP, RESOURCE), "", name).await?;
         found.map(|stored| Class::read(&stored).map_err(Status::internal)).transpose()
     }
 

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::pods::list;
 use super::tolerations::merged;
-use super::{Operation, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::{Operation, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 const MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 
@@ -27,7 +27,7 @@ impl RuntimeClass {
     async fn class(&self, request: &Request<'_>) -> Result<Option<Object>, Status> {
         let name = request.object.as_ref().and_then(|pod| pod.at(&["spec", "runtimeClassName"]));
         let Some(name) = name.and_then(Value::as_str) else { return Ok(None) };
-        let class = reading::find_object(&self.cache, ("node.k8s.io", "runtimeclasses"), "", name).await?;
+        let class = lookup::find_object(&self.cache, ("node.k8s.io", "runtimeclasses"), "", name).await?;
         let missing = || request.forbidden(&format!("pod rejected: RuntimeClass {name:?} not found"));
         class.ok_or_else(missing).map(Some)
     }

@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Operation, Plugin, Request, reading};
-use crate::cache::WatchCache;
+use super::{Operation, Plugin, Request, lookup};
+use crate::storage::watch_cache::WatchCache;
 
 const MOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Upstream's lifetime for such tokens, in seconds.
@@ -71,7 +71,7 @@ impl ServiceAccount {
     }
 
     async fn find(&self, namespace: &str, name: &str) -> Result<Option<Account>, Status> {
-        let found = reading::find(&self.cache, ("", "serviceaccounts"), namespace, name).await?;
+        let found = lookup::find(&self.cache, ("", "serviceaccounts"), namespace, name).await?;
         found.map(|stored| stored.fields_as().map_err(Status::internal)).transpose()
     }
 }

@@ -8,10 +8,10 @@ use api::{Object, Reason};
 use resources::Part;
 use serde_json::{Map, Value, json};
 
-use super::{Gate, create};
-use crate::ask::{Address, Caller};
-use crate::config::Flags;
+use super::{ApiService, create};
+use crate::flags::Flags;
 use crate::registry::UpdateOptions;
+use crate::request::{Address, Caller};
 
 const NAME: &str = "extension-apiserver-authentication";
 const NAMESPACE: &str = "kube-system";
@@ -49,8 +49,8 @@ impl Authentication {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(super) async fn publish(&self, gate: &Gate) -> anyhow::Result<()> {
-        let failed = || format!("publish config map {NAMESPACE}/{NAME}");
+    pub(super) async fn publish(&self, gate: &ApiService) -> anyhow::Result<()> {
+        let failed = || format!("cannot publish the ConfigMap {NAMESPACE}/{NAME}");
         let map = json!({"metadata": {"name": NAME, "namespace": NAMESPACE}, "data": self.data});
         match create(gate, "", "configmaps", NAMESPACE, &map).await {
             Err(status) if status.reason == Reason::AlreadyExists => {}
@@ -73,5 +73,5 @@ impl Authentication {
 }
 
 fn text(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
+    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }

@@ -1,5 +1,5 @@
-//! What every cluster has from its first second: namespaces, roles and their
-//! bindings, priority classes, and the API server's own service.
+//! Bootstrap objects of every cluster: system Namespaces, RBAC, PriorityClasses and the `kubernetes`
+//! Service.
 //!
 //! Everything is created if it is absent. [`roles`] completes those that are there;
 //! [`extension`] tells extension API servers whom to believe.
@@ -18,10 +18,10 @@ use ipnet::IpNet;
 use resources::Part;
 use serde_json::{Value, json};
 
-use crate::ask::{Address, Caller, Target};
-use crate::cache::Selected;
-use crate::gate::{Body, Gate};
 use crate::registry::{CreateOptions, FieldValidation, MediaType, UpdateOptions};
+use crate::request::{Address, Caller, Target};
+use crate::service::{ApiService, Body};
+use crate::storage::watch_cache::Selected;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 const PRIORITY_CLASSES: [(&str, i64, &str); 2] = [
@@ -65,7 +65,7 @@ pub(crate) use extension::Authentication;
 /// # Errors
 /// What cannot be made, and why.
 pub(crate) async fn run(
-    gate: &Arc<Gate>,
+    gate: &Arc<ApiService>,
     endpoint: Endpoint,
     authentication: &Authentication,
     shutdown: Shutdown,
@@ -102,7 +102,7 @@ pub(crate) async fn run(
 /// # Errors
 /// It cannot be made.
 pub(crate) async fn ensure(
-    gate: &Gate,
+    gate: &ApiService,
     group: &str,
     resource: &str,
     namespace: &str,
@@ -114,21 +114,21 @@ pub(crate) async fn ensure(
         // A service that is there holds its address.
         Err(status) if status.reason == Reason::Invalid && resource == "services" => {
             let found = gate.registry().cache().resource(group, resource).get(namespace, name_of(object));
-            found.map(drop).ok_or(status).context("create the API server's service")
+            found.map(drop).ok_or(status).context("cannot create the Service default/kubernetes")
         }
-        Err(status) => Err(status).with_context(|| format!("create {resource} {:?}", name_of(object))),
+        Err(status) => Err(status).with_context(|| format!("cannot create {resource} {:?}", name_of(object))),
     }
 }
 
 /// Shows the ranges of service addresses as an object, which is ready.
-async fn ensure_ranges(gate: &Gate, ranges: &[IpNet]) -> anyhow::Result<()> {
+async fn ensure_ranges(gate: &ApiService, ranges: &[IpNet]) -> anyhow::Result<()> {
     const NAME: &str = "kubernetes";
     let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
     let object = json!({"metadata": {"name": NAME}, "spec": {"cidrs": ranges}});
     ensure(gate, "networking.k8s.io", "servicecidrs", "", &object).await?;
     let registry = gate.registry();
     let kind = registry.kinds().find("networking.k8s.io", "v1", "servicecidrs");
-    let kind = kind.context("there are no service ranges")?;
+    let kind = kind.context("the ServiceCIDR kind is not served")?;
     let address = Address { kind, namespace: String::new(), name: NAME.to_owned() };
     let now = api::time::format(registry.clock().now());
     let transform = |current: &Object| {
@@ -143,7 +143,7 @@ async fn ensure_ranges(gate: &Gate, ranges: &[IpNet]) -> anyhow::Result<()> {
     };
     let options = UpdateOptions::default();
     let changed = registry.change(&Caller::server(), &address, Part::Status, &options, &transform).await;
-    changed.map(drop).with_context(|| format!("set the status of servicecidrs {NAME:?}"))
+    changed.map(drop).with_context(|| format!("cannot set the status of servicecidrs {NAME:?}"))
 }
 
 fn name_of(object: &Value) -> &str {
@@ -151,7 +151,7 @@ fn name_of(object: &Value) -> &str {
 }
 
 async fn create(
-    gate: &Gate,
+    gate: &ApiService,
     group: &str,
     resource: &str,
     namespace: &str,
@@ -188,7 +188,7 @@ fn own_service(endpoint: &Endpoint) -> Value {
 }
 
 /// The endpoints of the `kubernetes` service are the API servers.
-async fn publish_endpoints(gate: &Gate, endpoint: &Endpoint) -> anyhow::Result<()> {
+async fn publish_endpoints(gate: &ApiService, endpoint: &Endpoint) -> anyhow::Result<()> {
     let Some(servers) = (endpoint.servers)() else { return Ok(()) };
     let family = if servers.iter().all(IpAddr::is_ipv4) { "IPv4" } else { "IPv6" };
     let ready = |address: &IpAddr| json!({"addresses": [address.to_string()], "conditions": {"ready": true}});
@@ -216,12 +216,16 @@ async fn publish_endpoints(gate: &Gate, endpoint: &Endpoint) -> anyhow::Result<(
 }
 
 /// The endpoints of services that run beside the API servers, such as cluster DNS.
-fn slices_on_control_planes(gate: &Gate, servers: &[IpAddr], family: &str) -> anyhow::Result<Vec<Value>> {
+fn slices_on_control_planes(
+    gate: &ApiService,
+    servers: &[IpAddr],
+    family: &str,
+) -> anyhow::Result<Vec<Value>> {
     let (namespace, annotation) = ON_CONTROL_PLANES;
     let selected = Selected { namespace: namespace.to_owned(), ..Selected::default() };
     let mut slices = Vec::new();
     for service in gate.registry().cache().resource("", "services").list(&selected, 0, None).0 {
-        let service = service.object().context("read a service")?;
+        let service = service.object().context("cannot read a service")?;
         if service.at(&["metadata", "annotations", annotation]).is_none() {
             continue;
         }
@@ -246,7 +250,7 @@ fn slices_on_control_planes(gate: &Gate, servers: &[IpAddr], family: &str) -> an
     Ok(slices)
 }
 
-async fn publish(gate: &Gate, group: &str, resource: &str, wanted: Value) -> anyhow::Result<()> {
+async fn publish(gate: &ApiService, group: &str, resource: &str, wanted: Value) -> anyhow::Result<()> {
     let kind = gate.registry().kinds().find(group, "v1", resource).context("not in the catalogue")?;
     let namespace = wanted["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let address = Address { kind, namespace, name: name_of(&wanted).to_owned() };
@@ -273,8 +277,8 @@ async fn publish(gate: &Gate, group: &str, resource: &str, wanted: Value) -> any
                 .registry()
                 .create(&Caller::server(), address, object.clone(), &options, Vec::new())
                 .await;
-            created.map(drop).with_context(|| format!("create {resource} of the API server"))
+            created.map(drop).with_context(|| format!("cannot create {resource} of the API server"))
         }
-        Err(status) => Err(status).with_context(|| format!("update {resource} of the API server")),
+        Err(status) => Err(status).with_context(|| format!("cannot update {resource} of the API server")),
     }
 }

@@ -11,9 +11,9 @@ use futures::future::try_join_all;
 use serde_json::{Value, json};
 
 use super::{create, name_of};
-use crate::ask::{Address, Caller};
-use crate::gate::Gate;
 use crate::registry::UpdateOptions;
+use crate::request::{Address, Caller};
+use crate::service::ApiService;
 
 const ROLES: &str = include_str!("roles.yaml");
 const CONTROLLER_ROLES: &str = include_str!("controller-roles.yaml");
@@ -23,9 +23,9 @@ const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Makes the roles and bindings that are missing, and completes the others.
-pub(super) async fn ensure(gate: &Gate) -> anyhow::Result<()> {
+pub(super) async fn ensure(gate: &ApiService) -> anyhow::Result<()> {
     let mut file = declarations()?;
-    gate.registry().cache().refreshed().await.context("read the stored roles")?;
+    gate.registry().cache().refreshed().await.context("cannot read the stored roles")?;
     if has_legacy_rules(gate, &file) {
         // The controller manager of a control plane that is not upgraded yet may be the leader.
         file[LEGACY]["subjects"] = file[CONTROLLER_MANAGER]["subjects"].clone();
@@ -45,8 +45,8 @@ pub(super) async fn ensure(gate: &Gate) -> anyhow::Result<()> {
 
 /// The entries of both files, by role name.
 fn declarations() -> anyhow::Result<Value> {
-    let mut file = api::yaml::parse(ROLES).context("parse the built-in roles")?;
-    let controllers = api::yaml::parse(CONTROLLER_ROLES).context("parse the controllers' roles")?;
+    let mut file = api::yaml::parse(ROLES).context("cannot parse the built-in roles")?;
+    let controllers = api::yaml::parse(CONTROLLER_ROLES).context("cannot parse the controllers' roles")?;
     let mut accounts = Vec::new();
     for (account, entry) in controllers.as_object().into_iter().flatten() {
         let mut entry = entry.clone();
@@ -63,7 +63,7 @@ fn declarations() -> anyhow::Result<Value> {
 }
 
 /// Whether the controller manager's role still has the wildcard rule of release 0.1.0.
-fn has_legacy_rules(gate: &Gate, file: &Value) -> bool {
+fn has_legacy_rules(gate: &ApiService, file: &Value) -> bool {
     let role = gate.registry().cache().resource(RBAC, "clusterroles").get("", CONTROLLER_MANAGER);
     let Some(role) = role.and_then(|stored| stored.object().ok()) else { return false };
     let wildcard = rule(&file[LEGACY]["rules"][0]);
@@ -166,7 +166,7 @@ fn subject(text: &str) -> Value {
     }
 }
 
-async fn ensure_one(gate: &Gate, object: &Value, retired: Vec<Value>) -> anyhow::Result<()> {
+async fn ensure_one(gate: &ApiService, object: &Value, retired: Vec<Value>) -> anyhow::Result<()> {
     let resource = format!("{}s", object["kind"].as_str().unwrap_or_default().to_lowercase());
     let kind = gate.registry().kinds().find(RBAC, "v1", &resource).context("RBAC is not in the catalogue")?;
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
@@ -181,13 +181,15 @@ async fn ensure_one(gate: &Gate, object: &Value, retired: Vec<Value>) -> anyhow:
     match create(gate, RBAC, &resource, &address.namespace, object).await {
         Ok(()) => return Ok(()),
         Err(status) if status.reason == Reason::AlreadyExists => {}
-        Err(status) => return Err(status).with_context(|| format!("create {resource} {:?}", address.name)),
+        Err(status) => {
+            return Err(status).with_context(|| format!("cannot create {resource} {:?}", address.name));
+        }
     }
     let transform = |current: &Object| Ok((completed(current, object, &retired), Vec::new()));
     gate.registry()
         .change(&Caller::server(), &address, resources::Part::Main, &UpdateOptions::default(), &transform)
         .await
-        .with_context(|| format!("update {resource} {:?}", address.name))?;
+        .with_context(|| format!("cannot update {resource} {:?}", address.name))?;
     Ok(())
 }
 
@@ -236,7 +238,7 @@ mod tests {
             objects.iter().any(|one| one["kind"] == "ClusterRoleBinding" && name_of(one) == "cluster-admin")
         );
         for role in objects.iter().filter(|one| one["kind"] == "ClusterRole") {
-            let rules: Vec<crate::authz::Rule> =
+            let rules: Vec<crate::filters::authz::Rule> =
                 serde_json::from_value(role["rules"].clone()).expect("rules");
             assert!(!rules.is_empty(), "{}", role["metadata"]["name"]);
             assert!(rules.iter().all(|rule| !rule.verbs.is_empty()), "{}", role["metadata"]["name"]);

@@ -4,11 +4,11 @@ use api::{Object, Reason, Status};
 use resources::metadata;
 use store::{Compare, Operation, Txn};
 
-use super::owners::Owners;
+use super::field_manager::FieldManagement;
 use super::{Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
-use crate::ask::{Address, Caller};
-use crate::stored::store_failed;
+use crate::request::{Address, Caller};
+use crate::storage::stored::store_failed;
 
 /// Tries for a free generated name, and for companions that others took.
 const ATTEMPTS: u32 = 8;
@@ -21,7 +21,7 @@ pub struct CreateOptions {
     /// Everything but the store.
     pub dry_run: bool,
     /// What happens to the owners of fields.
-    pub owners: Owners,
+    pub owners: FieldManagement,
 }
 
 impl Registry {
@@ -45,7 +45,7 @@ impl Registry {
         }
         self.fill_metadata(&mut address, &mut object)?;
         kind.strategy.default(&mut object);
-        if options.owners != Owners::Settled {
+        if options.owners != FieldManagement::Settled {
             self.track(&kind, caller, "", None, &mut object);
         }
         let mut request = Request {
@@ -66,7 +66,7 @@ impl Registry {
         if let Some(object) = &mut request.object {
             kind.strategy.prepare_create(object);
         }
-        let lost = || Status::internal("admission lost the object");
+        let lost = || Status::internal("admission returned no object");
         let mut next = request.object.take().ok_or_else(lost)?;
         let generated = !next.text(&["metadata", "generateName"]).is_empty();
         // Without what the companions fill in.
@@ -158,7 +158,7 @@ fn all_taken(address: &Address, generated: bool) -> Status {
     if !generated {
         return Status::new(
             Reason::ServerTimeout,
-            "others changed the addresses or quotas that it needs at every try, try again",
+            "repeated conflicts on IP allocation or ResourceQuota, try again",
         );
     }
     let resource = address.kind.qualified_resource();

@@ -12,8 +12,8 @@ use store::{Compare, Operation, Txn};
 
 use super::{ListQuery, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
-use crate::ask::{Address, Caller};
-use crate::stored::{Stored, store_failed};
+use crate::request::{Address, Caller};
+use crate::storage::stored::{Stored, store_failed};
 
 const ATTEMPTS: u32 = 16;
 const ORPHAN: &str = "orphan";
@@ -152,7 +152,7 @@ impl Registry {
         };
         self.admission.mutate(&mut request).await?;
         self.admission.validate(&mut request).await?;
-        let old = request.old.take().ok_or_else(|| Status::internal("admission lost the object"))?;
+        let old = request.old.take().ok_or_else(|| Status::internal("admission returned no object"))?;
         let mut new = old.clone();
         self.begin_deletion(kind, &mut new, options);
         if is_finished(kind, &new) {

@@ -1,22 +1,25 @@
-//! The verbs, once, for every kind: what both fronts call.
+//! The generic registry: create, read, update and delete, implemented once for every kind.
 //!
 //! A write: decode, mutate (defaults, admission), validate, encode once, one
 //! transaction of the store. A read: bytes from the watch cache. What differs
 //! between kinds is in the kind's descriptor, never here.
 
-mod charge;
 mod companions;
+pub(crate) mod conditions;
 mod create;
 mod decode;
 mod delete;
+mod field_manager;
+pub mod kinds;
 mod limits;
-mod made;
-mod owners;
 mod paced;
+mod quota;
 mod read;
+pub mod service_allocator;
 mod table;
 mod update;
 mod view;
+mod virtual_resource;
 
 use std::sync::Arc;
 
@@ -27,23 +30,23 @@ use resources::Descriptor;
 use store::Store;
 
 use crate::admission::{Chain, Late, Operation, Request};
-use crate::ask::{Address, Caller};
-use crate::cache::WatchCache;
-use crate::conversion::Converter;
-use crate::kinds::Kinds;
-use crate::stored::{Corrupt, Stored, store_failed};
+use crate::extensions::conversion::Converter;
+use crate::registry::kinds::Kinds;
+use crate::request::{Address, Caller};
+use crate::storage::stored::{Corrupt, Stored, store_failed};
+use crate::storage::watch_cache::WatchCache;
 
 pub use companions::{Companions, Planner};
 pub use create::{CreateOptions, random_suffix};
 pub use decode::{BodyKind, Decoded, FieldValidation, MediaType, decode, decode_options};
 pub use delete::{DeleteOptions, Deleted};
-pub use made::Maker;
-pub use owners::Owners;
+pub use field_manager::FieldManagement;
 pub use paced::{Beat, PacedWatch};
 pub use read::{Continue, ListQuery, Listed, Matching, Watch, WatchBatch, WatchItem, WatchQuery};
 pub use table::{IncludeObject, MetaVersion};
 pub use update::{Guard, PatchKind, UpdateOptions};
 pub use view::{Shape, View};
+pub use virtual_resource::VirtualResource;
 
 /// Where the form of a stored object is kept, among its fields; no selector has it.
 const FORM: &str = "/form";
@@ -76,10 +79,10 @@ pub struct Registry {
     kinds: Arc<Kinds>,
     admission: Chain,
     planners: Vec<Box<dyn Planner>>,
-    makers: Vec<Box<dyn Maker>>,
+    makers: Vec<Box<dyn VirtualResource>>,
     clock: Arc<dyn Clock>,
     converter: Arc<Converter>,
-    turns: charge::Turns,
+    turns: quota::Turns,
 }
 
 impl Registry {
@@ -94,7 +97,7 @@ impl Registry {
         clock: Arc<dyn Clock>,
         converter: Arc<Converter>,
     ) -> Self {
-        let (makers, turns) = (Vec::new(), charge::Turns::default());
+        let (makers, turns) = (Vec::new(), quota::Turns::default());
         Self { store, cache, kinds, admission, planners, makers, clock, converter, turns }
     }
 
@@ -149,7 +152,7 @@ impl Registry {
     async fn encode_value(&self, kind: &Descriptor, object: &Object) -> Result<Bytes, Status> {
         let mut fields = kind.strategy.selectable(object);
         if !kind.strategy.converts() {
-            return Ok(crate::stored::encode(object, &fields));
+            return Ok(crate::storage::stored::encode(object, &fields));
         }
         if kind.api_version() == kind.stored_version
             && let Some(form) = kind.strategy.form()
@@ -171,7 +174,7 @@ impl Registry {
                 fields.push((name.as_str(), value.clone()));
             }
         }
-        Ok(crate::stored::encode(&stored, &fields))
+        Ok(crate::storage::stored::encode(&stored, &fields))
     }
 
     /// Asks admission about a connection.
@@ -233,7 +236,7 @@ impl Registry {
         };
         self.admission.mutate(&mut request).await?;
         self.admission.validate(&mut request).await?;
-        let body = request.object.take().ok_or_else(|| Status::internal("admission lost the object"))?;
+        let body = request.object.take().ok_or_else(|| Status::internal("admission returned no object"))?;
         Ok((body, request.warnings))
     }
 
@@ -281,3 +284,6 @@ fn needs_conversion(kind: &Descriptor, stored: &Stored) -> bool {
 fn corrupt(error: &Corrupt) -> Status {
     Status::new(api::Reason::StoreReadError, error.to_string())
 }
+
+#[doc(hidden)]
+pub use crate::released::in_registry::*;

@@ -11,10 +11,10 @@ use store::RangeRequest;
 use tokio::sync::watch as latest;
 
 use super::{Registry, corrupt};
-use crate::ask::Address;
-use crate::cache::{self, ChangeKind, Resource, Selected};
-use crate::conversion::Converter;
-use crate::stored::{Stored, store_failed};
+use crate::extensions::conversion::Converter;
+use crate::request::Address;
+use crate::storage::stored::{Stored, store_failed};
+use crate::storage::watch_cache::{self, ChangeKind, Resource, Selected};
 
 /// Changes looked at in one go, so that a watcher that is far behind does not
 /// hold the lock for long.
@@ -247,7 +247,7 @@ impl Registry {
         after: &str,
     ) -> Result<Listed, Status> {
         let (group, resource) = &address.kind.storage;
-        let mut prefix = cache::prefix(group, resource);
+        let mut prefix = watch_cache::prefix(group, resource);
         if !address.namespace.is_empty() {
             prefix = format!("{prefix}{}/", address.namespace);
         }
@@ -385,7 +385,7 @@ pub struct Watch {
     converter: Arc<Converter>,
     kind: Arc<Descriptor>,
     resource: Arc<Resource>,
-    cache: Arc<crate::cache::WatchCache>,
+    cache: Arc<crate::storage::watch_cache::WatchCache>,
     selected: Selected,
     /// Everything up to this revision was delivered.
     at: u64,

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use resources::Descriptor;
 use serde_json::{Value, json};
 
-use crate::stored::Stored;
+use crate::storage::stored::Stored;
 
 /// How much of each object a table carries with its row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

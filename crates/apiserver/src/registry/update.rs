@@ -8,12 +8,12 @@ use resources::{Descriptor, Part, metadata, ratcheting};
 use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
-use super::owners::{self, Owners, Through};
+use super::field_manager::{self, FieldManagement, Through};
 use super::{CreateOptions, FieldValidation, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
-use crate::ask::{Address, Caller};
-use crate::authz::UpdateAuthorizer;
-use crate::stored::{Stored, store_failed};
+use crate::filters::authz::UpdateAuthorizer;
+use crate::request::{Address, Caller};
+use crate::storage::stored::{Stored, store_failed};
 
 /// Tries of a change that does not name a resource version.
 const ATTEMPTS: u32 = 16;
@@ -26,7 +26,7 @@ pub struct UpdateOptions {
     /// What happens to unknown fields in a patch's result.
     pub field_validation: FieldValidation,
     /// What happens to the owners of fields.
-    pub owners: Owners,
+    pub owners: FieldManagement,
     /// Whether admission has seen the request, in another form.
     pub is_admitted: bool,
     /// Authorizes what depends on the stored object; `None` for the server's own writes.
@@ -145,8 +145,9 @@ impl Registry {
         options: &UpdateOptions,
         guard: Guard<'_>,
     ) -> Result<Written, Status> {
-        let repeated: Vec<String> = owners::repeated(config, options.field_validation)?.into_iter().collect();
-        let config = owners::read_config(&address, config)?;
+        let repeated: Vec<String> =
+            field_manager::repeated(config, options.field_validation)?.into_iter().collect();
+        let config = field_manager::read_config(&address, config)?;
         let through = Through::of(part, options.owners);
         let settled = |live: &Object| {
             let mut object = self.applied(&address, caller, &through, live, (&config, force))?;
@@ -163,8 +164,8 @@ impl Registry {
                     config.uid()
                 )));
             }
-            let (object, warnings) = settled(&owners::empty(&address.kind))?;
-            let create = CreateOptions { dry_run: options.dry_run, owners: Owners::Settled };
+            let (object, warnings) = settled(&field_manager::empty(&address.kind))?;
+            let create = CreateOptions { dry_run: options.dry_run, owners: FieldManagement::Settled };
             let created = self.create(caller, address.clone(), object, &create, warnings).await;
             match created {
                 // Somebody was quicker: there is something to apply to now.
@@ -172,7 +173,7 @@ impl Registry {
                 other => return other,
             }
         }
-        let options = UpdateOptions { owners: Owners::Settled, ..options.clone() };
+        let options = UpdateOptions { owners: FieldManagement::Settled, ..options.clone() };
         self.change(caller, &address, part, &options, &settled).await
     }
 
@@ -221,12 +222,12 @@ impl Registry {
         keep_system_fields(&mut new, &old);
         kind.strategy.default(&mut new);
         kind.strategy.prepare_update(part, &mut new, &old);
-        let subresource = Through::of(part, Owners::Track).subresource;
+        let subresource = Through::of(part, FieldManagement::Track).subresource;
         match options.owners {
-            Owners::Track => self.track(kind, caller, subresource, Some(&old), &mut new),
-            Owners::TrackAs(name) => self.track(kind, caller, name, Some(&old), &mut new),
-            Owners::Settled => {}
-            Owners::Keep => keep_owners(&mut new, &old),
+            FieldManagement::Track => self.track(kind, caller, subresource, Some(&old), &mut new),
+            FieldManagement::TrackAs(name) => self.track(kind, caller, name, Some(&old), &mut new),
+            FieldManagement::Settled => {}
+            FieldManagement::Keep => keep_owners(&mut new, &old),
         }
         let mut request = Request {
             kind,
@@ -244,7 +245,7 @@ impl Registry {
         };
         self.mutate(&mut request, options).await?;
         let (Some(mut new), Some(old)) = (request.object.take(), request.old.take()) else {
-            return Err(Status::internal("admission lost the object"));
+            return Err(Status::internal("admission returned no object"));
         };
         // What admission changed outside the part does not count.
         kind.strategy.prepare_update(part, &mut new, &old);
@@ -255,7 +256,7 @@ impl Registry {
         self.judge(&mut request, options).await?;
         let charge = self.charge(&request).await?;
         warnings.append(&mut request.warnings);
-        let new = request.object.take().ok_or_else(|| Status::internal("admission lost the object"))?;
+        let new = request.object.take().ok_or_else(|| Status::internal("admission returned no object"))?;
         if super::delete::is_finished(kind, &new) {
             return self.finish_deletion(address, current, new, options.dry_run, warnings).await;
         }
@@ -422,7 +423,7 @@ fn apply_patch(
             strategic_merge(&kind.shape.0, kind.shape.1, target, patch)
                 .map_err(|error| patch_failed(&error))?;
         }
-        PatchKind::Apply { .. } => return Err(Status::internal("an apply is no patch of the object's text")),
+        PatchKind::Apply { .. } => return Err(Status::internal("server-side apply is not supported here")),
     }
     let mut object = Object::from_value(value).map_err(|error| Status::bad_request(error.to_string()))?;
     object.set("apiVersion", kind.api_version());
@@ -464,7 +465,7 @@ fn patch_failed(error: &PatchError) -> Status {
         PatchError::Malformed(_) => Status::bad_request(error.to_string()),
         PatchError::TooManyOperations(_) => Status::new(Reason::RequestEntityTooLarge, error.to_string()),
         PatchError::DoesNotApply(_) | PatchError::TestFailed(_) | PatchError::CopiesTooMuch(_) => {
-            tracing::debug!(%error, "a patch does not apply");
+            tracing::debug!(%error, "cannot apply a patch");
             let message = "the server rejected our request due to an error in our request";
             Status::new(Reason::Invalid, message).with_details(api::status::Details::default())
         }

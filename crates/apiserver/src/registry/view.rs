@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::table::{IncludeObject, MetaVersion, Tables, partial, partial_metadata, partial_metadata_of};
 use super::{Listed, Registry};
-use crate::stored::Stored;
+use crate::storage::stored::Stored;
 
 /// The shape of what is shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -165,7 +165,7 @@ async fn broad_access(plane: &ControlPlane) -> anyhow::Result<[bool; 2]> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_keeps_broad_access_until_the_last_node_that_needs_it() -> anyhow::Result<()> {
     let mut plane = ControlPlane::start().await?;
-    kubeadm::init::ensure_roles(&plane.admin()?).await?;
+    kubeadm::commands::init::ensure_roles(&plane.admin()?).await?;
     assert_eq!(broad_access(&plane).await?, [false, false]);
 
     let admin = plane.rest()?;
@@ -186,12 +186,12 @@ subjects: [{kind: Group, name: 'system:nodes'}]
 {kind: Node, metadata: {name: worker}}";
     create_all(&admin, released).await;
     plane.restart().await?;
-    kubeadm::init::retire_legacy_bindings(&plane.admin()?).await?;
+    kubeadm::commands::init::retire_legacy_bindings(&plane.admin()?).await?;
     assert_eq!(broad_access(&plane).await?, [true, true]);
     for (node, expected) in [("plane", [false, true]), ("worker", [false, false])] {
         let session = plane.session(&format!("system:node:{node}"), &["system:nodes"])?;
-        kubeadm::init::mark_upgraded(&Client::new(&session, "kubeadm")?, node).await?;
-        kubeadm::init::retire_legacy_bindings(&plane.admin()?).await?;
+        kubeadm::commands::init::mark_upgraded(&Client::new(&session, "kubeadm")?, node).await?;
+        kubeadm::commands::init::retire_legacy_bindings(&plane.admin()?).await?;
         assert_eq!(broad_access(&plane).await?, expected, "after {node}");
     }
     plane.restart().await?;

@@ -14,10 +14,10 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::certificates::subject;
-use super::reading::{find, find_object};
+use super::lookup::{find, find_object};
 use super::{Operation, Plugin, Request};
-use crate::authz::Authorizer;
-use crate::cache::WatchCache;
+use crate::filters::authz::Authorizer;
+use crate::storage::watch_cache::WatchCache;
 
 const LEASES: &str = "kube-node-lease";
 const KUBELET_SIGNERS: [&str; 2] =
@@ -265,7 +265,7 @@ fn signing(node: &str, request: &Request<'_>) -> Judged {
     if !KUBELET_SIGNERS.contains(&asked.text(&["spec", "signerName"])) {
         return Ok(());
     }
-    let subject = subject(asked).ok_or("unable to parse csr: it is no PEM certificate request")?;
+    let subject = subject(asked).ok_or("unable to parse csr: not a PEM certificate request")?;
     if subject.common_name == format!("system:node:{node}") {
         return Ok(());
     }

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::*;
 use crate::admission::Late;
-use crate::ask::Caller;
-use crate::authn::User;
+use crate::filters::authn::User;
+use crate::request::Caller;
 
 type Rule = fn(&str, &Request<'_>) -> Judged;
 

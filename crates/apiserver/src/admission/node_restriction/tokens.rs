@@ -4,8 +4,8 @@
 use api::Object;
 use serde_json::Value;
 
-use crate::ask::Attributes;
-use crate::cache::WatchCache;
+use crate::request::RequestAttributes;
+use crate::storage::watch_cache::WatchCache;
 
 fn reference<'a>(asked: &'a Object, field: &str) -> &'a str {
     asked.text(&["spec", "boundObjectRef", field])
@@ -46,7 +46,7 @@ pub(super) fn judge_audience(
     asked: &Object,
     pod: &Object,
     cache: &WatchCache,
-    may: impl Fn(&Attributes) -> bool,
+    may: impl Fn(&RequestAttributes) -> bool,
 ) -> Result<(), String> {
     let audiences: Vec<&str> = list(asked, &["spec", "audiences"]).filter_map(Value::as_str).collect();
     let audience = match audiences.as_slice() {
@@ -56,13 +56,13 @@ pub(super) fn judge_audience(
     };
     let named = list(pod, &["spec", "volumes"]).any(|volume| projects(volume, audience))
         || drivers(pod, cache).iter().any(|driver| drives(cache, driver, audience));
-    let ask = Attributes {
+    let ask = RequestAttributes {
         verb: "request-serviceaccounts-token-audience".to_owned(),
         version: "v1".to_owned(),
         resource: audience.to_owned(),
         namespace: pod.namespace().to_owned(),
         name: pod.text(&["spec", "serviceAccountName"]).to_owned(),
-        ..Attributes::default()
+        ..RequestAttributes::default()
     };
     if named || may(&ask) {
         return Ok(());

@@ -24,8 +24,8 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::{Operation, Parts, Plugin, Request};
-use crate::audit;
-use crate::cache::{Selected, WatchCache};
+use crate::filters::audit;
+use crate::storage::watch_cache::{Selected, WatchCache};
 use check::Pod;
 use checks::{details, findings, reasons};
 use levels::{Level, Policy, Standard};

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::told::{from_value, take_kind};
+use super::super::plugin_config::{from_value, take_kind};
 use super::levels::{Level, Policy, Standard, Version};
 
 const GROUP: &str = "pod-security.admission.config.k8s.io/v1";

@@ -1,15 +1,15 @@
 //! What policies and bindings say, compiled.
 
 use api::Object;
-use resources::cel::Type;
-use resources::cel::admission::{self, PolicyTypes};
+use cel::Type;
+use cel::admission::{self, PolicyTypes};
 use serde_json::{Map, Value};
 
 use crate::admission::Request;
 use crate::admission::equivalents::Seen;
 use crate::admission::expressions::{Compiled, Conditions};
 use crate::admission::matching::{Rules, Selectors};
-use crate::kinds::Kinds;
+use crate::registry::kinds::Kinds;
 
 /// A policy and the bindings that put it into force.
 #[derive(Debug)]

@@ -3,10 +3,10 @@
 //!
 //! Policies and bindings are read from the watch cache and compiled again only
 //! when either changes. Start reading in [`Policies`], then [`definition`] for what
-//! a policy is made of, [`asked`] for what its expressions see, and [`params`] for
+//! a policy is made of, [`activation`] for what its expressions see, and [`params`] for
 //! where its parameters come from. [`validating`] and [`mutating`] are the plugins.
 
-mod asked;
+mod activation;
 mod definition;
 mod mutating;
 mod params;
@@ -20,10 +20,10 @@ use parking_lot::Mutex;
 use super::equivalents::{Equivalents, Seen};
 use super::matching::namespace_labels;
 use super::{Parts, Request};
-use crate::authz::Authorizer;
-use crate::cache::{Selected, WatchCache};
-use crate::conversion::Converter;
-use crate::kinds::Kinds;
+use crate::extensions::conversion::Converter;
+use crate::filters::authz::Authorizer;
+use crate::registry::kinds::Kinds;
+use crate::storage::watch_cache::{Selected, WatchCache};
 use definition::{Binding, Policy};
 
 pub(super) use mutating::{Invoked, MutatingPolicies};
@@ -79,7 +79,7 @@ impl Policies {
         let last = (policies.last_change(), bindings.last_change());
         let mut known = self.known.lock();
         if known.0 != last {
-            let all = |resource: &crate::cache::Resource| -> Vec<Object> {
+            let all = |resource: &crate::storage::watch_cache::Resource| -> Vec<Object> {
                 let (found, _) = resource.list(&Selected::default(), 0, None);
                 found.iter().filter_map(|stored| stored.object().ok()).collect()
             };

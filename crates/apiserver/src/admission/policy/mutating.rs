@@ -6,7 +6,7 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::asked::Asked;
+use super::activation::Activation;
 use super::definition::Mutation;
 use super::{Invocation, Policies, refused};
 use crate::admission::equivalents::Seen;
@@ -81,7 +81,11 @@ impl MutatingPolicies {
                     refusal.get_or_insert_with(|| denied(invocation, request, &why));
                 }
                 Err(why) => {
-                    tracing::warn!(policy = invocation.policy.name, why, "a policy failed, and is ignored");
+                    tracing::warn!(
+                        policy = invocation.policy.name,
+                        why,
+                        "ignoring a failed admission policy"
+                    );
                 }
             }
             let late = &mut request.late;
@@ -108,13 +112,13 @@ impl MutatingPolicies {
         let policy = invocation.policy;
         let param = invocation.param.as_ref().map_err(Clone::clone)?;
         let with = (param.as_ref(), namespace);
-        let asked = Asked::new(policy, request, &self.0.authorizer, with);
+        let asked = Activation::new(policy, request, &self.0.authorizer, with);
         if !policy.conditions.hold(&asked, &asked.budget)? {
             return Ok(false);
         }
         for mutation in &policy.mutations {
             // Each sees what the one before did.
-            let asked = Asked::new(policy, request, &self.0.authorizer, with);
+            let asked = Activation::new(policy, request, &self.0.authorizer, with);
             let made = mutation.expression.evaluate(&asked, &asked.budget)?.to_json()?;
             if let Some(object) = &request.object
                 && let Some(mut new) = apply(mutation, request, object, made)?

@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::definition::ParamKind;
 use crate::admission::matching::selector;
-use crate::cache::{Selected, WatchCache};
-use crate::conversion::Converter;
-use crate::kinds::Kinds;
+use crate::extensions::conversion::Converter;
+use crate::registry::kinds::Kinds;
+use crate::storage::watch_cache::{Selected, WatchCache};
 
 /// The kind of a policy's parameters.
 pub(super) fn find(kinds: &Kinds, wanted: &ParamKind) -> Result<Arc<Descriptor>, String> {
@@ -60,7 +60,7 @@ pub(super) async fn collect(
         return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
     }
     let found = converter.stored(kind, found).await.map_err(|status| status.message)?;
-    let read = |stored: &Arc<crate::stored::Stored>| {
+    let read = |stored: &Arc<crate::storage::stored::Stored>| {
         let mut object = stored.object().map_err(|error| error.to_string())?;
         kind.strategy.from_stored(&mut object);
         Ok(Some(object))

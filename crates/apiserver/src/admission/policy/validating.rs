@@ -1,16 +1,16 @@
 //! `ValidatingAdmissionPolicy`: policies that refuse a write, or warn of it.
 
 use api::Status;
+use cel::Value;
 use futures::future::BoxFuture;
-use resources::cel::Value;
 use serde_json::{Value as Json, json};
 
-use super::asked::Asked;
+use super::activation::Activation;
 use super::definition::{Action, Binding, Policy, Validation};
 use super::{Invocation, Policies, refused};
 use crate::admission::equivalents::Seen;
 use crate::admission::{Parts, Plugin, Request};
-use crate::audit;
+use crate::filters::audit;
 
 const RESOURCES: (&str, &str) = ("validatingadmissionpolicies", "validatingadmissionpolicybindings");
 /// The longest message that an expression may make.
@@ -84,7 +84,7 @@ impl ValidatingPolicies {
                 _ => continue,
             };
             let with = (given.0.as_ref(), namespace.as_ref());
-            let denials = denials(&Asked::new(policy, shown, &self.0.authorizer, with));
+            let denials = denials(&Activation::new(policy, shown, &self.0.authorizer, with));
             take(policy, given.1, denials, (&mut refusals, &mut warnings, &mut recorded));
         }
         if !recorded.is_empty() {
@@ -97,7 +97,7 @@ impl ValidatingPolicies {
 }
 
 /// What fails.
-fn denials(asked: &Asked<'_>) -> Vec<Denial> {
+fn denials(asked: &Activation<'_>) -> Vec<Denial> {
     let policy = asked.policy;
     match policy.conditions.hold(asked, &asked.budget) {
         Ok(true) => {}
@@ -131,7 +131,7 @@ fn trouble(policy: &Policy, why: String) -> Option<Denial> {
     policy.is_fatal.then(|| Denial::new(why))
 }
 
-fn denial(asked: &Asked<'_>, (index, validation): (usize, &Validation)) -> Option<Denial> {
+fn denial(asked: &Activation<'_>, (index, validation): (usize, &Validation)) -> Option<Denial> {
     match validation.expression.evaluate(asked, &asked.budget) {
         Ok(Value::Bool(true)) => None,
         Ok(_) => {
@@ -142,7 +142,7 @@ fn denial(asked: &Asked<'_>, (index, validation): (usize, &Validation)) -> Optio
     }
 }
 
-fn message(asked: &Asked<'_>, validation: &Validation) -> String {
+fn message(asked: &Activation<'_>, validation: &Validation) -> String {
     let made = validation.message_expression.as_ref().map(|made| made.evaluate(asked, &asked.budget));
     let made = match made {
         Some(Ok(Value::Text(text))) => text.trim().to_owned(),

@@ -11,20 +11,20 @@ mod review;
 use std::sync::Arc;
 
 use api::{Object, Reason, Status};
+use cel::Budget;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use resources::cel::Budget;
 use serde_json::Value;
 
 use super::equivalents::{Equivalents, Seen};
 use super::expressions::About;
 use super::matching::namespace_labels;
 use super::{Parts, Plugin, Request};
-use crate::audit;
-use crate::authz::Authorizer;
-use crate::cache::{Selected, WatchCache};
-use crate::kinds::Kinds;
-use crate::outward::Outward;
+use crate::egress::EgressClient;
+use crate::filters::audit;
+use crate::filters::authz::Authorizer;
+use crate::registry::kinds::Kinds;
+use crate::storage::watch_cache::{Selected, WatchCache};
 use registration::{OnFailure, Webhook};
 
 const GROUP: &str = "admissionregistration.k8s.io";
@@ -62,7 +62,7 @@ impl Registered {
 pub(super) struct Webhooks {
     cache: Arc<WatchCache>,
     kinds: Arc<Kinds>,
-    outward: Arc<Outward>,
+    outward: Arc<EgressClient>,
     authorizer: Arc<Authorizer>,
     equivalents: Equivalents,
     mutating: Registered,
@@ -106,7 +106,7 @@ impl Webhooks {
         match (webhook.conditions.hold(&about, &Budget::default()), webhook.on_failure) {
             (Ok(hold), _) => Ok(hold),
             (Err(error), OnFailure::Ignore) => {
-                tracing::warn!(webhook = webhook.name, %error, "match conditions failed: not called");
+                tracing::warn!(webhook = webhook.name, %error, "cannot evaluate matchConditions; skipping the webhook");
                 Ok(false)
             }
             (Err(error), OnFailure::Fail) => Err(request.forbidden(&error)),
@@ -138,7 +138,7 @@ impl Webhooks {
         match (answered, webhook.on_failure) {
             (Ok(answer), _) => Ok(answer),
             (Err(error), OnFailure::Ignore) => {
-                tracing::warn!(webhook = webhook.name, %error, "a webhook failed, and is ignored");
+                tracing::warn!(webhook = webhook.name, %error, "ignoring a failed admission webhook");
                 Ok(review::Answer { has_failed: true, ..review::Answer::default() })
             }
             (Err(error), OnFailure::Fail) => {

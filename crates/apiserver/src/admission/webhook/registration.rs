@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::Object;
-use resources::cel::admission;
+use cel::admission;
 use serde_json::{Map, Value};
 
 use super::review::Version;
@@ -11,8 +11,8 @@ use crate::admission::Request;
 use crate::admission::equivalents::Seen;
 use crate::admission::expressions::Conditions;
 use crate::admission::matching::{Rules, Selectors};
-use crate::kinds::Kinds;
-use crate::outward::Destination;
+use crate::egress::Destination;
+use crate::registry::kinds::Kinds;
 
 /// What a failed call means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,8 +95,8 @@ mod tests {
 
     use super::*;
     use crate::admission::{Late, Operation};
-    use crate::ask::Caller;
-    use crate::authn::User;
+    use crate::filters::authn::User;
+    use crate::request::Caller;
 
     #[test]
     fn rules_and_selectors_choose() {

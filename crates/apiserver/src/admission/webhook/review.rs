@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::admission::Request;
 use crate::admission::expressions::attributes;
-use crate::texts::texts;
+use crate::json_strings::texts;
 
 /// The versions of the review that are spoken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub(super) struct Answer {
 /// Reads an answer.
 pub(super) fn answer(body: &[u8], uid: &str, version: Version) -> Result<Answer, String> {
     let review: Value =
-        serde_json::from_slice(body).map_err(|error| format!("the answer is no JSON: {error}"))?;
+        serde_json::from_slice(body).map_err(|error| format!("the response is not valid JSON: {error}"))?;
     let found =
         (review["kind"].as_str().unwrap_or_default(), review["apiVersion"].as_str().unwrap_or_default());
     if found != ("AdmissionReview", version.api_version()) {

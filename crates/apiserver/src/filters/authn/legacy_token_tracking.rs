@@ -1,0 +1,64 @@
+//! Legacy token tracking: records the last use of Secret-based ServiceAccount tokens, for their cleaner.
+
+use std::sync::Arc;
+
+use api::{Object, Status};
+use daemon::{Shutdown, tasks};
+use resources::Part;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use crate::bootstrap;
+use crate::filters::authn::{LAST_USED, Used};
+use crate::registry::UpdateOptions;
+use crate::request::{Address, Caller};
+use crate::service::ApiService;
+
+/// The config map that says since when uses are noted.
+const SINCE: &str = "kube-apiserver-legacy-service-account-token-tracking";
+const NAMESPACE: &str = "kube-system";
+/// So many uses may wait to be noted.
+const WAITING: usize = 128;
+
+/// Notes uses from now on.
+///
+/// # Errors
+/// What says so cannot be written.
+pub(crate) async fn start(gate: &Arc<ApiService>, shutdown: Shutdown) -> anyhow::Result<()> {
+    let map = json!({"metadata": {"name": SINCE, "namespace": NAMESPACE}, "data": {"since": today(gate)}});
+    bootstrap::ensure(gate, "", "configmaps", NAMESPACE, &map).await?;
+    let (uses, mut used) = mpsc::channel::<Used>(WAITING);
+    gate.authenticator().tokens().tell(uses);
+    let gate = Arc::clone(gate);
+    tasks::spawn("kept-tokens", async move {
+        loop {
+            let secret = tokio::select! {
+                () = shutdown.begun() => return,
+                secret = used.recv() => secret,
+            };
+            let Some((namespace, name)) = secret else { return };
+            if let Err(error) = note(&gate, &namespace, &name).await {
+                tracing::warn!(%error, namespace, name, "cannot record the use of a legacy ServiceAccount token");
+            }
+        }
+    });
+    Ok(())
+}
+
+fn today(gate: &ApiService) -> String {
+    gate.registry().clock().now().strftime("%Y-%m-%d").to_string()
+}
+
+async fn note(gate: &ApiService, namespace: &str, name: &str) -> Result<(), Status> {
+    let registry = gate.registry();
+    let kind = registry.kinds().find("", "v1", "secrets").ok_or_else(Status::no_such_resource)?;
+    let address = Address { kind, namespace: namespace.to_owned(), name: name.to_owned() };
+    let today = today(gate);
+    let transform = |current: &Object| {
+        let mut new = current.clone();
+        new.set_at(&["metadata", "labels", LAST_USED], today.as_str());
+        Ok((new, Vec::new()))
+    };
+    let options = UpdateOptions::default();
+    registry.change(&Caller::server(), &address, Part::Main, &options, &transform).await.map(drop)
+}

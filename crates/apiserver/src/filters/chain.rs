@@ -1,0 +1,123 @@
+//! The filter chain after authentication: audit, impersonation and concurrency limits.
+
+use std::sync::Arc;
+
+use api::Status;
+use http::HeaderMap;
+
+use crate::filters::audit;
+use crate::filters::authn::User;
+use crate::filters::flow_control::{Busy, Flow, InFlightPermit, Reading, Seat};
+use crate::filters::impersonation;
+use crate::filters::limits::Limit;
+use crate::request::RequestAttributes;
+use crate::service::ApiService;
+
+/// Who sends a request, before it is known what it asks.
+#[derive(Clone, Debug)]
+pub struct RequestOrigin {
+    user: Arc<User>,
+    /// The user to become.
+    wanted: Option<Arc<User>>,
+}
+
+/// A request that may go on to its verb. While it lives, it takes its room.
+pub struct RequestGuard {
+    /// On whose behalf.
+    pub user: Arc<User>,
+    room: Capacity,
+}
+
+enum Capacity {
+    Seat(Seat),
+    InFlightPermit(#[expect(dead_code, reason = "it is held, not read")] InFlightPermit),
+    NotCounted,
+}
+
+impl RequestGuard {
+    /// The flow that the request belongs to, where it is counted by flows.
+    #[must_use]
+    pub fn flow(&self) -> Option<Flow> {
+        match &self.room {
+            Capacity::Seat(seat) => Some(seat.flow()),
+            Capacity::InFlightPermit(_) | Capacity::NotCounted => None,
+        }
+    }
+}
+
+/// A request that does not get in.
+pub enum RejectedRequest {
+    /// It may not.
+    Refused(Box<Status>),
+    /// There is no room.
+    Busy(Busy),
+}
+
+impl From<Status> for RejectedRequest {
+    fn from(status: Status) -> Self {
+        Self::Refused(Box::new(status))
+    }
+}
+
+impl From<RejectedRequest> for Status {
+    fn from(turned: RejectedRequest) -> Self {
+        match turned {
+            RejectedRequest::Refused(status) => *status,
+            RejectedRequest::Busy(busy) => busy.into(),
+        }
+    }
+}
+
+impl RequestOrigin {
+    /// The sender of a request with these headers; those that impersonate are taken away.
+    ///
+    /// # Errors
+    /// Headers that impersonate no user, but a part of one.
+    pub fn new(user: Arc<User>, headers: &mut HeaderMap) -> Result<Self, Status> {
+        let wanted = impersonation::take(headers)?.map(Arc::new);
+        Ok(Self { user, wanted })
+    }
+}
+
+impl ApiService {
+    /// Lets a request in.
+    ///
+    /// # Errors
+    /// The sender may not become whom it names, or there is no room.
+    pub async fn enter(
+        &self,
+        sender: &RequestOrigin,
+        ask: &RequestAttributes,
+        reading: Reading,
+    ) -> Result<RequestGuard, RejectedRequest> {
+        audit::begin(&sender.user, ask).await?;
+        let user = match &sender.wanted {
+            None => Arc::clone(&sender.user),
+            Some(wanted) => self.become_wanted(&sender.user, wanted, ask).await?,
+        };
+        let room = match &self.doors().limit {
+            Limit::Fair(flow) => {
+                let seat = flow.enter(&user, ask, reading).await.map_err(RejectedRequest::Busy)?;
+                seat.map_or(Capacity::NotCounted, Capacity::Seat)
+            }
+            Limit::Plain(limits) => match limits.enter(&user, ask) {
+                Ok(place) => place.map_or(Capacity::NotCounted, Capacity::InFlightPermit),
+                Err(()) => return Err(RejectedRequest::Busy(Busy { flow: Flow::default(), retry_after: 1 })),
+            },
+        };
+        Ok(RequestGuard { user, room })
+    }
+
+    async fn become_wanted(
+        &self,
+        user: &User,
+        wanted: &User,
+        ask: &RequestAttributes,
+    ) -> Result<Arc<User>, Status> {
+        let allowed = impersonation::check(self.authorizer(), user, wanted, ask).await?;
+        let (wanted, constraint) = (&allowed.user.name, allowed.constraint);
+        tracing::debug!(user = user.name, wanted, constraint, "impersonates");
+        audit::impersonated(&allowed.user, constraint);
+        Ok(Arc::new(allowed.user))
+    }
+}

@@ -1,0 +1,273 @@
+//! The Kubernetes REST API, translated into calls of the API service.
+
+pub(super) mod negotiate;
+mod path;
+mod protobuf;
+mod read;
+mod request_info;
+pub(super) mod response;
+mod write;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::Status;
+use daemon::server::Peer;
+use daemon::{Health, Shutdown};
+use http::{Method, Request, Response, header};
+use hyper::body::Incoming;
+
+use crate::extensions::aggregation::Aggregation;
+use crate::filters::audit;
+use crate::filters::authn::User;
+use crate::filters::chain::{RejectedRequest, RequestGuard, RequestOrigin};
+use crate::filters::timeout::within;
+use crate::registry::{IncludeObject, Shape};
+use crate::request::body::HttpResponse;
+use crate::request::query::Query;
+use crate::request::{Caller, RequestAttributes};
+use crate::service::ApiService;
+use crate::subresources::connect::Connector;
+use negotiate::Form;
+use response::failure_in;
+
+pub(crate) use crate::server::discovery::add_remotes;
+pub use crate::server::discovery::{Documents, aggregated_groups, version};
+pub use path::{RequestPath, parse_path};
+pub use response::{failure, json};
+
+/// The REST front.
+pub struct Rest {
+    pub(crate) gate: Arc<ApiService>,
+    pub(crate) health: Health,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) connector: Arc<Connector>,
+    pub(crate) documents: Arc<Documents>,
+    aggregation: Arc<Aggregation>,
+}
+
+/// What a request asks, as its first line tells.
+struct Question {
+    query: Query,
+    parsed: RequestPath,
+    asked: RequestAttributes,
+    /// How long its answer may take.
+    limit: Option<Duration>,
+}
+
+/// A request that was authenticated.
+pub(crate) struct RestRequest {
+    pub(crate) user: Arc<User>,
+    pub(crate) query: Query,
+    pub(crate) accept: negotiate::Accept,
+}
+
+impl RestRequest {
+    /// The shape in which the client wants objects.
+    fn shape(&self) -> Shape {
+        match self.accept.form {
+            Form::Table(version) => {
+                let include = match self.query.get("includeObject") {
+                    Some("None") => IncludeObject::None,
+                    Some("Object") => IncludeObject::Object,
+                    _ => IncludeObject::Metadata,
+                };
+                Shape::Table(include, version)
+            }
+            Form::Metadata(version) => Shape::Metadata(version),
+            Form::Object | Form::Discovery => Shape::Object,
+        }
+    }
+}
+
+impl Rest {
+    /// A front before a gate.
+    #[must_use]
+    pub(crate) fn new(
+        gate: Arc<ApiService>,
+        health: Health,
+        shutdown: Shutdown,
+        connector: Arc<Connector>,
+        aggregation: Arc<Aggregation>,
+        address: SocketAddr,
+    ) -> Self {
+        let documents = Arc::new(Documents::of_server(address));
+        Self { gate, health, shutdown, connector, documents, aggregation }
+    }
+
+    /// Answers one request; errors become a status.
+    pub async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
+        let mut query = Query::parse(request.uri().query().unwrap_or_default());
+        let path = request.uri().path();
+        let mut parsed = parse_path(path);
+        if let RequestPath::Object { target, .. } = &mut parsed
+            && path::is_watch(path)
+        {
+            query.watches(std::mem::take(&mut target.name));
+        }
+        let asked = request_info::asks(request.method(), path, &parsed, &query);
+        let accept = request.headers().get(header::ACCEPT).cloned();
+        let failed = |status: Status| failure_in(negotiate::of_failure(accept.as_ref()), &status);
+        let limit = match self.gate.doors().deadline.of(&asked, query.get("timeout")) {
+            Ok(limit) => limit,
+            Err(status) => return failed(status),
+        };
+        let answering = self.try_answer(request, peer, Question { query, parsed, asked, limit });
+        within(limit, answering).await.unwrap_or_else(failed)
+    }
+
+    async fn try_answer(
+        &self,
+        mut request: Request<Incoming>,
+        peer: &Peer,
+        question: Question,
+    ) -> Result<Response<HttpResponse>, Status> {
+        let Question { query, parsed, asked, limit } = question;
+        let user = match self.gate.authenticator().authenticate(peer, request.headers_mut()).await {
+            Ok(user) => user,
+            Err(status) => {
+                audit::unauthenticated(&asked, request.headers().contains_key(header::AUTHORIZATION));
+                return Err(status);
+            }
+        };
+        self.gate
+            .authenticator()
+            .admit(&user, request.uri().path())
+            .inspect_err(|_| audit::unauthenticated(&asked, false))?;
+        let sender = RequestOrigin::new(user, request.headers_mut())?;
+        let entered = match self.gate.enter(&sender, &asked, request_info::reading(&query, limit)).await {
+            Ok(entered) => entered,
+            Err(RejectedRequest::Refused(status)) => return Err(*status),
+            Err(RejectedRequest::Busy(busy)) => return Ok(response::busy(&busy)),
+        };
+        let accept = request.headers().get(header::ACCEPT).cloned();
+        let deprecation = self.deprecation(&parsed);
+        let answered = self.entered(request, (parsed, &asked), query, &entered).await;
+        let mut response =
+            answered.unwrap_or_else(|status| failure_in(negotiate::of_failure(accept.as_ref()), &status));
+        response::warn(&mut response, deprecation.as_slice());
+        if let Some(flow) = entered.flow() {
+            response::tell_flow(&mut response, &flow);
+        }
+        Ok(response)
+    }
+
+    /// Answers a request that was let in.
+    async fn entered(
+        &self,
+        request: Request<Incoming>,
+        (parsed, asked): (RequestPath, &RequestAttributes),
+        query: Query,
+        entered: &RequestGuard,
+    ) -> Result<Response<HttpResponse>, Status> {
+        self.gate.authorize(&entered.user, asked).await?;
+        let path = request.uri().path();
+        if let Some(remote) = self.aggregation.remote(path) {
+            let request = request.map(http_body_util::BodyExt::boxed_unsync);
+            return self.aggregation.forward(&remote, &entered.user, request).await;
+        }
+        let accept = negotiate::Accept::parse(request.headers(), self.offer(&parsed, path))?;
+        let incoming = RestRequest { user: Arc::clone(&entered.user), query, accept };
+        match parsed {
+            RequestPath::Object { target, rest } => self.object(request, incoming, target, rest).await,
+            RequestPath::Plain => self.plain(asked, &incoming).await,
+        }
+    }
+
+    /// What is said to whoever asks for a version that will go.
+    fn deprecation(&self, parsed: &RequestPath) -> Option<String> {
+        let RequestPath::Object { target, .. } = parsed else { return None };
+        let kind = self.gate.registry().kinds().find(&target.group, &target.version, &target.resource)?;
+        kind.strategy.deprecation().map(str::to_owned)
+    }
+
+    fn offer(&self, parsed: &RequestPath, path: &str) -> negotiate::Offer {
+        match parsed {
+            RequestPath::Object { target, .. } => {
+                let kinds = self.gate.registry().kinds();
+                let kind = kinds.find(&target.group, &target.version, &target.resource);
+                match kind {
+                    Some(kind) if !kind.is_stored() => negotiate::Offer::Bare,
+                    Some(kind) if kind.strategy.document().is_none() => negotiate::Offer::BuiltIn,
+                    _ => negotiate::Offer::Any,
+                }
+            }
+            RequestPath::Plain if path.starts_with("/openapi/") => negotiate::Offer::Document,
+            RequestPath::Plain => negotiate::Offer::Any,
+        }
+    }
+
+    async fn object(
+        &self,
+        request: Request<Incoming>,
+        incoming: RestRequest,
+        target: crate::request::Target,
+        rest: String,
+    ) -> Result<Response<HttpResponse>, Status> {
+        if self.connector.handles(&target) {
+            return self.connector.connect(&self.gate, incoming.user, target, rest, request).await;
+        }
+        if !rest.is_empty() {
+            return Err(Status::no_such_resource());
+        }
+        let method = request.method().clone();
+        match (&method, target.name.is_empty()) {
+            (&Method::GET | &Method::HEAD, _) => self.read(incoming, target).await,
+            (&Method::POST, _) | (&Method::PUT | &Method::PATCH, false) | (&Method::DELETE, _) => {
+                self.write(request, incoming, target).await
+            }
+            _ => Err(Status::new(
+                api::Reason::MethodNotAllowed,
+                "the server does not allow this method on the requested resource",
+            )),
+        }
+    }
+
+    /// Paths that are about no resource: health, version, discovery, documents.
+    async fn plain(
+        &self,
+        asked: &RequestAttributes,
+        incoming: &RestRequest,
+    ) -> Result<Response<HttpResponse>, Status> {
+        let path = asked.path.as_str();
+        if asked.verb != "get" {
+            return Err(Status::new(
+                api::Reason::MethodNotAllowed,
+                "the server does not allow this method on the requested resource",
+            ));
+        }
+        let endpoint = path.trim_start_matches('/').split('/').next().unwrap_or_default();
+        match endpoint {
+            "livez" | "readyz" | "healthz" => Ok(self.health_report(endpoint, &incoming.query)),
+            "metrics" => Ok(response::text(200, self.health.metrics_text())),
+            "version" => Ok(json(200, &crate::server::discovery::version())),
+            _ if path == crate::server::oidc_discovery::CONFIGURATION => Ok(json(
+                200,
+                &crate::server::oidc_discovery::configuration(self.gate.authenticator().tokens()),
+            )),
+            _ if path == crate::server::oidc_discovery::KEYS => {
+                let keys = crate::server::oidc_discovery::keys(self.gate.authenticator().tokens());
+                let mut response = json(200, &keys);
+                let media = header::HeaderValue::from_static("application/jwk-set+json");
+                response.headers_mut().insert(header::CONTENT_TYPE, media);
+                Ok(response)
+            }
+            _ => self.documents.answer(&self.gate, &self.aggregation, incoming, path),
+        }
+    }
+
+    fn health_report(&self, endpoint: &str, query: &Query) -> Response<HttpResponse> {
+        let excluded: Vec<&str> = query.all("exclude").collect();
+        let report = self.health.report(if endpoint == "readyz" { "readyz" } else { "livez" }, &excluded);
+        let verbose = query.get("verbose").is_some();
+        let text = if report.ok && !verbose { "ok".to_owned() } else { report.lines.join("\n") + "\n" };
+        response::text(if report.ok { 200 } else { 500 }, text)
+    }
+
+    pub(crate) fn caller(&self, incoming: &RestRequest, agent: Option<&str>) -> Caller {
+        let manager = incoming.query.get("fieldManager").map(str::to_owned);
+        let from_agent = || agent.and_then(|agent| agent.split('/').next()).unwrap_or("unknown").to_owned();
+        Caller { user: Arc::clone(&incoming.user), field_manager: manager.unwrap_or_else(from_agent) }
+    }
+}

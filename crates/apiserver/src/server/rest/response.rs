@@ -1,0 +1,137 @@
+//! HTTP responses in JSON, YAML, protobuf or text, with gzip for large ones.
+
+use std::io::Write as _;
+
+use api::Status;
+use bytes::Bytes;
+use futures::Stream;
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use serde::Serialize;
+
+use super::negotiate::Accept;
+use super::protobuf;
+use crate::filters::audit;
+use crate::filters::flow_control::{Busy, Flow, TOO_MANY};
+use crate::registry::MediaType;
+use crate::request::body::{HttpResponse, full, pieces};
+
+/// Answers above this size are compressed for clients that can read that.
+const COMPRESS_ABOVE: usize = 128 << 10;
+const JSON: &str = "application/json";
+
+pub(crate) fn respond(code: u16, content_type: &'static str, body: HttpResponse) -> Response<HttpResponse> {
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    response
+}
+
+/// A JSON answer of a value.
+pub fn json<T: Serialize>(code: u16, value: &T) -> Response<HttpResponse> {
+    match serde_json::to_vec(value) {
+        Ok(bytes) => respond(code, JSON, full(bytes)),
+        Err(error) => failure(&Status::internal(error)),
+    }
+}
+
+/// An answer of text.
+pub(crate) fn text(code: u16, text: String) -> Response<HttpResponse> {
+    respond(code, "text/plain; charset=utf-8", full(text))
+}
+
+/// An answer of JSON bytes, in the encoding that the client wants.
+pub(crate) fn encoded(code: u16, accept: &Accept, bytes: Bytes) -> Response<HttpResponse> {
+    let made = match accept.media {
+        MediaType::Json => Ok((JSON, bytes)),
+        MediaType::Protobuf => protobuf::sealed(&bytes).map(|sealed| (protobuf::MEDIA_TYPE, sealed.bytes)),
+        MediaType::Yaml => yaml(&bytes).map(|text| ("application/yaml", text.into())),
+    };
+    match made {
+        Ok((media, bytes)) => whole(code, media, accept.gzip, bytes),
+        Err(status) => failure(&status),
+    }
+}
+
+fn yaml(json: &[u8]) -> Result<String, Status> {
+    let value = api::nesting::decode(json).map_err(Status::internal)?;
+    api::yaml::format(&value).map_err(Status::internal)
+}
+
+/// An answer of bytes, compressed if it is long and the client can read that.
+pub(crate) fn whole(code: u16, media: &'static str, gzip: bool, bytes: Bytes) -> Response<HttpResponse> {
+    if !gzip || bytes.len() <= COMPRESS_ABOVE {
+        return respond(code, media, full(bytes));
+    }
+    let mut encoder =
+        flate2::write::GzEncoder::new(Vec::with_capacity(bytes.len() / 8), flate2::Compression::fast());
+    let written = encoder.write_all(&bytes).and_then(|()| encoder.finish());
+    match written {
+        Ok(small) => {
+            let mut response = respond(code, media, full(small));
+            response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+            response
+        }
+        Err(error) => failure(&Status::internal(error)),
+    }
+}
+
+/// A streamed answer.
+pub(crate) fn streamed(
+    content_type: &'static str,
+    stream: impl Stream<Item = Bytes> + Send + 'static,
+) -> Response<HttpResponse> {
+    respond(200, content_type, pieces(stream))
+}
+
+/// A status as an answer.
+pub fn failure(status: &Status) -> Response<HttpResponse> {
+    failure_in(MediaType::Json, status)
+}
+
+/// A status as an answer, in an encoding that the client reads.
+pub(crate) fn failure_in(media: MediaType, status: &Status) -> Response<HttpResponse> {
+    audit::failed(status);
+    let mut response = match media {
+        MediaType::Json => json(status.code, &status.to_json()),
+        _ => encoded(status.code, &Accept { media, ..Accept::default() }, status.to_bytes().into()),
+    };
+    let retry = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);
+    if retry > 0 {
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(retry));
+    }
+    response
+}
+
+/// The answer to a request for which there is no room, as upstream has it: text.
+pub(crate) fn busy(busy: &Busy) -> Response<HttpResponse> {
+    let mut response = text(429, format!("{TOO_MANY}\n"));
+    response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(busy.retry_after));
+    if busy.flow != Flow::default() {
+        tell_flow(&mut response, &busy.flow);
+    }
+    response
+}
+
+/// Says in an answer to which flow its request belonged.
+pub(crate) fn tell_flow(response: &mut Response<HttpResponse>, flow: &Flow) {
+    for (name, uid) in
+        [("x-kubernetes-pf-flowschema-uid", &flow.schema), ("x-kubernetes-pf-prioritylevel-uid", &flow.level)]
+    {
+        if let Ok(value) = HeaderValue::from_str(uid) {
+            response.headers_mut().insert(HeaderName::from_static(name), value);
+        }
+    }
+}
+
+/// Puts warnings on an answer, as RFC 7234 and client-go have them.
+pub(crate) fn warn(response: &mut Response<HttpResponse>, warnings: &[String]) {
+    for warning in warnings {
+        let quoted = warning.replace('\\', "\\\\").replace('"', "\\\"").replace(['\r', '\n'], " ");
+        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{quoted}\"")) {
+            response.headers_mut().append(header::WARNING, value);
+        }
+    }
+}

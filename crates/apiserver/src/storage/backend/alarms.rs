@@ -1,0 +1,164 @@
+//! Store alarms (full disk, unreachable member), reported as Events.
+//!
+//! The member that leads tells of the others, each tells of its own disk; what has not changed is not
+//! told again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::Status;
+use daemon::{Shutdown, tasks};
+use serde_json::{Value, json};
+use store::{Embedded, MemberId};
+
+use crate::registry::{FieldValidation, MediaType};
+use crate::request::{Caller, Target};
+use crate::service::{ApiService, Body};
+
+/// How often the store is looked at.
+const EVERY: Duration = Duration::from_secs(10);
+
+/// What is known of the store's health.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Seen {
+    own: String,
+    is_full: bool,
+    /// The others, by name, and whether they answer; none where another member leads.
+    others: BTreeMap<MemberId, (String, bool)>,
+}
+
+/// Something to tell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Alarm {
+    host: String,
+    is_warning: bool,
+    reason: &'static str,
+    message: String,
+}
+
+impl Seen {
+    fn of(store: &Embedded) -> Self {
+        let (status, members) = (store.status(), store.members());
+        let name = |id| members.get(id).map(|member| member.name.clone()).unwrap_or_default();
+        let others = store.progress().into_iter().filter(|one| one.member != status.member);
+        Self {
+            own: name(status.member),
+            is_full: store.is_disk_full(),
+            others: others.map(|one| (one.member, (name(one.member), one.is_active))).collect(),
+        }
+    }
+
+    /// What changed since it was looked at last.
+    fn since(&self, before: &Self) -> Vec<Alarm> {
+        let alarm = |host: &str, is_warning, reason, message: &str| Alarm {
+            host: host.to_owned(),
+            is_warning,
+            reason,
+            message: message.to_owned(),
+        };
+        let mut alarms = Vec::new();
+        match (before.is_full, self.is_full) {
+            (false, true) => alarms.push(alarm(
+                &self.own,
+                true,
+                "StoreDiskFull",
+                "the disk of the API server's store is full: writes are refused until space is freed",
+            )),
+            (true, false) => alarms.push(alarm(
+                &self.own,
+                false,
+                "StoreDiskHasRoom",
+                "the disk of the API server's store has free space again: writes are accepted",
+            )),
+            _ => {}
+        }
+        for (id, (name, answers)) in &self.others {
+            let answered = before.others.get(id).is_none_or(|(_, answered)| *answered);
+            if answered && !answers {
+                let message = "this control plane's store member is unreachable; if the host is lost, run: kubeadm \
+            members remove";
+                alarms.push(alarm(name, true, "StoreMemberLost", message));
+            } else if !answered && *answers {
+                alarms.push(alarm(name, false, "StoreMemberBack", "the store member is reachable again"));
+            }
+        }
+        alarms
+    }
+}
+
+fn event(alarm: &Alarm, now: &str, number: i64) -> Value {
+    let host = if alarm.host.is_empty() { "unknown" } else { &alarm.host };
+    json!({
+        "metadata": {"name": format!("{host}.{number:x}"), "namespace": "default"},
+        "involvedObject": {"kind": "Node", "name": host, "uid": host, "apiVersion": "v1"},
+        "reason": alarm.reason, "message": alarm.message,
+        "type": if alarm.is_warning { "Warning" } else { "Normal" },
+        "source": {"component": "kube-apiserver", "host": host},
+        "reportingComponent": "kube-apiserver", "reportingInstance": host,
+        "firstTimestamp": now, "lastTimestamp": now, "count": 1,
+    })
+}
+
+/// Tells of changes until shutdown.
+pub(crate) fn start(gate: &Arc<ApiService>, store: Arc<Embedded>, shutdown: Shutdown) {
+    let gate = Arc::clone(gate);
+    tasks::spawn("store-alarms", async move {
+        let mut before = Seen::of(&store);
+        loop {
+            tokio::select! {
+                () = shutdown.begun() => return,
+                () = tokio::time::sleep(EVERY) => {}
+            }
+            let seen = Seen::of(&store);
+            for alarm in seen.since(&before) {
+                tracing::warn!(host = alarm.host, reason = alarm.reason, "{}", alarm.message);
+                if let Err(status) = tell(&gate, &alarm).await {
+                    tracing::warn!(error = %status.message, "cannot store an event about the store");
+                }
+            }
+            before = seen;
+        }
+    });
+}
+
+async fn tell(gate: &ApiService, alarm: &Alarm) -> Result<(), Status> {
+    let now = gate.registry().clock().now();
+    let body = event(alarm, &api::time::format(now), now.as_microsecond()).to_string();
+    let target = Target {
+        version: "v1".to_owned(),
+        resource: "events".to_owned(),
+        namespace: "default".to_owned(),
+        ..Target::default()
+    };
+    let body = Body { media: MediaType::Json, bytes: body.as_bytes(), validation: FieldValidation::Strict };
+    gate.create(&Caller::server(), &target, body, false).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seen(is_full: bool, others: &[(MemberId, bool)]) -> Seen {
+        let others = others.iter().map(|(id, answers)| (*id, (format!("node-{id}"), *answers)));
+        Seen { own: "node-1".to_owned(), is_full, others: others.collect() }
+    }
+
+    #[test]
+    fn only_changes_are_told() {
+        for (before, after, reasons) in [
+            (seen(false, &[]), seen(false, &[(2, true)]), vec![]),
+            (seen(false, &[(2, true)]), seen(true, &[(2, false)]), vec!["StoreDiskFull", "StoreMemberLost"]),
+            (seen(true, &[(2, false)]), seen(true, &[(2, false)]), vec![]),
+            (
+                seen(true, &[(2, false)]),
+                seen(false, &[(2, true)]),
+                vec!["StoreDiskHasRoom", "StoreMemberBack"],
+            ),
+            (seen(false, &[]), seen(false, &[(2, false)]), vec!["StoreMemberLost"]),
+        ] {
+            let told: Vec<_> = after.since(&before).iter().map(|alarm| alarm.reason).collect();
+            assert_eq!(told, reasons);
+        }
+    }
+}

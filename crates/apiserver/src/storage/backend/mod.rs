@@ -1,0 +1,241 @@
+//! The storage backend: a member of the embedded Raft store, or an external etcd.
+//!
+//! Members talk on the API server's own port ([`startup_listener`]), by certificates that only they have.
+
+mod alarms;
+mod etcd;
+mod event_ttl;
+pub mod flags;
+mod health;
+mod history;
+mod join;
+mod prefixed;
+mod restore;
+mod startup_listener;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use client::{ClientFiles, Material, Trust, grpc_channel};
+use daemon::server::{Limits, serve};
+use daemon::tls::{ServerFiles, ServerTls};
+use daemon::{Clock, Shell, Shutdown, tasks};
+use store::transport::{Connect, GrpcTransport};
+use store::{Embedded, External, Peer, Store};
+use tokio::net::TcpListener;
+use wire::raft::raft_transport_server::RaftTransportServer;
+
+use crate::bootstrap::Servers;
+use crate::flags::Flags;
+use crate::service::ApiService;
+use crate::storage::watch_cache::WatchCache;
+
+use etcd::EtcdHandler;
+pub use etcd::EtcdServices;
+pub use history::HistoryHandler;
+pub use restore::RestoreFlags;
+pub(crate) use startup_listener::StartupListener;
+
+/// The group of the certificates with which members of the store talk to each other.
+pub(crate) const MEMBERS: &str = crate::filters::authn::STORE_MEMBERS;
+/// How long an etcd cluster may take to answer at the start.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Where the objects are.
+#[derive(Clone)]
+pub(crate) enum StorageBackend {
+    /// In this process, and in those of the other members.
+    Embedded(Arc<Embedded>),
+    /// With an etcd cluster.
+    External(Arc<dyn Store>),
+}
+
+impl StorageBackend {
+    /// Opens it. Members that are needed for a majority are talked to through the doorway.
+    pub(crate) async fn open(
+        flags: &Flags,
+        port: u16,
+        shell: &Shell,
+        doorway: &StartupListener,
+    ) -> anyhow::Result<Self> {
+        if !flags.store.etcd_servers.is_empty() {
+            return external(flags, Arc::clone(&shell.clock)).await;
+        }
+        let mut config = store::Config::new(&flags.data_dir);
+        config.history = flags.history;
+        config.history_max_size = flags.store.history_max_size;
+        config.cluster = 0;
+        config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);
+        config.address =
+            SocketAddr::new(flags.store.store_advertise_address.unwrap_or(flags.advertise_address), port)
+                .to_string();
+        if let Some(server) = &flags.store.store_join {
+            join::ensure(server, &config, peer_files(flags)).await?;
+        }
+        let transport = Arc::new(GrpcTransport::new(&[], &connect(flags)));
+        doorway.serve_members(RaftTransportServer::new(transport.service()));
+        let opened = Embedded::open_grpc(config, Arc::clone(&shell.clock), transport).await;
+        let embedded = Arc::new(
+            opened.with_context(|| format!("cannot open the store in {}", flags.data_dir.display()))?,
+        );
+        shell.health.metrics(|registry| embedded.register(registry));
+        let (leaving, shutdown) = (Arc::clone(&embedded), shell.shutdown.clone());
+        tasks::spawn("store-leaving", async move {
+            shutdown.begun().await;
+            leaving.yield_leadership();
+        });
+        tokio::select! {
+            () = shell.shutdown.begun() => bail!("stopped before the store had a leader"),
+            error = embedded.failure() => return Err(error).context("wait for the store's leader"),
+            () = has_leader(&embedded) => {}
+        }
+        end_with(Arc::clone(&embedded), shell.shutdown.clone());
+        if let Some(address) = flags.store.store_listen_client_address {
+            serve_etcd(&embedded, flags, address, shell).await?;
+        }
+        Ok(Self::Embedded(embedded))
+    }
+
+    /// Starts the health checks and the expiry of Events.
+    pub(crate) fn maintain(
+        &self,
+        cache: &Arc<WatchCache>,
+        flags: &Flags,
+        shell: &Shell,
+        doorway: &StartupListener,
+    ) {
+        doorway.guard_with(health::StoreHealth::start(self.store(), self.member(), Arc::clone(cache), shell));
+        event_ttl::start(self.clone(), cache, flags.store.event_ttl, shell);
+    }
+
+    /// Tells of what is wrong with it, until shutdown.
+    pub(crate) fn start_alarms(&self, gate: &Arc<ApiService>, shutdown: Shutdown) {
+        if let Self::Embedded(store) = self {
+            alarms::start(gate, Arc::clone(store), shutdown);
+        }
+    }
+
+    /// The store, whichever it is.
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        match self {
+            Self::Embedded(store) => Arc::clone(store) as Arc<dyn Store>,
+            Self::External(store) => Arc::clone(store),
+        }
+    }
+
+    /// The member in this process, if the store is embedded.
+    pub(crate) fn member(&self) -> Option<Arc<Embedded>> {
+        match self {
+            Self::Embedded(store) => Some(Arc::clone(store)),
+            Self::External(_) => None,
+        }
+    }
+}
+
+impl StorageBackend {
+    /// Where the API servers are, as the member sees it that leads: it knows who lives. A server with
+    /// an etcd of others knows only itself.
+    pub(crate) fn servers(&self, own: SocketAddr) -> Servers {
+        let Self::Embedded(store) = self else { return Arc::new(move || Some(vec![own.ip()])) };
+        let store = Arc::clone(store);
+        Arc::new(move || {
+            let status = store.status();
+            let members = store.members();
+            if members.list.len() < 2 {
+                return Some(vec![own.ip()]);
+            }
+            let living = store.progress().into_iter().filter(|progress| progress.is_active);
+            let living: Vec<u64> = living.map(|progress| progress.member).chain([status.member]).collect();
+            let found = members.list.iter().filter(|member| living.contains(&member.id));
+            let addresses = found.filter_map(|member| Some(member.address.parse::<SocketAddr>().ok()?.ip()));
+            // Loopback is no endpoint.
+            let addresses: Vec<_> = addresses.filter(|address| !address.is_loopback()).collect();
+            (status.leader == status.member && !addresses.is_empty()).then_some(addresses)
+        })
+    }
+}
+
+/// Ends the server when its store fails, so that it is started again.
+fn end_with(store: Arc<Embedded>, shutdown: Shutdown) {
+    tasks::spawn("store-failure", async move {
+        tokio::select! {
+            () = shutdown.begun() => {}
+            error = store.failure() => {
+                tracing::error!(error = &error as &dyn std::error::Error, "the store failed; shutting down");
+                shutdown.begin();
+            }
+        }
+    });
+}
+
+/// Waits until a majority of the members is there: before, nothing can be read.
+async fn has_leader(store: &Embedded) {
+    while let Err(error) = store.read_revision().await {
+        tracing::warn!(
+            error = &error as &dyn std::error::Error,
+            "waiting for the other members of the store"
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// What people call this machine.
+fn own_name() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
+}
+
+/// The certificate that says that this is a member, and whose it trusts.
+fn peer_files(flags: &Flags) -> ClientFiles {
+    let file = |path: &std::path::Path| Material::File(path.to_owned());
+    let own = flags.store.store_client_certificate.as_deref().zip(flags.store.store_client_key.as_deref());
+    let identity = own.map(|(certificate, key)| (file(certificate), file(key)));
+    ClientFiles { trust: Trust::Authority(file(&flags.client_ca_file)), identity, server_name: None }
+}
+
+/// How members reach each other.
+fn connect(flags: &Flags) -> Connect {
+    let files = peer_files(flags);
+    Arc::new(move |peer: &Peer| {
+        let channel = grpc_channel(&format!("https://{}", peer.address), files.clone());
+        Box::pin(async move { Ok(channel?) })
+    })
+}
+
+async fn external(flags: &Flags, clock: Arc<dyn Clock>) -> anyhow::Result<StorageBackend> {
+    let servers = &flags.store.etcd_servers;
+    let channel = flags.store.etcd_channel()?;
+    let connecting = External::connect(channel, flags.history, clock);
+    match tokio::time::timeout(PATIENCE, connecting).await {
+        Ok(connected) => {
+            let connected =
+                connected.with_context(|| format!("cannot use etcd at {}", servers.join(", ")))?;
+            Ok(StorageBackend::External(match &flags.store.etcd_prefix {
+                Some(prefix) => Arc::new(prefixed::PrefixedStore::new(Arc::new(connected), prefix)),
+                None => Arc::new(connected),
+            }))
+        }
+        Err(_) => bail!("etcd at {} timed out after {} seconds", servers.join(", "), PATIENCE.as_secs()),
+    }
+}
+
+/// Serves etcd's own API to those whose certificates its CA signed.
+async fn serve_etcd(
+    store: &Arc<Embedded>,
+    flags: &Flags,
+    address: SocketAddr,
+    shell: &Shell,
+) -> anyhow::Result<()> {
+    let tls = ServerTls::load(ServerFiles {
+        certificate: flags.tls_cert_file.clone(),
+        key: flags.tls_private_key_file.clone(),
+        client_ca: flags.store.store_client_ca_file.clone(),
+        front_proxy_ca: None,
+    })?;
+    tls.watch(shell.shutdown.clone());
+    let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+    let front = Arc::new(EtcdHandler(EtcdServices::new(Arc::clone(store))));
+    tasks::spawn("etcd face", serve(listener, tls, Limits::default(), front, shell.shutdown.clone()));
+    Ok(())
+}

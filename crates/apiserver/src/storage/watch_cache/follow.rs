@@ -1,0 +1,190 @@
+//! Fills the watch cache from the store and keeps it up with the store's log.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use daemon::{Shutdown, tasks};
+use futures::StreamExt as _;
+use store::{EventKind, KeyValue, RangeRequest, Store, StoreError, WatchBatch, WatchRequest};
+
+use super::resource::Objects;
+use super::{ROOT, WatchCache, split};
+use crate::storage::stored::Stored;
+
+/// Revisions of the past that are read back at start, so that watchers of an
+/// earlier life of this server can resume.
+const REPLAYED: u64 = 8_192;
+/// Keys read at once while loading.
+const PAGE: usize = 4_096;
+/// Pauses before a failed watch or reload is tried again.
+const WATCH_RETRY: Duration = Duration::from_millis(250);
+const RELOAD_RETRY: Duration = Duration::from_secs(2);
+
+/// Loads the cache and follows the store until shutdown.
+///
+/// # Errors
+/// The store cannot be read, or holds an object in a format that this version does not know.
+pub async fn start(store: Arc<dyn Store>, shutdown: Shutdown) -> Result<Arc<WatchCache>, StoreError> {
+    let now = store.read_revision().await?;
+    let from = now.saturating_sub(REPLAYED).max(store.compacted_revision()).max(1);
+    let cache = Arc::new(WatchCache::new(store));
+    let replay = async {
+        load(&cache, from).await?;
+        watch_until(&cache, now).await
+    };
+    if let Err(error) = replay.await {
+        tracing::info!(%error, "cannot replay recent history; loading the current revision");
+        reload(&cache).await?;
+    }
+    let follower = Arc::clone(&cache);
+    tasks::spawn("watch-cache", async move {
+        tokio::select! {
+            biased;
+            () = shutdown.begun() => {}
+            () = follow(&follower) => {}
+        }
+    });
+    Ok(cache)
+}
+
+/// Keeps the cache current until the store closes.
+pub(super) async fn follow(cache: &WatchCache) {
+    while let Err(error) = watch_until(cache, u64::MAX).await {
+        cache.count_step();
+        match error {
+            StoreError::Closed => return,
+            StoreError::Compacted { .. } | StoreError::Unreadable { .. } | StoreError::Corrupt { .. } => {
+                tracing::warn!(%error, revision = cache.revision(), "reloading the watch cache");
+                if let Err(error) = reload(cache).await {
+                    tracing::error!(%error, "cannot reload the watch cache");
+                    tokio::time::sleep(RELOAD_RETRY).await;
+                }
+            }
+            _ => {
+                tracing::warn!(%error, "the watch on the store failed");
+                tokio::time::sleep(WATCH_RETRY).await;
+            }
+        }
+    }
+}
+
+/// Loads the current revision, again if compaction overtakes the list.
+async fn reload(cache: &WatchCache) -> Result<(), StoreError> {
+    loop {
+        match load(cache, cache.store.read_revision().await?).await {
+            Err(StoreError::Compacted { .. }) => {}
+            result => return result,
+        }
+    }
+}
+
+/// Replaces the cache's content with the state at `revision`, or leaves it untouched.
+async fn load(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
+    let mut listed = list(cache, revision).await?;
+    // Locked until the revision has moved, so that no resource is created with the old one.
+    let resources = cache.resources.write();
+    for (prefix, resource) in resources.iter() {
+        resource.replace(listed.remove(prefix).unwrap_or_default(), revision);
+    }
+    cache.revision.send_replace(revision);
+    resources.values().for_each(|resource| resource.notify(revision));
+    Ok(())
+}
+
+/// Every object at `revision`, by the prefix of its resource.
+async fn list(cache: &WatchCache, revision: u64) -> Result<HashMap<String, Objects>, StoreError> {
+    let mut listed: HashMap<String, Objects> = HashMap::new();
+    let mut request = RangeRequest { limit: PAGE, revision, ..RangeRequest::prefix(ROOT) };
+    loop {
+        let page = cache.store.range(request.clone()).await?;
+        cache.count_step();
+        for kv in &page.kvs {
+            let Some((prefix, rest)) = std::str::from_utf8(&kv.key).ok().and_then(split) else {
+                refuse_foreign(kv)?;
+                continue;
+            };
+            // Unchanged objects are shared, so that a reload does not double the memory in use.
+            let cached = cache.by_prefix(prefix).get("", rest).filter(|one| one.revision == kv.mod_revision);
+            let object = cached.map_or_else(|| decode(kv), Ok)?;
+            listed.entry(prefix.to_owned()).or_default().insert(rest.into(), object);
+        }
+        match page.kvs.last() {
+            Some(last) if page.more => request.start = [&last.key[..], &[0]].concat().into(),
+            _ => return Ok(listed),
+        }
+    }
+}
+
+fn decode(kv: &KeyValue) -> Result<Arc<Stored>, StoreError> {
+    refuse_foreign(kv)?;
+    Stored::read(&kv.key, &kv.value, kv.mod_revision).map_err(|error| {
+        match crate::storage::stored::unknown_format(&kv.value) {
+            Some(version) => {
+                unreadable(kv, &format!("it has format version {version}, which needs a newer release"))
+            }
+            None => unreadable(kv, error.what),
+        }
+    })
+}
+
+/// Fails for a value in one of upstream's storage encodings.
+fn refuse_foreign(kv: &KeyValue) -> Result<(), StoreError> {
+    if kv.value.starts_with(b"k8s:enc:") {
+        return Err(unreadable(kv, "it is encrypted, and --encryption-provider-config has no key for it"));
+    }
+    if kv.value.starts_with(b"k8s\0") || kv.value.starts_with(b"{") {
+        let why = "it was written by another Kubernetes API server; choose an unused --etcd-prefix";
+        return Err(unreadable(kv, why));
+    }
+    Ok(())
+}
+
+fn unreadable(kv: &KeyValue, why: &str) -> StoreError {
+    StoreError::Unreadable { key: kv.key.escape_ascii().to_string(), why: why.to_owned() }
+}
+
+async fn watch_until(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
+    let mut batches = cache.store.watch(WatchRequest::prefix(ROOT, cache.revision() + 1)).await?;
+    while cache.revision() < revision {
+        let ended = || StoreError::Unavailable("the watch ended".to_owned());
+        apply(cache, &batches.next().await.ok_or_else(ended)??)?;
+        cache.count_step();
+    }
+    Ok(())
+}
+
+/// Applies the whole batch, or nothing of it.
+fn apply(cache: &WatchCache, batch: &WatchBatch) -> Result<(), StoreError> {
+    let mut changes = Vec::with_capacity(batch.events.len());
+    for event in &batch.events {
+        let Some(key) = std::str::from_utf8(&event.kv.key).ok().and_then(split) else {
+            refuse_foreign(&event.kv)?;
+            continue;
+        };
+        let object = (event.kind == EventKind::Put).then(|| decode(&event.kv)).transpose()?;
+        changes.push((key, event.kv.mod_revision, object));
+    }
+    let mut touched: Vec<(Arc<super::Resource>, u64)> = Vec::new();
+    for ((prefix, rest), revision, object) in changes {
+        let resource = cache.by_prefix(prefix);
+        match object {
+            Some(object) => resource.put(rest, object),
+            None => resource.delete(rest, revision),
+        }
+        match touched.iter_mut().find(|(one, _)| Arc::ptr_eq(one, &resource)) {
+            Some((_, last)) => *last = revision,
+            None => touched.push((resource, revision)),
+        }
+    }
+    // First the revision, then the wake-ups: who wakes finds the cache complete.
+    cache.revision.send_if_modified(|now| {
+        let newer = batch.revision > *now;
+        *now = batch.revision.max(*now);
+        newer
+    });
+    for (resource, revision) in touched {
+        resource.notify(revision);
+    }
+    Ok(())
+}

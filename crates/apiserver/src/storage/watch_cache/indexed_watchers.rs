@@ -1,0 +1,118 @@
+//! Watchers indexed by object name or `spec.nodeName`, so that other events do not wake them.
+
+use std::collections::{HashMap, VecDeque};
+
+use tokio::sync::watch as latest;
+
+use super::change::{Change, Selected};
+
+/// Revisions that a topic remembers; who is further behind looks through all changes.
+const REMEMBERED: usize = 64;
+/// Topics from which on it pays to look for forsaken ones.
+const MANY: usize = 64;
+
+/// The topics of one resource.
+#[derive(Default)]
+pub(super) struct Topics {
+    all: HashMap<String, Topic>,
+    /// At how many the forsaken ones are removed.
+    sweep_at: usize,
+}
+
+struct Topic {
+    /// Those of its changes after `complete_after`.
+    revisions: VecDeque<u64>,
+    complete_after: u64,
+    changed: latest::Sender<u64>,
+}
+
+/// The topic that has every change which concerns a selection, if there is one.
+pub(super) fn topic_of(selected: &Selected) -> Option<String> {
+    if let Some(name) = selected.fields.required("metadata.name") {
+        return Some(of_name(name));
+    }
+    // Definitions can have got such a field after their objects were stored.
+    let is_stored = selected.kind.is_none();
+    let node = selected.fields.required("spec.nodeName").filter(|node| is_stored && !node.is_empty());
+    node.map(of_node)
+}
+
+fn of_name(name: &str) -> String {
+    format!("name/{name}")
+}
+
+fn of_node(node: &str) -> String {
+    format!("node/{node}")
+}
+
+impl Topics {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// To wait for the changes of a topic; `newest` is the last revision of all.
+    pub(super) fn subscribe(&mut self, topic: String, newest: u64) -> latest::Receiver<u64> {
+        if self.all.len() >= self.sweep_at.max(MANY) {
+            self.all.retain(|_, topic| topic.changed.receiver_count() > 0);
+            self.sweep_at = self.all.len() * 2;
+        }
+        let made = || Topic {
+            revisions: VecDeque::new(),
+            complete_after: newest,
+            changed: latest::Sender::new(newest),
+        };
+        self.all.entry(topic).or_insert_with(made).changed.subscribe()
+    }
+
+    /// Forgets all changes up to `revision`, and returns the watchers to wake.
+    pub(super) fn expire(&mut self, revision: u64) -> impl Iterator<Item = latest::Sender<u64>> {
+        self.all.values_mut().map(move |topic| {
+            topic.revisions.clear();
+            topic.complete_after = revision;
+            topic.changed.clone()
+        })
+    }
+
+    /// Notes a change; gives those to be woken for it.
+    pub(super) fn touch(&mut self, change: &Change) -> Vec<latest::Sender<u64>> {
+        let revision = change.object.revision;
+        let node = |object: &crate::storage::stored::Stored| {
+            object.field("spec.nodeName").filter(|node| !node.is_empty()).map(of_node)
+        };
+        let now = node(&change.object);
+        let before = change.previous.as_deref().and_then(node).filter(|before| Some(before) != now.as_ref());
+        let concerned = [Some(of_name(change.object.name())), now, before];
+        let mut woken = Vec::new();
+        for key in concerned.into_iter().flatten() {
+            let Some(topic) = self.all.get_mut(&key) else { continue };
+            if topic.changed.receiver_count() == 0 {
+                self.all.remove(&key);
+                continue;
+            }
+            topic.note(revision);
+            woken.push(topic.changed.clone());
+        }
+        woken
+    }
+
+    /// The revisions of a topic's changes after one; `None` where that is not known.
+    pub(super) fn after(&self, topic: &str, revision: u64) -> Option<impl Iterator<Item = u64>> {
+        let topic = self.all.get(topic).filter(|topic| revision >= topic.complete_after)?;
+        let from = topic.revisions.partition_point(|one| *one <= revision);
+        Some(topic.revisions.range(from..).copied())
+    }
+}
+
+impl Topic {
+    fn note(&mut self, revision: u64) {
+        if self.revisions.back() == Some(&revision) {
+            return;
+        }
+        self.revisions.push_back(revision);
+        if self.revisions.len() > REMEMBERED
+            && let Some(oldest) = self.revisions.pop_front()
+        {
+            self.complete_after = oldest;
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The watch cache over a real store.
+
+use std::time::Duration;
+
+use api::{FieldSelector, Object};
+use daemon::{Shutdown, SystemClock};
+use serde_json::json;
+use store::{Config, Embedded, Operation, Txn};
+
+use super::*;
+
+async fn open() -> (tempfile::TempDir, Arc<dyn Store>) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = Embedded::open(Config::new(dir.path()), SystemClock::shared()).await.expect("opens");
+    (dir, Arc::new(store))
+}
+
+async fn write(store: &Arc<dyn Store>, operation: Operation) -> u64 {
+    store.txn(Txn::always(vec![operation])).await.expect("written").revision
+}
+
+fn put(resource: &str, name: &str) -> Operation {
+    let object = Object::from_value(json!({"metadata": {"name": name}})).expect("an object");
+    Operation::put(key("", resource, "", name), crate::storage::stored::encode(&object, &[]))
+}
+
+#[tokio::test]
+async fn a_cache_behind_compaction_reloads_and_expires_its_watches() {
+    let (_dir, store) = open().await;
+    write(&store, put("nodes", "kept")).await;
+    let before = write(&store, put("namespaces", "deleted")).await;
+    let stopped = Shutdown::new();
+    stopped.begin();
+    let cache = start(Arc::clone(&store), stopped).await.expect("loads");
+    let (nodes, namespaces) = (cache.resource("", "nodes"), cache.resource("", "namespaces"));
+    let fields = FieldSelector::parse("metadata.name=deleted").expect("valid");
+    let by_name = Selected { fields, ..Selected::default() };
+    let woken = namespaces.changed_for(&by_name);
+
+    write(&store, Operation::delete(key("", "namespaces", "", "deleted"))).await;
+    let newest = write(&store, put("nodes", "added")).await;
+    store.compact(newest).await.expect("compacted");
+    tokio::select! {
+        () = follow::follow(&cache) => panic!("the store is open"),
+        () = tokio::time::sleep(Duration::from_secs(30)) => panic!("the cache never caught up"),
+        () = cache.reached(newest) => {}
+    }
+    assert_eq!((nodes.len(), namespaces.len()), (2, 0));
+    assert_eq!(namespaces.last_change(), newest, "derived state such as RBAC is rebuilt");
+    assert!(woken.has_changed().expect("open"));
+    for selected in [by_name, Selected::default()] {
+        assert_eq!(namespaces.since(before, &selected, 10).err(), Some(newest));
+    }
+}
+
+#[tokio::test]
+async fn unknown_formats_are_refused_by_name_until_they_are_removed() {
+    let (_dir, store) = open().await;
+    for (key, value, expected) in [
+        ("/registry/core/nodes/a", "\x07 of a later release", "format version 7"),
+        ("/registry/namespaces/default", "k8s\0protobuf", "another Kubernetes API server"),
+        ("/registry/example.com/widgets/a", "{}", "another Kubernetes API server"),
+        ("/registry/core/secrets/n/a", "k8s:enc:aescbc:v1:key:", "--encryption-provider-config"),
+    ] {
+        write(&store, Operation::put(key, value)).await;
+        let error = start(Arc::clone(&store), Shutdown::new()).await.err().expect(key).to_string();
+        assert!(error.contains(key) && error.contains(expected), "{error}");
+        write(&store, Operation::delete(key)).await;
+    }
+    start(store, Shutdown::new()).await.expect("what is only in history does not matter");
+}
+
+#[test]
+fn keys_split_where_they_were_joined() {
+    assert_eq!(split(&key("", "pods", "n", "p")), Some(("/registry/core/pods/", "n/p")));
+    assert_eq!(split(&key("apps", "deployments", "n", "d")), Some(("/registry/apps/deployments/", "n/d")));
+    assert_eq!(split(&key("", "nodes", "", "w")), Some(("/registry/core/nodes/", "w")));
+    assert_eq!(split("/other/x"), None);
+}

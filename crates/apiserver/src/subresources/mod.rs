@@ -1,0 +1,7 @@
+//! Subresources with handlers of their own. `status` and its like are updates in the registry.
+
+pub(crate) mod binding;
+pub mod connect;
+pub(crate) mod eviction;
+pub(crate) mod scale;
+pub(crate) mod verdicts;

@@ -1,0 +1,4 @@
+//! Streaming protocols of exec, attach and port-forward: SPDY/3.1 and WebSocket channels. This crate
+//! frames bytes; it knows neither Pods nor authorization.
+pub mod spdy;
+pub mod websocket;
