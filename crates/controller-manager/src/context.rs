@@ -5,23 +5,23 @@ use std::sync::{Arc, OnceLock};
 use client::Client;
 use daemon::Clock;
 
-use crate::caches::Caches;
 use crate::flags::Flags;
-use crate::inventory::Inventory;
+use crate::informers::metadata::MetadataInformer;
+use crate::informers::shared::SharedInformers;
 
 /// What a controller is wired from.
 pub struct Context {
     /// The flags.
     pub flags: Flags,
     /// The shared caches.
-    pub caches: Caches,
+    pub caches: SharedInformers,
     /// The certificate to publish; empty: none.
     pub root_ca: Arc<str>,
     /// The server, for what no shared cache holds; `None` in simulations.
     pub client: Option<Client>,
     /// Time.
     pub clock: Arc<dyn Clock>,
-    inventory: OnceLock<Arc<Inventory>>,
+    inventory: OnceLock<Arc<MetadataInformer>>,
 }
 
 impl Context {
@@ -29,7 +29,7 @@ impl Context {
     #[must_use]
     pub fn new(
         flags: Flags,
-        caches: Caches,
+        caches: SharedInformers,
         root_ca: Arc<str>,
         client: Option<Client>,
         clock: Arc<dyn Clock>,
@@ -47,8 +47,8 @@ impl Context {
 
     /// The metadata of all objects, followed from the first call on.
     #[must_use]
-    pub fn inventory(&self) -> Arc<Inventory> {
-        let follow = || self.client.as_ref().map_or_else(Arc::default, Inventory::following);
+    pub fn inventory(&self) -> Arc<MetadataInformer> {
+        let follow = || self.client.as_ref().map_or_else(Arc::default, MetadataInformer::following);
         Arc::clone(self.inventory.get_or_init(follow))
     }
 }

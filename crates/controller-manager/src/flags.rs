@@ -2,249 +2,272 @@
 
 use std::path::PathBuf;
 
+use api::duration::parse_lenient_flag;
 use clap::Parser;
 use ipnet::IpNet;
 
-use crate::controller_names::canonical;
+use crate::controllers::aliases::canonical;
 
-/// Who gives services of type LoadBalancer their addresses.
+/// Implementation of LoadBalancer Services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum ServiceLoadBalancer {
-    /// Somebody else, or nobody.
+    /// Leave them to another controller.
     #[default]
     None,
-    /// The nodes: services have their addresses.
+    /// Publish the nodes' IP addresses.
     Nodes,
 }
 
-/// The authority of each signer, where they differ. A signer without one does not sign.
+/// Separate CAs for the built-in signers. A signer without a CA is disabled.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(conflicts_with = "cluster_signing_cert_file")]
 pub struct SignerFiles {
-    /// Certificate of the authority for kubelets' serving certificates, PEM.
+    /// CA certificate (PEM) of the signer kubernetes.io/kubelet-serving.
     #[arg(
         long = "cluster-signing-kubelet-serving-cert-file",
         value_name = "FILE",
-        requires = "kubelet_serving_key_file"
+        requires = "kubelet_serving_key_file",
+        help_heading = "Certificates and tokens"
     )]
     pub kubelet_serving_cert_file: Option<PathBuf>,
-    /// Its key, PEM.
+    /// CA key (PEM) of the signer kubernetes.io/kubelet-serving.
     #[arg(
         long = "cluster-signing-kubelet-serving-key-file",
         value_name = "FILE",
-        requires = "kubelet_serving_cert_file"
+        requires = "kubelet_serving_cert_file",
+        help_heading = "Certificates and tokens"
     )]
     pub kubelet_serving_key_file: Option<PathBuf>,
-    /// Certificate of the authority for kubelets' client certificates, PEM.
+    /// CA certificate (PEM) of the signer kubernetes.io/kube-apiserver-client-kubelet.
     #[arg(
         long = "cluster-signing-kubelet-client-cert-file",
         value_name = "FILE",
-        requires = "kubelet_client_key_file"
+        requires = "kubelet_client_key_file",
+        help_heading = "Certificates and tokens"
     )]
     pub kubelet_client_cert_file: Option<PathBuf>,
-    /// Its key, PEM.
+    /// CA key (PEM) of the signer kubernetes.io/kube-apiserver-client-kubelet.
     #[arg(
         long = "cluster-signing-kubelet-client-key-file",
         value_name = "FILE",
-        requires = "kubelet_client_cert_file"
+        requires = "kubelet_client_cert_file",
+        help_heading = "Certificates and tokens"
     )]
     pub kubelet_client_key_file: Option<PathBuf>,
-    /// Certificate of the authority for other clients' certificates, PEM.
+    /// CA certificate (PEM) of the signer kubernetes.io/kube-apiserver-client.
     #[arg(
         long = "cluster-signing-kube-apiserver-client-cert-file",
         value_name = "FILE",
-        requires = "kube_apiserver_client_key_file"
+        requires = "kube_apiserver_client_key_file",
+        help_heading = "Certificates and tokens"
     )]
     pub kube_apiserver_client_cert_file: Option<PathBuf>,
-    /// Its key, PEM.
+    /// CA key (PEM) of the signer kubernetes.io/kube-apiserver-client.
     #[arg(
         long = "cluster-signing-kube-apiserver-client-key-file",
         value_name = "FILE",
-        requires = "kube_apiserver_client_cert_file"
+        requires = "kube_apiserver_client_cert_file",
+        help_heading = "Certificates and tokens"
     )]
     pub kube_apiserver_client_key_file: Option<PathBuf>,
-    /// Certificate of the authority for certificates without promises, PEM.
+    /// CA certificate (PEM) of the signer kubernetes.io/legacy-unknown.
     #[arg(
         long = "cluster-signing-legacy-unknown-cert-file",
         value_name = "FILE",
-        requires = "legacy_unknown_key_file"
+        requires = "legacy_unknown_key_file",
+        help_heading = "Certificates and tokens"
     )]
     pub legacy_unknown_cert_file: Option<PathBuf>,
-    /// Its key, PEM.
+    /// CA key (PEM) of the signer kubernetes.io/legacy-unknown.
     #[arg(
         long = "cluster-signing-legacy-unknown-key-file",
         value_name = "FILE",
-        requires = "legacy_unknown_cert_file"
+        requires = "legacy_unknown_cert_file",
+        help_heading = "Certificates and tokens"
     )]
     pub legacy_unknown_key_file: Option<PathBuf>,
 }
 
-/// Runs the controllers of a cluster.
+const EXAMPLES: &str = r"Examples:
+  # Run the default controllers
+  kube-controller-manager --kubeconfig=/etc/kubernetes/controller-manager.conf
+
+  # Leave one out
+  kube-controller-manager --kubeconfig=/etc/kubernetes/controller-manager.conf \
+    --controllers='*,-cronjob-controller'";
+
+/// Run the built-in controllers: workloads, endpoints, volumes, node lifecycle and garbage collection.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kube-controller-manager", version)]
+#[command(after_help = EXAMPLES, name = "kube-controller-manager", version)]
 pub struct Flags {
     /// Flags of every daemon.
     #[command(flatten)]
     pub common: daemon::shell::CommonFlags,
-    /// File with the server's address and our credentials.
+    /// Kubeconfig file.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: PathBuf,
-    /// Act only while holding the lease, so that several may run.
+    /// Use leader election, for high availability.
     #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub leader_elect: bool,
     /// Run each controller as its own ServiceAccount in kube-system, by impersonation.
     #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub use_service_account_credentials: bool,
-    /// Controllers to run: `*` for all, a name to add one, `-name` to leave one out.
+    /// Controllers to run: `*` for the defaults, `name` to enable one, `-name` to disable one.
     #[arg(long, value_delimiter = ',', default_value = "*", allow_hyphen_values = true)]
     pub controllers: Vec<String>,
-    /// Ranges of pod addresses, one per family.
-    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    /// Pod CIDR; for dual-stack, one per IP family.
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = "Network")]
     pub cluster_cidr: Vec<IpNet>,
-    /// Who gives services of type LoadBalancer their addresses.
-    #[arg(long, value_enum, default_value_t)]
+    /// Implementation of LoadBalancer Services.
+    #[arg(long, value_enum, default_value_t, help_heading = "Network")]
     pub service_load_balancer: ServiceLoadBalancer,
-    /// The directory on nodes under which the local path provisioner makes volumes, unless a
-    /// storage class names another by its parameter `path`.
-    #[arg(long, value_name = "DIRECTORY", default_value = "/var/lib/corten/local-path")]
+    /// Node directory for local-path volumes. A StorageClass overrides it with the parameter `path`.
+    #[arg(
+        long,
+        value_name = "DIRECTORY",
+        default_value = "/var/lib/corten/local-path",
+        help_heading = "Volumes"
+    )]
     pub local_path_root: String,
-    /// The image of the pods that delete such volumes, and that empty volumes to be recycled; it
-    /// needs a shell with `rm` and `find`.
-    #[arg(long, value_name = "IMAGE", default_value = "busybox:stable")]
+    /// Image of the Pods that delete or recycle volumes; it needs `sh`, `rm` and `find`.
+    #[arg(long, value_name = "IMAGE", default_value = "busybox:stable", help_heading = "Volumes")]
     pub local_path_helper_image: String,
-    /// Give each node a part of the cluster's ranges.
-    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    /// Allocate each Node's pod CIDR from --cluster-cidr.
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set, help_heading = "Network")]
     pub allocate_node_cidrs: bool,
-    /// Size of a node's part, where the cluster has one range; by default 24 or, of IPv6, 64.
-    #[arg(long, value_name = "BITS")]
+    /// Prefix length of node CIDRs in a single-stack cluster. Defaults to 24 for IPv4, 64 for IPv6.
+    #[arg(long, value_name = "BITS", help_heading = "Network")]
     pub node_cidr_mask_size: Option<u8>,
-    /// Size of a node's part of the IPv4 range.
-    #[arg(long, value_name = "BITS")]
+    /// Prefix length of IPv4 node CIDRs.
+    #[arg(long, value_name = "BITS", help_heading = "Network")]
     pub node_cidr_mask_size_ipv4: Option<u8>,
-    /// Size of a node's part of the IPv6 range.
-    #[arg(long, value_name = "BITS")]
+    /// Prefix length of IPv6 node CIDRs.
+    #[arg(long, value_name = "BITS", help_heading = "Network")]
     pub node_cidr_mask_size_ipv6: Option<u8>,
-    /// Ranges of services' addresses: no node gets a part of them.
-    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    /// Service CIDRs, which are excluded from node CIDRs.
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = "Network")]
     pub service_cluster_ip_range: Vec<IpNet>,
-    /// Certificate to publish in each namespace.
-    #[arg(long, value_name = "FILE")]
+    /// CA bundle published as the ConfigMap kube-root-ca.crt in every namespace.
+    #[arg(long, value_name = "FILE", help_heading = "Certificates and tokens")]
     pub root_ca_file: Option<PathBuf>,
-    /// Certificate of the authority that signs approved requests, PEM.
-    #[arg(long, value_name = "FILE", requires = "cluster_signing_key_file")]
+    /// CA certificate (PEM) that signs approved CertificateSigningRequests.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "cluster_signing_key_file",
+        help_heading = "Certificates and tokens"
+    )]
     pub cluster_signing_cert_file: Option<PathBuf>,
-    /// Key of that authority, PEM.
-    #[arg(long, value_name = "FILE", requires = "cluster_signing_cert_file")]
+    /// Private key of --cluster-signing-cert-file.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "cluster_signing_cert_file",
+        help_heading = "Certificates and tokens"
+    )]
     pub cluster_signing_key_file: Option<PathBuf>,
     /// Authorities for single signers.
     #[command(flatten)]
     pub signers: SignerFiles,
-    /// Longest life of a certificate that is signed.
-    #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = seconds)]
+    /// Maximum validity of signed certificates.
+    #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = parse_lenient_flag, help_heading = "Certificates and tokens")]
     pub cluster_signing_duration: std::time::Duration,
-    /// How long a token of a service account may be unused before it is taken back.
-    #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = seconds)]
+    /// Time after its last use at which a legacy ServiceAccount token is invalidated.
+    #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = parse_lenient_flag, help_heading = "Certificates and tokens")]
     pub legacy_service_account_token_clean_up_period: std::time::Duration,
-    /// Never take volumes from a node that is down but has them in use, unless an operator says
-    /// that nothing runs there.
-    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    /// Do not force-detach volumes from an unreachable Node unless it has the out-of-service taint.
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set, help_heading = "Volumes")]
     pub disable_force_detach_on_timeout: bool,
-    /// Seconds without a sign of life after which a node counts as unhealthy.
-    #[arg(long, value_name = "DURATION", default_value = "50s", value_parser = seconds)]
+    /// Seconds without a heartbeat after which a Node is marked unreachable.
+    #[arg(long, value_name = "DURATION", default_value = "50s", value_parser = parse_lenient_flag, help_heading = "Node lifecycle")]
     pub node_monitor_grace_period: std::time::Duration,
-    /// Nodes a second that may lose their pods in a zone that is well.
-    #[arg(long, default_value_t = 0.1)]
+    /// Failed Nodes per second whose Pods are evicted, in a healthy zone.
+    #[arg(long, default_value_t = 0.1, help_heading = "Node lifecycle")]
     pub node_eviction_rate: f64,
-    /// The same in a large zone of which much is down; none does in a small one.
-    #[arg(long, default_value_t = 0.01)]
+    /// Eviction rate in a large unhealthy zone. In a small one, eviction stops.
+    #[arg(long, default_value_t = 0.01, help_heading = "Node lifecycle")]
     pub secondary_node_eviction_rate: f64,
-    /// The share of a zone's nodes from which on much of it is down.
-    #[arg(long, default_value_t = 0.55)]
+    /// Fraction of NotReady Nodes at which a zone is unhealthy.
+    #[arg(long, default_value_t = 0.55, help_heading = "Node lifecycle")]
     pub unhealthy_zone_threshold: f64,
-    /// Up to so many nodes a zone is small.
-    #[arg(long, default_value_t = 50)]
+    /// Number of Nodes above which a zone is large.
+    #[arg(long, default_value_t = 50, help_heading = "Node lifecycle")]
     pub large_cluster_size_threshold: usize,
-    /// Ended pods that are kept; 0 keeps all.
-    #[arg(long, default_value_t = 12_500)]
+    /// Terminated Pods to keep before garbage collection; 0 keeps all.
+    #[arg(long, default_value_t = 12_500, help_heading = "Node lifecycle")]
     pub terminated_pod_gc_threshold: usize,
-    /// How often the size of an autoscaler's target is looked at.
-    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = seconds)]
+    /// Interval between evaluations of a HorizontalPodAutoscaler.
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_lenient_flag, help_heading = "Autoscaling")]
     pub horizontal_pod_autoscaler_sync_period: std::time::Duration,
-    /// How long the highest recommended size is kept before a target shrinks.
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = seconds)]
+    /// Default stabilization window for scaling down.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_lenient_flag, help_heading = "Autoscaling")]
     pub horizontal_pod_autoscaler_downscale_stabilization: std::time::Duration,
-    /// How far the ratio of use to goal may be from one before a target is resized.
-    #[arg(long, default_value_t = 0.1)]
+    /// Minimum deviation of a metric from its target, as a fraction, that triggers scaling.
+    #[arg(long, default_value_t = 0.1, help_heading = "Autoscaling")]
     pub horizontal_pod_autoscaler_tolerance: f64,
-    /// How long after its start a pod's CPU use may be left out.
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = seconds)]
+    /// Time after a Pod's start during which its CPU samples may be skipped.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_lenient_flag, help_heading = "Autoscaling")]
     pub horizontal_pod_autoscaler_cpu_initialization_period: std::time::Duration,
-    /// How long after its start a pod that is not ready counts as never ready.
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = seconds)]
+    /// Time after a Pod's start during which readiness changes count as initial.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_lenient_flag, help_heading = "Autoscaling")]
     pub horizontal_pod_autoscaler_initial_readiness_delay: std::time::Duration,
-    /// Autoscalers worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for HorizontalPodAutoscalers.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_horizontal_pod_autoscaler_syncs: usize,
-    /// Deployments worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for Deployments.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_deployment_syncs: usize,
-    /// Replica sets worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for ReplicaSets.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_replicaset_syncs: usize,
-    /// Replication controllers worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for ReplicationControllers.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_rc_syncs: usize,
-    /// Daemon sets worked on at a time.
-    #[arg(long, default_value_t = 2)]
+    /// Workers for DaemonSets.
+    #[arg(long, default_value_t = 2, help_heading = "Concurrency")]
     pub concurrent_daemonset_syncs: usize,
-    /// Stateful sets worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for StatefulSets.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_statefulset_syncs: usize,
-    /// Cron jobs worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for CronJobs.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_cron_job_syncs: usize,
-    /// Jobs worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for Jobs.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_job_syncs: usize,
-    /// Endpoints objects worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for Endpoints.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_endpoint_syncs: usize,
-    /// Services whose slices are worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for EndpointSlices.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_service_endpoint_syncs: usize,
-    /// Endpoints that are mirrored at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for EndpointSlice mirroring.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub mirroring_concurrent_service_endpoint_syncs: usize,
-    /// Addresses of one subset of endpoints that are mirrored at most.
-    #[arg(long, default_value_t = 1000)]
+    /// Maximum addresses mirrored from one Endpoints subset.
+    #[arg(long, default_value_t = 1000, help_heading = "Network")]
     pub mirroring_max_endpoints_per_subset: usize,
-    /// Namespaces worked on at a time.
-    #[arg(long, default_value_t = 10)]
+    /// Workers for Namespace deletion.
+    #[arg(long, default_value_t = 10, help_heading = "Concurrency")]
     pub concurrent_namespace_syncs: usize,
-    /// Resource quotas worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for ResourceQuotas.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_resource_quota_syncs: usize,
-    /// Namespaces whose service accounts are worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for default ServiceAccounts.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_serviceaccount_syncs: usize,
-    /// Pods whose ephemeral volumes are worked on at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers for ephemeral volumes.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_ephemeralvolume_syncs: usize,
-    /// Pods, and resource claims, worked on at a time.
-    #[arg(long, default_value_t = 50)]
+    /// Workers for ResourceClaims.
+    #[arg(long, default_value_t = 50, help_heading = "Concurrency")]
     pub concurrent_resource_claim_syncs: usize,
-    /// Objects that the garbage collector works on at a time.
-    #[arg(long, default_value_t = 20)]
+    /// Workers of the garbage collector.
+    #[arg(long, default_value_t = 20, help_heading = "Concurrency")]
     pub concurrent_gc_syncs: usize,
-    /// Finished objects whose time to live is watched at a time.
-    #[arg(long, default_value_t = 5)]
+    /// Workers that delete finished Jobs after their TTL.
+    #[arg(long, default_value_t = 5, help_heading = "Concurrency")]
     pub concurrent_ttl_after_finished_syncs: usize,
-}
-
-fn seconds(text: &str) -> Result<std::time::Duration, String> {
-    let span: jiff::SignedDuration =
-        text.parse().map_err(|error| format!("{text:?} is no duration: {error}"))?;
-    span.try_into().map_err(|_| format!("{text:?} is negative"))
 }
 
 impl Flags {

@@ -14,11 +14,11 @@ use reconcile::simulation::{Dice, World};
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
-use crate::caches::Caches;
 use crate::context::Context;
 use crate::flags::Flags;
-use crate::inventory::Kind;
-use crate::pod::Pod;
+use crate::informers::metadata::Kind;
+use crate::informers::shared::SharedInformers;
+use crate::informers::trimmed_pod::Pod;
 
 /// An object from its JSON.
 pub(crate) fn object<K: serde::de::DeserializeOwned>(value: Value) -> K {
@@ -38,7 +38,7 @@ pub(crate) fn context() -> Context {
 /// The same, with a clock of the test's own.
 pub(crate) fn context_at(clock: Arc<dyn Clock>) -> Context {
     let flags = Flags::try_parse_from(["kube-controller-manager", "--kubeconfig=none"]).expect("valid flags");
-    Context::new(flags, Caches::default(), "".into(), None, clock)
+    Context::new(flags, SharedInformers::default(), "".into(), None, clock)
 }
 
 /// A clock that a simulation sets.
@@ -82,7 +82,7 @@ pub(crate) fn pod(name: &str, changes: Value) -> Pod {
 /// A created pod, as caches have it.
 pub(crate) fn cached(pod: &v1::Pod) -> Pod {
     let mut pod = object(json!(pod));
-    crate::pods::lighten(&mut pod);
+    crate::objects::pods::lighten(&mut pod);
     pod
 }
 
@@ -157,7 +157,7 @@ pub(crate) fn signing_request(pem: &str, changes: Value) -> CertificateSigningRe
         "metadata": {"name": "csr", "uid": "uid-csr", "creationTimestamp": "2026-11-23T11:00:00Z"},
         "spec": {
             "request": base64::engine::general_purpose::STANDARD.encode(pem),
-            "signerName": crate::signing_requests::KUBELET_CLIENT,
+            "signerName": crate::auth::csr::KUBELET_CLIENT,
             "usages": ["digital signature", "client auth"],
             "username": "system:bootstrap:abcdef",
             "groups": ["system:bootstrappers", "system:authenticated"],
@@ -170,13 +170,13 @@ pub(crate) fn signing_request(pem: &str, changes: Value) -> CertificateSigningRe
 /// One thing that a kubelet would do: start a pod, or end one that is being deleted.
 pub(crate) fn kubelet(world: &mut World, dice: &mut Dice) -> bool {
     let mut pods: Vec<Pod> = world.list();
-    pods.retain(|pod| crate::pods::is_being_deleted(pod) || !crate::pods::is_ready(pod));
+    pods.retain(|pod| crate::objects::pods::is_being_deleted(pod) || !crate::objects::pods::is_ready(pod));
     if pods.is_empty() {
         return false;
     }
     let pod = &pods[dice.below(pods.len())];
     let key = ObjectKey::of(pod);
-    if crate::pods::is_being_deleted(pod) {
+    if crate::objects::pods::is_being_deleted(pod) {
         world.take::<Pod>(&key);
         return true;
     }
@@ -194,7 +194,7 @@ pub(crate) fn kubelet(world: &mut World, dice: &mut Dice) -> bool {
 
 /// Takes away a pod whose deletion was asked for, as its kubelet would.
 pub(crate) fn gone_pods(world: &mut World, _: &mut Dice) -> bool {
-    let going = world.list::<Pod>().into_iter().find(crate::pods::is_being_deleted);
+    let going = world.list::<Pod>().into_iter().find(crate::objects::pods::is_being_deleted);
     going.is_some_and(|pod| {
         world.take::<Pod>(&ObjectKey::of(&pod));
         true

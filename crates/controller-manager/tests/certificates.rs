@@ -10,17 +10,17 @@ use clap::Parser as _;
 use client::{Client, Patch};
 use controller_manager::flags::Flags;
 use daemon::{Clock as _, Shell, SystemClock};
-use kubeadm::certificate::{self, Digest};
-use kubeadm::join::{self, Options};
-use kubeadm::settings::Cluster;
-use kubeadm::signing::{self, Wanted};
-use kubeadm::token::{self, NODE_GROUP, Terms, Token};
+use kubeadm::cluster::bootstrap_token::{self, NODE_GROUP, Token, TokenSpec};
+use kubeadm::cluster::configuration::Cluster;
+use kubeadm::commands::join::{self, Options};
+use kubeadm::pki::certificate::{self, Digest};
+use kubeadm::pki::csr::{self, CertificateRequest};
 use reconcile::Metrics;
 use serde_json::json;
 use testkit::{ControlPlane, eventually};
 
-fn terms(expires: Option<jiff::Timestamp>) -> Terms {
-    Terms {
+fn terms(expires: Option<jiff::Timestamp>) -> TokenSpec {
+    TokenSpec {
         expires,
         usages: vec!["authentication".to_owned()],
         groups: vec![NODE_GROUP.to_owned()],
@@ -45,7 +45,7 @@ fn options(plane: &ControlPlane, token: &Token, name: &str, address: &str) -> an
 /// What `kubeadm init` leaves in a cluster, for `join` to find.
 async fn prepare(plane: &ControlPlane, client: &Client) -> anyhow::Result<Token> {
     let token = Token::generate();
-    client.create(&token::secret(&token, &terms(None))).await?;
+    client.create(&bootstrap_token::secret(&token, &terms(None))).await?;
     let cluster = Cluster {
         endpoint: plane.server().trim_start_matches("https://").to_owned(),
         pod_range: "10.244.0.0/16".parse()?,
@@ -53,9 +53,9 @@ async fn prepare(plane: &ControlPlane, client: &Client) -> anyhow::Result<Token>
         dns_domain: "cluster.local".to_owned(),
     };
     client.create(&cluster.to_config_map()?).await?;
-    kubeadm::init::ensure_roles(client).await?;
+    kubeadm::commands::init::ensure_roles(client).await?;
     // A second time changes nothing.
-    kubeadm::init::ensure_roles(client).await?;
+    kubeadm::commands::init::ensure_roles(client).await?;
     Ok(token)
 }
 
@@ -74,11 +74,14 @@ async fn strangers(plane: &ControlPlane, client: &Client, token: &Token) -> anyh
     assert!(refused.contains("does not know the token"), "{refused}");
     let old = Token::generate();
     let past = SystemClock.now() - Duration::from_secs(1);
-    client.create(&token::secret(&old, &terms(Some(past)))).await?;
+    client.create(&bootstrap_token::secret(&old, &terms(Some(past)))).await?;
     let refused = why(join::introduce(&Options { token: old.clone(), ..good }, &|_| {}).await);
     assert!(refused.contains("does not know the token"), "{refused}");
     eventually("the expired token is deleted", || async {
-        matches!(client.find::<Secret>(token::NAMESPACE, &token::secret_name(old.id())).await, Ok(None))
+        matches!(
+            client.find::<Secret>(bootstrap_token::NAMESPACE, &bootstrap_token::secret_name(old.id())).await,
+            Ok(None)
+        )
     })
     .await
 }
@@ -94,7 +97,7 @@ async fn joins(plane: &ControlPlane, token: &Token) -> anyhow::Result<Client> {
     joined.client.create(&serde_json::from_value::<Node>(json!({"metadata": {"name": "n1"}}))?).await?;
     let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.1"}]}});
     joined.client.patch_status::<Node>("", "n1", &Patch::Merge(status)).await?;
-    signing::obtain(&joined.client, "n1", &Wanted::Client).await?;
+    csr::obtain(&joined.client, "n1", &CertificateRequest::Client).await?;
     Ok(joined.client)
 }
 
@@ -104,7 +107,7 @@ async fn waits_for_a_person(admin: &Client, node: &Client) -> anyhow::Result<()>
     let asking = {
         let node = node.clone();
         daemon::tasks::spawn("asks", async move {
-            signing::obtain(&node, "n1", &Wanted::Serving(vec![foreign])).await
+            csr::obtain(&node, "n1", &CertificateRequest::Serving(vec![foreign])).await
         })
     };
     let open = || async {

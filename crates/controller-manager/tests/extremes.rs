@@ -92,9 +92,11 @@ fn start_in_process(plane: &ControlPlane, shell: &Shell) -> anyhow::Result<()> {
     )?;
     let session = plane.session("system:kube-scheduler", &[])?;
     let client = client::Client::new(&session, "kube-scheduler")?;
-    let audience =
-        scheduler::telling::Audience { session, servers: tokio::sync::watch::channel(Vec::new()).1 };
-    scheduler::assemble::start(client, audience, None, &scheduler::config::Configuration::default(), shell)?;
+    let audience = scheduler::explain::publisher::ApiServers {
+        session,
+        servers: tokio::sync::watch::channel(Vec::new()).1,
+    };
+    scheduler::app::start(client, audience, None, &scheduler::config::Configuration::default(), shell)?;
     let client = client::Client::new(
         &plane.session("system:kube-controller-manager", &[])?,
         "kube-controller-manager",

@@ -77,7 +77,7 @@ impl Executor {
         Box::pin(async move {
             let result = tokio::time::timeout(PATIENCE, self.act(action)).await;
             let late =
-                || Status::new(Reason::Timeout, format!("no answer in {} seconds", PATIENCE.as_secs()));
+                || Status::new(Reason::Timeout, format!("timed out after {} seconds", PATIENCE.as_secs()));
             (action, result.unwrap_or_else(|_| Err(late())))
         })
     }
@@ -195,7 +195,7 @@ impl Executor {
                 for json in &list.items {
                     let object = Object::from_slice(json).map_err(Status::internal)?;
                     if search.finds(&object) {
-                        let why = format!("{} {:?} is in the way", target.resource, object.name());
+                        let why = format!("{} {:?} already exists", target.resource, object.name());
                         return Err(Status::new(Reason::Conflict, why));
                     }
                 }
@@ -211,7 +211,7 @@ impl Executor {
                         return Ok(());
                     }
                 }
-                Err(Status::new(Reason::Conflict, "every access review says no"))
+                Err(Status::new(Reason::Conflict, "denied by every SubjectAccessReview"))
             }
         }
     }

@@ -47,17 +47,17 @@ impl Default for Metrics {
 impl Metrics {
     /// Makes the metrics visible.
     pub fn register(&self, registry: &mut Registry) {
-        registry.register("workqueue_depth", "Keys ready for a run", self.depth.clone());
-        registry.register("reconcile_runs", "Plans made and carried out", self.runs.clone());
+        registry.register("workqueue_depth", "Keys waiting in the work queue", self.depth.clone());
+        registry.register("reconcile_runs", "Completed reconciliations", self.runs.clone());
+        registry.register("workqueue_retries", "Retries after a conflict or an error", self.retries.clone());
         registry.register(
-            "workqueue_retries",
-            "Runs repeated after a conflict or error",
-            self.retries.clone(),
+            "reconcile_errors",
+            "Reconciliations that failed with an API error",
+            self.errors.clone(),
         );
-        registry.register("reconcile_errors", "Plans that the server refused", self.errors.clone());
         registry.register(
             "workqueue_work_duration_seconds",
-            "Time to look, plan and carry out",
+            "Duration of a reconciliation",
             self.duration.clone(),
         );
     }

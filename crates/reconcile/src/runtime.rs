@@ -68,7 +68,7 @@ impl Runtime {
         stopping.send_replace(true);
         while let Some(ended) = running.join_next().await {
             if let Err(error) = ended {
-                tracing::error!(%error, "a control loop ended badly");
+                tracing::error!(%error, "a controller failed");
             }
         }
     }
@@ -102,7 +102,7 @@ impl Active {
                 () = cache.reached(1) => {}
             }
         }
-        tracing::info!(controller = self.control.name, "caches are filled");
+        tracing::info!(controller = self.control.name, "informer caches are synced");
         let workers = Arc::new(Semaphore::new(self.control.workers));
         let mut runs = JoinSet::new();
         loop {
@@ -130,7 +130,7 @@ impl Active {
         let all = u32::try_from(self.control.workers).unwrap_or(u32::MAX);
         let drained = tokio::time::timeout(Duration::from_secs(5), workers.acquire_many(all)).await;
         if drained.is_err() {
-            tracing::warn!(controller = self.control.name, "plans under way did not end in time");
+            tracing::warn!(controller = self.control.name, "timed out waiting for running reconciliations");
         }
         runs.shutdown().await;
     }
@@ -173,7 +173,7 @@ impl Active {
             }
         }
         if !plan.actions.is_empty() {
-            tracing::debug!(controller = self.control.name, %key, actions = plan.actions.len(), "carrying out a plan");
+            tracing::debug!(controller = self.control.name, %key, actions = plan.actions.len(), "applying a plan");
         }
         let executed = self.executor.carry_out(&plan.actions).await;
         self.metrics.duration.observe(began.elapsed().as_secs_f64());
@@ -191,7 +191,7 @@ impl Active {
             while tokio::time::timeout(CACHE_PATIENCE, cache.reached(revision)).await.is_err() {
                 tracing::warn!(
                     controller = self.control.name, %key, revision, shown = cache.revision(),
-                    "the cache does not show what was written"
+                    "timed out waiting for the informer to observe a write"
                 );
             }
         }
@@ -223,7 +223,7 @@ impl Active {
                 let verb = failure.verb;
                 let delay = retry(Some(failure));
                 tracing::warn!(
-                    controller = self.control.name, %key, verb, error = message, retry_in = ?delay, "a plan failed"
+                    controller = self.control.name, %key, verb, error = message, retry_in = ?delay, "reconciliation failed"
                 );
             }
         }

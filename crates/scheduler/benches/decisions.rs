@@ -8,11 +8,11 @@ use divan::Bencher;
 use divan::counter::ItemsCount;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use scheduler::cluster::Cluster;
-use scheduler::pod_info::PodInfo;
-use scheduler::profile::Profile;
-use scheduler::schedule::{Decision, schedule};
-use scheduler::search::Search;
+use scheduler::cache::cluster::Cluster;
+use scheduler::cache::pod_info::PodInfo;
+use scheduler::framework::profile::Profile;
+use scheduler::framework::schedule::{Decision, schedule};
+use scheduler::framework::search::Search;
 use serde_json::{Value, json};
 
 const NODES: [usize; 2] = [1000, 5000];

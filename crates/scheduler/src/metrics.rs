@@ -55,22 +55,18 @@ impl Metrics {
             "Attempts to schedule pods",
             metrics.attempts.clone(),
         );
-        registry.register("scheduler_pending_pods", "Pods that wait for a node", metrics.pending.clone());
+        registry.register("scheduler_pending_pods", "Pending Pods, by queue", metrics.pending.clone());
         registry.register(
             "scheduler_scheduling_algorithm_duration_seconds",
-            "Time of a decision",
+            "Latency of the scheduling algorithm",
             metrics.decision.clone(),
         );
         registry.register(
             "scheduler_preemption_attempts",
-            "Searches for room to make",
+            "Preemption attempts",
             metrics.preemptions.clone(),
         );
-        registry.register(
-            "scheduler_preemption_victims",
-            "Pods that had to go, for each time that room was made",
-            metrics.victims.clone(),
-        );
+        registry.register("scheduler_preemption_victims", "Victims per preemption", metrics.victims.clone());
         metrics
     }
 

@@ -7,10 +7,10 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
-use crate::search::Search;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::framework::search::Search;
 
 pub(crate) fn pod_json(name: &str, spec: Value) -> Pod {
     labelled(name, json!({}), spec)

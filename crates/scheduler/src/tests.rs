@@ -6,10 +6,10 @@ use daemon::{Clock as _, SystemClock};
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::pod_info::PodInfo;
-use crate::profile::Profile;
-use crate::schedule::{Decision, enough, schedule};
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
+use crate::framework::profile::Profile;
+use crate::framework::schedule::{Decision, enough, schedule};
 use crate::testing::{
     asking, cluster, info, labelled_node, node_json, on_node, plain_node, pod_info, search,
 };

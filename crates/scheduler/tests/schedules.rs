@@ -12,9 +12,9 @@ use api::types::scheduling::v1alpha2::PodGroup;
 use client::election::Election;
 use client::{Cache, Client, ListOptions, Patch, Scope};
 use daemon::Shell;
-use scheduler::assemble::Running;
+use scheduler::app::Running;
 use scheduler::config::Configuration;
-use scheduler::telling::Audience;
+use scheduler::explain::publisher::ApiServers;
 use serde_json::{Value, json};
 use testkit::{ControlPlane, eventually};
 use tokio::sync::watch as latest;
@@ -56,8 +56,8 @@ fn start(
     let session = plane.session("system:kube-scheduler", &[])?;
     let client = Client::new(&session, "kube-scheduler")?;
     let election = Election::new("kube-scheduler", identity);
-    let audience = Audience { session, servers };
-    scheduler::assemble::start(client, audience, Some(election), configuration, shell)
+    let audience = ApiServers { session, servers };
+    scheduler::app::start(client, audience, Some(election), configuration, shell)
 }
 
 /// A control plane with one node of two cores, and a scheduler at work.

@@ -7,7 +7,6 @@ use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::duration;
 use crate::queue::Backoff;
 
 const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
@@ -50,13 +49,13 @@ pub struct LeaderElection {
     /// Whether to work only while holding the lease.
     pub leader_elect: Option<bool>,
     /// How long the lease lasts.
-    #[serde(with = "duration")]
+    #[serde(deserialize_with = "api::duration::deserialize_optional")]
     pub lease_duration: Option<Duration>,
     /// How long a holder tries to renew it.
-    #[serde(with = "duration")]
+    #[serde(deserialize_with = "api::duration::deserialize_optional")]
     pub renew_deadline: Option<Duration>,
     /// Time between tries.
-    #[serde(with = "duration")]
+    #[serde(deserialize_with = "api::duration::deserialize_optional")]
     pub retry_period: Option<Duration>,
     resource_lock: Option<String>,
     /// The name of the lease.
@@ -160,7 +159,7 @@ pub struct Extender {
     #[serde(rename = "enableHTTPS")]
     pub enable_https: bool,
     pub tls_config: Option<ExtenderTls>,
-    #[serde(rename = "httpTimeout", with = "duration")]
+    #[serde(rename = "httpTimeout", deserialize_with = "api::duration::deserialize_optional")]
     pub http_timeout: Option<Duration>,
     pub node_cache_capable: bool,
     pub managed_resources: Vec<ManagedResource>,
@@ -199,7 +198,8 @@ impl Configuration {
     /// # Errors
     /// It cannot be read, or says what cannot be done.
     pub fn read(path: &Path) -> anyhow::Result<Option<Self>> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+        let text =
+            std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         Self::parse(&text).with_context(|| format!("configuration {}", path.display()))
     }
 
@@ -208,7 +208,7 @@ impl Configuration {
     /// # Errors
     /// It says what cannot be done, and what to write instead.
     pub fn parse(text: &str) -> anyhow::Result<Option<Self>> {
-        let value: Value = serde_saphyr::from_str(text).context("this is no YAML")?;
+        let value: Value = api::yaml::parse(text)?;
         if value.get("kind").and_then(Value::as_str) != Some(KIND) {
             return Ok(None);
         }
@@ -220,15 +220,15 @@ impl Configuration {
     fn check(&self) -> anyhow::Result<()> {
         ensure!(
             self.api_version == API_VERSION,
-            "apiVersion {:?} is not known: write {API_VERSION}",
+            "unsupported apiVersion {:?}; use {API_VERSION}",
             self.api_version
         );
-        debug_assert_eq!(self.kind, KIND, "only this kind is read");
+        debug_assert_eq!(self.kind, KIND, "expected kind KubeSchedulerConfiguration");
         if self.parallelism.is_some_and(|parallelism| parallelism <= 0) {
             bail!("parallelism must be greater than zero, or be left out");
         }
         if let Some(lock) = self.leader_election.resource_lock.as_deref().filter(|lock| *lock != "leases") {
-            bail!("leaderElection.resourceLock {lock:?} is not known: write leases, or leave it out");
+            bail!("unsupported leaderElection.resourceLock {lock:?}; use leases");
         }
         let Backoff { first, longest } = self.backoff();
         ensure!(!first.is_zero(), "podInitialBackoffSeconds must be greater than zero");

@@ -1,7 +1,5 @@
-//! What can be told to the scheduler: flags, with upstream's names, and the
-//! configuration file that `--config` names, in upstream's format.
+//! `KubeSchedulerConfiguration`, merged with the flags.
 
-pub(crate) mod duration;
 pub mod file;
 mod profiles;
 #[cfg(test)]
@@ -12,32 +10,13 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Parser;
 use client::election::Election;
-use daemon::shell::CommonFlags;
 
 pub use self::file::Configuration;
 pub use self::profiles::profiles;
+pub use crate::flags::Flags;
 
 /// The scheduler of pods that name none.
 pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
-
-/// Gives pods their nodes.
-#[derive(Clone, Debug, Parser)]
-#[command(name = "kube-scheduler", version)]
-pub struct Flags {
-    /// What every daemon has.
-    #[command(flatten)]
-    pub common: CommonFlags,
-    /// How to reach the API server; the configuration file may say it instead.
-    #[arg(long, value_name = "FILE")]
-    pub kubeconfig: Option<PathBuf>,
-    /// Work only while holding the lease that all schedulers of the cluster share; true unless
-    /// the configuration file says otherwise.
-    #[arg(long, num_args = 0..=1, default_missing_value = "true")]
-    pub leader_elect: Option<bool>,
-    /// The name of this instance in that lease; a random one where none is given.
-    #[arg(long, value_name = "NAME")]
-    pub leader_elect_identity: Option<String>,
-}
 
 /// Flags and file together.
 #[derive(Clone, Debug)]
@@ -91,17 +70,6 @@ impl Settings {
             renew_deadline: file.renew_deadline.unwrap_or(usual.renew_deadline),
             retry: file.retry_period.unwrap_or(usual.retry),
             ..usual
-        })
-    }
-}
-
-impl Flags {
-    /// The name of this instance.
-    #[must_use]
-    pub fn identity(&self) -> String {
-        self.leader_elect_identity.clone().unwrap_or_else(|| {
-            let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-            format!("{}_{:016x}", host.trim(), rand::random::<u64>())
         })
     }
 }

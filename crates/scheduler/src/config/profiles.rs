@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::DEFAULT_SCHEDULER;
 use super::file::{self, Configuration, PluginEntry, PluginSet};
+use crate::framework::profile::Profile;
 use crate::plugins::Roles;
 use crate::plugins::table::{self, Entry, Made};
-use crate::profile::Profile;
 
 const ALL: &str = "*";
 /// The plugin that is told which resources to ignore.
@@ -39,7 +39,7 @@ pub fn profiles(configuration: &Configuration) -> anyhow::Result<Vec<Profile>> {
             None if given.len() == 1 => DEFAULT_SCHEDULER,
             _ => bail!("profiles[{place}]: schedulerName is missing"),
         };
-        ensure!(names.insert(name), "profiles[{place}]: {name} is there twice");
+        ensure!(names.insert(name), "profiles[{place}]: duplicate schedulerName {name}");
         let percentage = profile.percentage_of_nodes_to_score.or(configuration.percentage_of_nodes_to_score);
         let ignored = ignored(configuration);
         let made = make(name, profile, percentage, &ignored).with_context(|| format!("profiles[{place}]"))?;
@@ -79,7 +79,7 @@ fn make(
     let mut profile = Profile::empty(name);
     profile.percentage = match percentage.unwrap_or(0) {
         percentage @ 0..=100 => usize::try_from(percentage)?,
-        other => bail!("percentageOfNodesToScore: {other} is not in 0 to 100"),
+        other => bail!("percentageOfNodesToScore: {other} must be between 0 and 100"),
     };
     let at = |point: &str, set: &PluginSet, has: fn(&Roles) -> bool| {
         expanded(&multi_point, set, |name| has(&plugins[name].roles))
@@ -100,10 +100,10 @@ fn make(
         profile.gather_by(&plugins[&chosen.name]);
     }
     if at("queueSort", &sets.queue_sort, |roles| roles.sorts)?.is_empty() {
-        bail!("plugins.queueSort: something must sort the queue: enable PrioritySort");
+        bail!("plugins.queueSort: a plugin is required; enable PrioritySort");
     }
     if at("bind", &sets.bind, |roles| roles.binds)?.is_empty() {
-        bail!("plugins.bind: something must bind pods: enable DefaultBinder");
+        bail!("plugins.bind: a plugin is required; enable DefaultBinder");
     }
     agree("preFilter", &sets.pre_filter, "filter", &filters)?;
     agree("reserve", &sets.reserve, "filter", &filters)?;
@@ -123,17 +123,14 @@ fn arguments(given: &file::Profile) -> anyhow::Result<BTreeMap<&str, Value>> {
             let kind = kind.as_ref().and_then(Value::as_str);
             let expected = format!("{}Args", config.name);
             if let Some(kind) = kind.filter(|kind| *kind != expected) {
-                bail!(
-                    "pluginConfig: args of {} are no {kind}: write {expected}, or leave it out",
-                    config.name
-                );
+                bail!("pluginConfig: args of {} cannot have kind {kind}; use {expected}", config.name);
             }
         } else if args.is_null() {
             args = Value::Object(serde_json::Map::new());
         }
         ensure!(
             arguments.insert(config.name.as_str(), args).is_none(),
-            "pluginConfig: {} is there twice",
+            "pluginConfig: duplicate entry for {}",
             config.name
         );
     }
@@ -164,15 +161,15 @@ fn check_names(table: &[Entry], given: &file::Profile) -> anyhow::Result<()> {
     let known = || table.iter().map(|entry| entry.name).collect::<Vec<_>>().join(", ");
     for (point, set) in points {
         if let Some(entry) = set.enabled.iter().find(|entry| !is_known(&entry.name)) {
-            bail!("plugins.{point}: there is no plugin {:?}: there are {}", entry.name, known());
+            bail!("plugins.{point}: unknown plugin {:?}; available: {}", entry.name, known());
         }
         let mut off = set.disabled.iter();
         if let Some(entry) = off.find(|entry| entry.name != ALL && !is_known(&entry.name)) {
-            bail!("plugins.{point}: there is no plugin {:?} to disable: there are {}", entry.name, known());
+            bail!("plugins.{point}: cannot disable unknown plugin {:?}; available: {}", entry.name, known());
         }
     }
     match given.plugin_config.iter().find(|config| !is_known(&config.name)) {
-        Some(config) => bail!("pluginConfig: there is no plugin {:?}: there are {}", config.name, known()),
+        Some(config) => bail!("pluginConfig: unknown plugin {:?}; available: {}", config.name, known()),
         None => Ok(()),
     }
 }
@@ -205,7 +202,7 @@ fn expanded(
     let is_off = |name: &str| set.disabled.iter().any(|off| off.name == name || off.name == ALL);
     let mut seen = BTreeSet::new();
     for entry in &set.enabled {
-        ensure!(can(&entry.name), "{} does nothing here: remove it", entry.name);
+        ensure!(can(&entry.name), "{} does not implement this extension point", entry.name);
         ensure!(seen.insert(&entry.name), "{} is enabled twice", entry.name);
     }
     let mut from_all: Vec<&Chosen> = Vec::new();
@@ -229,10 +226,10 @@ fn agree(point: &str, set: &PluginSet, main: &str, chosen: &[Chosen]) -> anyhow:
     let is_on = |name: &str| chosen.iter().any(|chosen| chosen.name == name);
     for entry in &set.disabled {
         let still_on = if entry.name == ALL { !chosen.is_empty() } else { is_on(&entry.name) };
-        ensure!(!still_on, "plugins.{point}: disable {} at {main} too: they are one", entry.name);
+        ensure!(!still_on, "plugins.{point}: disable {} at {main} too; both run as one step", entry.name);
     }
     match set.enabled.iter().find(|entry| !is_on(&entry.name)) {
-        Some(entry) => bail!("plugins.{point}: enable {} at {main} too: they are one", entry.name),
+        Some(entry) => bail!("plugins.{point}: enable {} at {main} too; both run as one step", entry.name),
         None => Ok(()),
     }
 }
@@ -241,7 +238,7 @@ fn weight(chosen: &Chosen) -> anyhow::Result<i64> {
     match chosen.weight.unwrap_or(0) {
         0 => Ok(1),
         weight if weight > 0 && weight <= i64::from(i32::MAX) => Ok(weight),
-        weight => bail!("plugins.score: {} has the weight {weight}: write a positive one", chosen.name),
+        weight => bail!("plugins.score: {} has the weight {weight}, which must be positive", chosen.name),
     }
 }
 

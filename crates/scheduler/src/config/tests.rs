@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::profile::Profile;
+use crate::framework::profile::Profile;
 
 fn read(text: &str) -> anyhow::Result<Configuration> {
     let text =

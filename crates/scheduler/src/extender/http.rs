@@ -38,7 +38,7 @@ impl Server {
         ensure!(!url.is_empty(), "urlPrefix is missing");
         let is_https = given.enable_https || url.starts_with("https://");
         let config = if is_https {
-            client_tls(&files(given)?, &[]).context("use the files of tlsConfig")?
+            client_tls(&files(given)?, &[]).context("cannot use the files of tlsConfig")?
         } else {
             let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
             rustls::ClientConfig::builder_with_provider(provider)
@@ -83,9 +83,10 @@ impl Server {
         let url = format!("{}/{verb}", self.url);
         let asking = self.try_ask(&url, serde_json::to_vec(args)?.into());
         let body = tokio::time::timeout(self.limit, asking).await;
-        let body = body.map_err(|_| anyhow::anyhow!("no answer within {:?}", self.limit));
-        let body = body.and_then(|body| body).with_context(|| format!("ask the extender {url}"))?;
-        serde_json::from_slice(&body).with_context(|| format!("read the answer of the extender {url}"))
+        let body = body.map_err(|_| anyhow::anyhow!("timed out after {:?}", self.limit));
+        let body = body.and_then(|body| body).with_context(|| format!("cannot call the extender {url}"))?;
+        serde_json::from_slice(&body)
+            .with_context(|| format!("cannot read the response of the extender {url}"))
     }
 
     async fn try_ask(&self, url: &str, body: Bytes) -> anyhow::Result<Bytes> {
@@ -111,7 +112,7 @@ fn files(given: &file::Extender) -> anyhow::Result<ClientFiles> {
         _ => bail!("tlsConfig needs both a certificate and its key, or neither"),
     };
     let trust = match (ca, tls.insecure) {
-        (Some(_), true) => bail!("tlsConfig.insecure is not allowed beside a certificate authority"),
+        (Some(_), true) => bail!("tlsConfig.insecure and a CA are mutually exclusive"),
         (None, true) => Trust::Anybody,
         (ca, false) => Trust::of(ca),
     };

@@ -1,5 +1,4 @@
-//! Servers of others that have a say: about nodes, scores, victims and bindings.
-//! The protocol is upstream's; extenders are asked one after the other.
+//! Scheduler extenders: HTTP webhooks that filter, prioritize, preempt and bind, called in order.
 
 mod http;
 #[cfg(test)]
@@ -19,17 +18,17 @@ use tokio::time::timeout;
 use self::http::Server;
 use self::wire::{Args, BindingArgs, BindingResult, FilterResult, HostPriority, MetaPod, NodeList};
 use self::wire::{PreemptionArgs, PreemptionResult, Victims};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::resources::is_extended;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
 use crate::config::Configuration;
 use crate::config::file;
-use crate::objection::{Objection, Reason, Refusal};
+use crate::framework::profile::Profile;
+use crate::framework::rejection::{Reason, Refusal, Rejection};
+use crate::framework::schedule::{self, Fitting};
+use crate::framework::search::Search;
 use crate::plugins::MAX_SCORE;
-use crate::pod_info::PodInfo;
-use crate::profile::Profile;
-use crate::resources::is_extended;
-use crate::room::Candidate;
-use crate::schedule::{self, Fitting};
-use crate::search::Search;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::preemption::candidate::Candidate;
 
 /// The name under which extenders refuse nodes.
 pub const NAME: &str = "Extender";
@@ -87,7 +86,7 @@ impl Extender {
         for resource in &given.managed_resources {
             ensure!(
                 is_extended(&resource.name),
-                "managedResources: {:?} is no extended resource",
+                "managedResources: {:?} is not an extended resource",
                 resource.name
             );
         }
@@ -113,7 +112,7 @@ impl Extender {
     async fn whole(&self, pod: &PodInfo) -> anyhow::Result<Arc<Pod>> {
         let revision = pod.pod.metadata.resource_version.as_deref().and_then(|one| one.parse().ok());
         let shown = self.pods.reached(revision.unwrap_or(0));
-        timeout(PATIENCE, shown).await.with_context(|| format!("wait for the whole pod {}", pod.key))?;
+        timeout(PATIENCE, shown).await.with_context(|| format!("cannot get the Pod {}", pod.key))?;
         let whole = self.pods.get_key(&pod.key).filter(|whole| whole.metadata.uid.as_ref() == Some(&pod.uid));
         whole.with_context(|| format!("the pod {} is gone", pod.key))
     }
@@ -136,7 +135,7 @@ impl Extender {
         };
         let is_known = |name: &&String| found.nodes.iter().any(|node| *node.name == ***name);
         if let Some(name) = kept.iter().find(|name| !is_known(name)) {
-            bail!("the extender {} names the node {name:?}, which it was not asked about", self.server.url());
+            bail!("the extender {} returned the node {name:?}, which was not a candidate", self.server.url());
         }
         let lasting = result.failed_and_unresolvable_nodes.unwrap_or_default();
         let passing = result.failed_nodes.unwrap_or_default();
@@ -144,7 +143,7 @@ impl Extender {
             let is_lasting = lasting.contains_key(&*node.name);
             let told = lasting.get(&*node.name).or_else(|| passing.get(&*node.name));
             let reason = |text: &String| Reason { text: text.clone().into(), shortage: None };
-            let objection = Objection {
+            let objection = Rejection {
                 reasons: told.map(reason).into_iter().collect(),
                 // Of a node that was left out without a word nobody knows what would help.
                 can_be_evicted_away: !is_lasting && told.is_some(),
@@ -240,7 +239,7 @@ async fn consult(extenders: &[Arc<Extender>], pod: &PodInfo, found: &mut Fitting
         }
         match extender.narrow(pod, found).await {
             Err(error) if extender.is_ignorable => {
-                tracing::info!(error = format!("{error:#}"), "an extender is skipped");
+                tracing::info!(error = format!("{error:#}"), "skipping a failed ignorable extender");
             }
             narrowed => narrowed?,
         }
@@ -257,7 +256,7 @@ async fn consult(extenders: &[Arc<Extender>], pod: &PodInfo, found: &mut Fitting
                 }
             }
             // Scores are wishes, whoever has them.
-            Err(error) => tracing::info!(error = format!("{error:#}"), "an extender gives no scores"),
+            Err(error) => tracing::info!(error = format!("{error:#}"), "an extender failed to prioritize"),
         }
     }
     found.extra = extra;
@@ -282,7 +281,7 @@ pub async fn judge(
         match extender.judge(pod, snapshot, &candidates).await {
             Ok(kept) => candidates = kept,
             Err(error) if extender.is_ignorable => {
-                tracing::info!(error = format!("{error:#}"), "an extender is skipped");
+                tracing::info!(error = format!("{error:#}"), "skipping a failed ignorable extender");
             }
             Err(error) => return Err(error),
         }
@@ -301,7 +300,10 @@ pub async fn bind(extenders: &[Arc<Extender>], pod: &PodInfo, node: &str) -> Opt
         Ok(result) if result.error.is_empty() => Some(Ok(())),
         Ok(result) => Some(Err(anyhow!(result.error))),
         Err(error) if extender.is_ignorable => {
-            tracing::info!(error = format!("{error:#}"), "an extender does not bind; it is done without it");
+            tracing::info!(
+                error = format!("{error:#}"),
+                "an ignorable extender failed to bind; using the default binder"
+            );
             None
         }
         Err(error) => Some(Err(error)),

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::profile::Profile;
-use crate::schedule::fitting;
+use crate::framework::profile::Profile;
+use crate::framework::schedule::fitting;
 use crate::testing::{asking, cluster, info, on_node, plain_node, search};
 
 type Asked = Arc<Mutex<Vec<(String, Value)>>>;

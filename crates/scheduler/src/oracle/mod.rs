@@ -2,8 +2,8 @@
 //!
 //! A failure names the seed; it replays with `SEED=n`.
 
-mod chance;
-mod plain;
+mod generator;
+mod reference;
 
 use std::sync::Arc;
 
@@ -11,27 +11,27 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use serde_json::json;
 
-use self::chance::Chance;
-use self::plain::World;
-use crate::checks::Checks;
-use crate::cluster::Cluster;
-use crate::events::Event;
-use crate::memory::Memory;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
+use self::generator::Generator;
+use self::reference::World;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::NodeInfo;
+use crate::framework::equivalence_cache::EquivalenceCache;
+use crate::framework::filters::FilterRun;
+use crate::framework::profile::Profile;
+use crate::framework::schedule::{Decision, schedule, scores};
 use crate::preemption::Attempt;
-use crate::profile::Profile;
-use crate::room::Candidate;
-use crate::schedule::{Decision, schedule, scores};
-use crate::snapshot::NodeInfo;
+use crate::preemption::candidate::Candidate;
+use crate::queue::cluster_events::Event;
 use crate::testing::{info, search};
 
 /// Runs a test for many seeds, or for the one in `SEED`.
-fn for_seeds(count: u64, test: impl Fn(&mut Chance)) {
+fn for_seeds(count: u64, test: impl Fn(&mut Generator)) {
     let only = std::env::var("SEED").ok().and_then(|seed| seed.parse::<u64>().ok());
     for seed in only.map_or(0..count, |seed| seed..seed + 1) {
         let guard = Replay(seed);
-        test(&mut Chance(StdRng::seed_from_u64(seed)));
+        test(&mut Generator(StdRng::seed_from_u64(seed)));
         std::mem::forget(guard);
     }
 }
@@ -65,7 +65,7 @@ impl Both {
         both
     }
 
-    fn set_node(&mut self, chance: &mut Chance) {
+    fn set_node(&mut self, chance: &mut Generator) {
         let name = format!("n{}", chance.below(7));
         let node = chance.node(&name);
         self.cluster.set_node(&Arc::new(node.clone()));
@@ -79,7 +79,7 @@ impl Both {
     }
 
     /// Something happens.
-    fn step(&mut self, chance: &mut Chance) {
+    fn step(&mut self, chance: &mut Generator) {
         let nodes: Vec<String> = self.world.nodes.keys().cloned().collect();
         match chance.below(10) {
             0 | 1 => self.set_node(chance),
@@ -105,10 +105,10 @@ impl Both {
 }
 
 /// Compares every verdict and every score for one pod.
-fn compare(both: &mut Both, pod: &Pod, memory: &mut Memory) {
+fn compare(both: &mut Both, pod: &Pod, memory: &mut EquivalenceCache) {
     let (profile, pod_info) = (Profile::default(), info(pod.clone()));
     let snapshot = both.cluster.snapshot();
-    let checks = Checks::prepare(&pod_info, snapshot, &profile).expect("nothing is against every node");
+    let checks = FilterRun::prepare(&pod_info, snapshot, &profile).expect("nothing is against every node");
     let mut fitting: Vec<&NodeInfo> = Vec::new();
     for node in snapshot.nodes() {
         let verdict = checks.ask(&pod_info, snapshot, node).err().map(|refusal| refusal.plugin);
@@ -128,7 +128,7 @@ fn compare(both: &mut Both, pod: &Pod, memory: &mut Memory) {
 #[test]
 fn verdicts_and_scores_are_those_of_the_plain_rules() {
     for_seeds(24, |chance| {
-        let (mut both, mut memory) = (Both::new(), Memory::default());
+        let (mut both, mut memory) = (Both::new(), EquivalenceCache::default());
         for _ in 0..60 {
             both.step(chance);
             let pod = chance.pod("incoming");
@@ -166,7 +166,7 @@ fn a_decision_is_the_best_node_with_and_without_memory() {
 
 /// A full cluster of plain pods with priorities, some under a budget that
 /// allows no disruption.
-fn crowded(chance: &mut Chance) -> Both {
+fn crowded(chance: &mut Generator) -> Both {
     let mut both = Both::new();
     for number in 0..4 {
         let mut node = chance.node(&format!("n{number}"));
@@ -224,7 +224,7 @@ fn who_is_helped_by_a_pod_that_makes_way_for_another_is_tried_again() {
 }
 
 fn is_guarded(pod: &Pod) -> bool {
-    plain::labels(pod).get("app").is_some_and(|app| app == "db")
+    reference::labels(pod).get("app").is_some_and(|app| app == "db")
 }
 
 /// Whether a pod fits a node when some pods are gone.

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use api::types::core::v1::{NodeAffinity as Affinity, PreferredSchedulingTerm};
 
 use super::{Filter, Plugin, Prepared, Roles, Score, stretch};
-use crate::events::{Event, Kinds};
-use crate::node_selector::{Required, Term, Terms};
-use crate::objection::Objection;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
+use component_rules::node_affinity::{NodeTerm, NodeTerms, RequiredNodeAffinity};
 
 /// Only nodes that match the pod's node selector and required affinity; rather
 /// those that match its preferred affinity.
 pub(super) struct NodeAffinity {
     /// What the administrator requires of the nodes of every pod.
-    added: Option<Terms>,
+    added: Option<NodeTerms>,
     /// What the administrator prefers.
-    added_preferences: Vec<(i64, Term)>,
+    added_preferences: Vec<(i64, NodeTerm)>,
 }
 
 /// `NodeAffinityArgs`.
@@ -37,12 +37,10 @@ impl Plugin for NodeAffinity {
         let affinity = args.added_affinity.unwrap_or_default();
         let required = affinity.required_during_scheduling_ignored_during_execution;
         if required.as_ref().is_some_and(|one| one.node_selector_terms.is_empty()) {
-            return Err(
-                "addedAffinity requires nothing: give it a node selector term, or leave it out".to_owned()
-            );
+            return Err("addedAffinity needs at least one node selector term".to_owned());
         }
         Ok(Self {
-            added: required.as_ref().map(Terms::new),
+            added: required.as_ref().map(NodeTerms::new),
             added_preferences: weighted(
                 affinity.preferred_during_scheduling_ignored_during_execution.as_deref(),
             ),
@@ -54,7 +52,7 @@ impl Plugin for NodeAffinity {
     }
 
     fn is_helped_by(&self, pod: &PodInfo, event: &Event<'_>) -> bool {
-        let required = Required::of(&pod.pod);
+        let required = RequiredNodeAffinity::of(&pod.pod);
         let fits = |node: &NodeInfo| {
             self.added.as_ref().is_none_or(|added| added.matches(node))
                 && required.as_ref().is_none_or(|required| required.matches(node))
@@ -68,45 +66,45 @@ impl Plugin for NodeAffinity {
 }
 
 impl Filter for NodeAffinity {
-    type Facts = Option<Required>;
+    type Facts = Option<RequiredNodeAffinity>;
     const IS_LOCAL: bool = true;
     const LOOKS_AT_PODS: bool = false;
 
-    fn prepare(&self, pod: &PodInfo, _: &Snapshot) -> Prepared<Option<Required>> {
-        let Some(required) = Required::of(&pod.pod) else {
+    fn prepare(&self, pod: &PodInfo, _: &Snapshot) -> Prepared<Option<RequiredNodeAffinity>> {
+        let Some(required) = RequiredNodeAffinity::of(&pod.pod) else {
             return if self.added.is_none() { Prepared::Indifferent } else { Prepared::Facts(None) };
         };
         match required.names() {
             None => Prepared::Facts(Some(required)),
             Some(names) if names.is_empty() => {
-                Prepared::Refused(Objection::lasting("pod affinity terms conflict"))
+                Prepared::Refused(Rejection::lasting("pod affinity terms conflict"))
             }
             Some(names) => Prepared::Only(names, Some(required)),
         }
     }
 
-    fn check(&self, required: &Option<Required>, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, required: &Option<RequiredNodeAffinity>, node: &NodeInfo) -> Result<(), Rejection> {
         if self.added.as_ref().is_some_and(|added| !added.matches(node)) {
-            return Err(Objection::lasting("node(s) didn't match scheduler-enforced node affinity"));
+            return Err(Rejection::lasting("node(s) didn't match scheduler-enforced node affinity"));
         }
         if required.as_ref().is_some_and(|required| !required.matches(node)) {
-            return Err(Objection::lasting("node(s) didn't match Pod's node affinity/selector"));
+            return Err(Rejection::lasting("node(s) didn't match Pod's node affinity/selector"));
         }
         Ok(())
     }
 }
 
 impl Score for NodeAffinity {
-    type Facts = Vec<(i64, Term)>;
+    type Facts = Vec<(i64, NodeTerm)>;
     const IS_LOCAL: bool = true;
 
-    fn prepare(&self, pod: &PodInfo, _: &Snapshot, _: &[&NodeInfo]) -> Option<Vec<(i64, Term)>> {
+    fn prepare(&self, pod: &PodInfo, _: &Snapshot, _: &[&NodeInfo]) -> Option<Vec<(i64, NodeTerm)>> {
         let mut preferred = weighted(preferences(&pod.pod));
         preferred.extend(self.added_preferences.iter().cloned());
         (!preferred.is_empty()).then_some(preferred)
     }
 
-    fn score(&self, preferred: &Vec<(i64, Term)>, node: &NodeInfo) -> i64 {
+    fn score(&self, preferred: &Vec<(i64, NodeTerm)>, node: &NodeInfo) -> i64 {
         preferred.iter().filter(|(_, term)| term.matches(node)).map(|(weight, _)| weight).sum()
     }
 
@@ -120,6 +118,6 @@ fn preferences(pod: &Pod) -> Option<&[PreferredSchedulingTerm]> {
     affinity.preferred_during_scheduling_ignored_during_execution.as_deref()
 }
 
-fn weighted(terms: Option<&[PreferredSchedulingTerm]>) -> Vec<(i64, Term)> {
-    terms.into_iter().flatten().map(|one| (i64::from(one.weight), Term::new(&one.preference))).collect()
+fn weighted(terms: Option<&[PreferredSchedulingTerm]>) -> Vec<(i64, NodeTerm)> {
+    terms.into_iter().flatten().map(|one| (i64::from(one.weight), NodeTerm::new(&one.preference))).collect()
 }

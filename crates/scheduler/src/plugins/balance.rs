@@ -6,10 +6,10 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::{MAX_SCORE, Plugin, Roles, Score};
-use crate::events::{Event, Kinds};
-use crate::pod_info::PodInfo;
-use crate::resources::{Amounts, is_counted};
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::resources::{Amounts, is_counted};
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// A resource that counts, and how much.
 #[derive(Clone, Debug, Deserialize)]

@@ -6,12 +6,11 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::{Filter, MAX_SCORE, Plugin, Prepared, Roles, Score, stretch};
-use crate::config::duration;
-use crate::devices::{Needs, claims_of};
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::binding::devices::{PodResourceClaims, claims_of};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// How long devices may take to become ready where nothing else is said.
 const USUAL_PATIENCE: Duration = Duration::from_secs(600);
@@ -38,14 +37,14 @@ pub struct Giving {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Args {
-    #[serde(with = "duration")]
+    #[serde(deserialize_with = "api::duration::deserialize_optional")]
     filter_timeout: Option<Duration>,
-    #[serde(with = "duration")]
+    #[serde(deserialize_with = "api::duration::deserialize_optional")]
     binding_timeout: Option<Duration>,
 }
 
 impl Plugin for DynamicResources {
-    const NAME: &'static str = crate::devices::PLUGIN;
+    const NAME: &'static str = crate::binding::devices::PLUGIN;
     const HEEDS: Kinds = Kinds::NODE_MADE
         .with(Kinds::DEVICES)
         .with(Kinds::DEVICE_CLASS)
@@ -57,7 +56,7 @@ impl Plugin for DynamicResources {
         let search = args.filter_timeout.unwrap_or(USUAL_SEARCH);
         let patience = args.binding_timeout.unwrap_or(USUAL_PATIENCE);
         if patience < Duration::from_secs(1) {
-            return Err("bindingTimeout is less than a second: give devices more time".to_owned());
+            return Err("bindingTimeout must be at least one second".to_owned());
         }
         // Nothing at all means that there is no limit.
         let steps = if search.is_zero() {
@@ -92,33 +91,33 @@ impl Plugin for DynamicResources {
 }
 
 impl Filter for DynamicResources {
-    type Facts = Needs;
+    type Facts = PodResourceClaims;
     const IS_LOCAL: bool = false;
     const LOOKS_AT_PODS: bool = false;
 
-    fn prepare(&self, pod: &PodInfo, snapshot: &Snapshot) -> Prepared<Needs> {
-        match Needs::of(pod, &snapshot.devices, self.0.steps) {
+    fn prepare(&self, pod: &PodInfo, snapshot: &Snapshot) -> Prepared<PodResourceClaims> {
+        match PodResourceClaims::of(pod, &snapshot.devices, self.0.steps) {
             Ok(None) => Prepared::Indifferent,
             Ok(Some(needs)) => Prepared::Facts(needs),
             Err(objection) => Prepared::Refused(objection),
         }
     }
 
-    fn check(&self, needs: &Needs, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, needs: &PodResourceClaims, node: &NodeInfo) -> Result<(), Rejection> {
         needs.plan(node).map(drop)
     }
 }
 
 impl Score for DynamicResources {
-    type Facts = Needs;
+    type Facts = PodResourceClaims;
     const IS_LOCAL: bool = false;
 
-    fn prepare(&self, pod: &PodInfo, snapshot: &Snapshot, _: &[&NodeInfo]) -> Option<Needs> {
-        let needs = Needs::of(pod, &snapshot.devices, self.0.steps).ok().flatten();
-        needs.filter(Needs::has_alternatives)
+    fn prepare(&self, pod: &PodInfo, snapshot: &Snapshot, _: &[&NodeInfo]) -> Option<PodResourceClaims> {
+        let needs = PodResourceClaims::of(pod, &snapshot.devices, self.0.steps).ok().flatten();
+        needs.filter(PodResourceClaims::has_alternatives)
     }
 
-    fn score(&self, needs: &Needs, node: &NodeInfo) -> i64 {
+    fn score(&self, needs: &PodResourceClaims, node: &NodeInfo) -> i64 {
         needs.rate(node)
     }
 

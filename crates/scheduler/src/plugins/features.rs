@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Filter, NoArgs, Plugin, Prepared, Roles};
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Only nodes that declare what the pod needs.
 pub(super) struct NodeDeclaredFeatures;
@@ -46,11 +46,11 @@ impl Filter for NodeDeclaredFeatures {
         if needed.is_empty() { Prepared::Indifferent } else { Prepared::Facts(needed) }
     }
 
-    fn check(&self, needed: &Self::Facts, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, needed: &Self::Facts, node: &NodeInfo) -> Result<(), Rejection> {
         if needed.iter().all(|feature| node.declared_features().iter().any(|one| one == feature)) {
             return Ok(());
         }
-        Err(Objection::lasting("node(s) didn't match Pod's required features"))
+        Err(Rejection::lasting("node(s) didn't match Pod's required features"))
     }
 }
 

@@ -7,11 +7,11 @@ use serde::Deserialize;
 
 use super::balance::{Resource, default_resources, measure};
 use super::{Filter, MAX_SCORE, Plugin, Prepared, Roles, Score};
-use crate::events::{Event, Kinds};
-use crate::objection::{Objection, Reason, Shortage};
-use crate::pod_info::PodInfo;
-use crate::resources::{Amounts, is_extended};
-use crate::snapshot::{Load, NodeInfo, Snapshot};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::resources::{Amounts, is_extended};
+use crate::cache::snapshot::{Load, NodeInfo, Snapshot};
+use crate::framework::rejection::{Reason, Rejection, Shortage};
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// The score of a point in the configured shape is out of this.
 const SHAPE_SCALE: i64 = 10;
@@ -88,7 +88,7 @@ impl Plugin for NodeResourcesFit {
 
     fn new(args: Args) -> Result<Self, String> {
         if let Some(group) = args.ignored_resource_groups.iter().find(|group| group.contains('/')) {
-            return Err(format!("ignoredResourceGroups: {group:?} has a slash: give what is before it"));
+            return Err(format!("ignoredResourceGroups: {group:?} must not contain a slash"));
         }
         Ok(Self {
             ignored: args.ignored_resources,
@@ -119,7 +119,9 @@ impl Plugin for NodeResourcesFit {
                 let less = |name| new.requests.asked.of(name) < old.requests.asked.of(name);
                 asked.present().any(|(name, _)| less(name))
             }
-            Event::Waiting { old, new } => crate::events::asks_for_less(&old.requests, &new.requests),
+            Event::Waiting { old, new } => {
+                crate::queue::cluster_events::asks_for_less(&old.requests, &new.requests)
+            }
             _ => false,
         }
     }
@@ -138,11 +140,11 @@ impl Filter for NodeResourcesFit {
         Prepared::Facts(Asked { amounts: asked, as_devices })
     }
 
-    fn check(&self, asked: &Asked, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, asked: &Asked, node: &NodeInfo) -> Result<(), Rejection> {
         self.weigh(asked, node, &node.load())
     }
 
-    fn weigh(&self, asked: &Asked, node: &NodeInfo, load: &Load<'_>) -> Result<(), Objection> {
+    fn weigh(&self, asked: &Asked, node: &NodeInfo, load: &Load<'_>) -> Result<(), Rejection> {
         let Asked { amounts: asked, as_devices } = asked;
         let (has, taken) = (&node.allocatable, load.requested);
         let fits = |asked: i64, has: i64, taken: i64| asked == 0 || asked <= has.saturating_sub(taken);
@@ -173,7 +175,7 @@ impl NodeResourcesFit {
         as_devices: &BTreeSet<String>,
         node: &NodeInfo,
         load: &Load<'_>,
-    ) -> Option<Objection> {
+    ) -> Option<Rejection> {
         let mut reasons = Vec::new();
         let mut can_be_evicted_away = true;
         if load.pods + 1 > node.max_pods {
@@ -196,7 +198,7 @@ impl NodeResourcesFit {
             };
             reasons.push(Reason { text, shortage: Some(Shortage { of, asked, left }) });
         }
-        let objection = Objection { reasons, can_be_evicted_away, is_the_pods_fault: false };
+        let objection = Rejection { reasons, can_be_evicted_away, is_the_pods_fault: false };
         (!objection.reasons.is_empty()).then_some(objection)
     }
 
@@ -259,7 +261,10 @@ impl Strategy {
                 resource.weight = 1;
             }
             if !(1..=100).contains(&resource.weight) {
-                return Err(format!("scoringStrategy: the weight of {} is not in 1 to 100", resource.name));
+                return Err(format!(
+                    "scoringStrategy: the weight of {} must be between 1 and 100",
+                    resource.name
+                ));
             }
         }
         let aim = match (args.kind, args.requested_to_capacity_ratio) {

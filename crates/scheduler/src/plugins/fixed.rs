@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{NoArgs, Plugin, Roles};
-use crate::events::{Event, Kinds};
-use crate::pod_info::PodInfo;
-use crate::room::Preemption;
+use crate::cache::pod_info::PodInfo;
+use crate::preemption::candidate::Preemption;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Pods with scheduling gates are kept back; see [`crate::queue`].
 pub(super) struct SchedulingGates;
-/// Pods of a gang get nodes together; see [`crate::gangs`].
+/// Pods of a gang get nodes together; see [`crate::framework::gangs`].
 pub(super) struct GangScheduling;
 /// More important pods are tried first; see [`crate::queue`].
 pub(super) struct PrioritySort;
@@ -47,7 +47,7 @@ without_arguments! {
 }
 
 impl Plugin for GangScheduling {
-    const NAME: &'static str = crate::gangs::NAME;
+    const NAME: &'static str = crate::framework::gangs::NAME;
     const HEEDS: Kinds = Kinds::GANG;
     type Args = NoArgs;
 
@@ -60,7 +60,7 @@ impl Plugin for GangScheduling {
     }
 
     fn is_helped_by(&self, pod: &PodInfo, event: &Event<'_>) -> bool {
-        matches!(event, Event::Gang { key } if crate::gangs::group_of(pod).as_ref() == Some(*key))
+        matches!(event, Event::Gang { key } if crate::framework::gangs::group_of(pod).as_ref() == Some(*key))
     }
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Args {
 }
 
 impl Plugin for DefaultPreemption {
-    const NAME: &'static str = crate::room::NAME;
+    const NAME: &'static str = crate::preemption::candidate::NAME;
     const HEEDS: Kinds = Kinds::NONE;
     type Args = Args;
 
@@ -83,13 +83,13 @@ impl Plugin for DefaultPreemption {
         let min_percentage = read(args.min_candidate_nodes_percentage, usual.min_percentage)
             .ok()
             .filter(|percentage| *percentage <= 100)
-            .ok_or("minCandidateNodesPercentage is not in 0 to 100")?;
+            .ok_or("minCandidateNodesPercentage must be between 0 and 100")?;
         let min_absolute = read(args.min_candidate_nodes_absolute, usual.min_absolute)
             .map_err(|_| "minCandidateNodesAbsolute is negative")?;
         if min_percentage == 0 && min_absolute == 0 {
-            return Err("minCandidateNodesPercentage and minCandidateNodesAbsolute are zero: \
-                        at least one of them must not be"
-                .to_owned());
+            return Err(
+                "minCandidateNodesPercentage and minCandidateNodesAbsolute must not both be zero".to_owned()
+            );
         }
         Ok(Self(Preemption { min_percentage, min_absolute }))
     }

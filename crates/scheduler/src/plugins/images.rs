@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{MAX_SCORE, NoArgs, Plugin, Roles, Score};
-use crate::events::{Event, Kinds};
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Images smaller than this, bytes, do not matter.
 const SMALLEST: i64 = 23 << 20;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use api::LabelSelector;
 
 use super::{Filter, MAX_SCORE, Plugin, Prepared, Roles, Score, Shift};
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{Bond, Counts, NodeInfo, Question, Scope, Snapshot};
-use crate::terms::{Labels, Term, all_match};
+use crate::cache::pod_affinity::{Labels, Term, all_match};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{Bond, Counts, NodeInfo, Question, Scope, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Only nodes that keep the required terms; rather those that keep the preferred.
 pub(super) struct InterPodAffinity {
@@ -41,7 +41,7 @@ impl Plugin for InterPodAffinity {
     fn new(args: Args) -> Result<Self, String> {
         let required_weight = args.hard_pod_affinity_weight.unwrap_or(1);
         if !(0..=100).contains(&required_weight) {
-            return Err(format!("hardPodAffinityWeight: {required_weight} is not in 0 to 100"));
+            return Err(format!("hardPodAffinityWeight: {required_weight} must be between 0 and 100"));
         }
         let ignores_preferences_of_others = args.ignore_preferred_terms_of_existing_pods;
         Ok(Self { required_weight, ignores_preferences_of_others })
@@ -134,15 +134,15 @@ impl Filter for InterPodAffinity {
         Prepared::Facts(facts)
     }
 
-    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Rejection> {
         if !facts.is_near_enough(node.slot) {
-            return Err(Objection::lasting("node(s) didn't match pod affinity rules"));
+            return Err(Rejection::lasting("node(s) didn't match pod affinity rules"));
         }
         if facts.away.iter().any(|counts| counts.at(node.slot).is_some_and(|count| count > 0)) {
-            return Err(Objection::passing("node(s) didn't match pod anti-affinity rules"));
+            return Err(Rejection::passing("node(s) didn't match pod anti-affinity rules"));
         }
         if facts.is_forbidden(node.slot) {
-            return Err(Objection::passing("node(s) didn't satisfy existing pods anti-affinity rules"));
+            return Err(Rejection::passing("node(s) didn't satisfy existing pods anti-affinity rules"));
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
-//! What decides where a pod may run and where it runs best.
+//! Filter and score plugins, and their traits.
 //!
 //! A plugin is one file: a type made from its arguments, and what it can do
 //! ([`Filter`], [`Score`]), listed in [`Plugin::roles`]. It works out its facts
 //! about a pod once per decision and is then asked about nodes. [`table`] lists
-//! all plugins; a [`crate::profile::Profile`] is made from it and is the only
+//! all plugins; a [`crate::framework::profile::Profile`] is made from it and is the only
 //! path that schedules.
 
 mod affinity;
@@ -31,11 +31,11 @@ use serde::de::DeserializeOwned;
 
 pub use self::devices::Giving;
 pub(crate) use self::taints::untolerated;
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod_info::PodInfo;
-use crate::room::Preemption;
-use crate::snapshot::{Load, NodeInfo, Snapshot};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{Load, NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::preemption::candidate::Preemption;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// The best score.
 pub const MAX_SCORE: i64 = 100;
@@ -116,7 +116,7 @@ pub enum Prepared<Facts> {
     /// Only nodes of these names, and they are to be asked about.
     Only(BTreeSet<String>, Facts),
     /// No node will do.
-    Refused(Objection),
+    Refused(Rejection),
 }
 
 /// A pod that comes to a node or leaves it, in thought. Afterwards that node is
@@ -135,7 +135,7 @@ pub trait Filter: Plugin {
     /// What it needs to know of the pod and of other nodes.
     type Facts: Clone + Send + Sync + 'static;
     /// Whether its word about a node depends on nothing but the node itself and
-    /// what is part of a pod's [`crate::shape::Shape`].
+    /// what is part of a pod's [`crate::framework::pod_signature::PodSignature`].
     const IS_LOCAL: bool;
     /// Whether its word about a node may change with the pods there.
     const LOOKS_AT_PODS: bool;
@@ -150,13 +150,13 @@ pub trait Filter: Plugin {
     ///
     /// # Errors
     /// The objection.
-    fn check(&self, facts: &Self::Facts, node: &NodeInfo) -> Result<(), Objection>;
+    fn check(&self, facts: &Self::Facts, node: &NodeInfo) -> Result<(), Rejection>;
 
     /// What it would have against a node that were so full.
     ///
     /// # Errors
     /// The objection.
-    fn weigh(&self, facts: &Self::Facts, node: &NodeInfo, _load: &Load<'_>) -> Result<(), Objection> {
+    fn weigh(&self, facts: &Self::Facts, node: &NodeInfo, _load: &Load<'_>) -> Result<(), Rejection> {
         self.check(facts, node)
     }
 
@@ -170,7 +170,7 @@ pub trait Score: Plugin {
     /// What it needs to know of the pod and of other nodes.
     type Facts: 'static;
     /// Whether its score of a node depends on nothing but the node itself and
-    /// what is part of a pod's [`crate::shape::Shape`].
+    /// what is part of a pod's [`crate::framework::pod_signature::PodSignature`].
     const IS_LOCAL: bool;
 
     /// The facts, given the nodes that may take the pod; `None`: all are equal.
@@ -197,12 +197,12 @@ pub trait Check: Send + Sync {
     ///
     /// # Errors
     /// The objection.
-    fn check(&self, node: &NodeInfo) -> Result<(), Objection>;
+    fn check(&self, node: &NodeInfo) -> Result<(), Rejection>;
     /// See [`Filter::weigh`].
     ///
     /// # Errors
     /// The objection.
-    fn weigh(&self, node: &NodeInfo, load: &Load<'_>) -> Result<(), Objection>;
+    fn weigh(&self, node: &NodeInfo, load: &Load<'_>) -> Result<(), Rejection>;
     /// See [`Filter::shift`].
     fn shift(&mut self, shift: &Shift<'_>);
     /// See [`Filter::LOOKS_AT_PODS`].
@@ -216,11 +216,11 @@ pub trait Check: Send + Sync {
 struct Checking<F: Filter>(Arc<F>, F::Facts);
 
 impl<F: Filter> Check for Checking<F> {
-    fn check(&self, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, node: &NodeInfo) -> Result<(), Rejection> {
         self.0.check(&self.1, node)
     }
 
-    fn weigh(&self, node: &NodeInfo, load: &Load<'_>) -> Result<(), Objection> {
+    fn weigh(&self, node: &NodeInfo, load: &Load<'_>) -> Result<(), Rejection> {
         self.0.weigh(&self.1, node, load)
     }
 

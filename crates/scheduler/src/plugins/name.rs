@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use api::types::core::v1::Taint;
 
-use super::taints::{NO_SCHEDULE, is_tolerated, tolerations};
+use super::taints::{NO_SCHEDULE, tolerations};
 use super::{Filter, NoArgs, Plugin, Prepared, Roles};
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
+use component_rules::taints::is_tolerated;
 
 /// Only the node that the pod names.
 pub(super) struct NodeName;
@@ -42,11 +43,11 @@ impl Filter for NodeName {
         pod.node().map_or(Prepared::Indifferent, |name| Prepared::Facts(name.to_owned()))
     }
 
-    fn check(&self, name: &String, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, name: &String, node: &NodeInfo) -> Result<(), Rejection> {
         if **name == *node.name {
             return Ok(());
         }
-        Err(Objection::lasting("node(s) didn't match the requested node name"))
+        Err(Rejection::lasting("node(s) didn't match the requested node name"))
     }
 }
 
@@ -85,8 +86,8 @@ impl Filter for NodeUnschedulable {
         if tolerates_closed(&pod.pod) { Prepared::Indifferent } else { Prepared::Facts(()) }
     }
 
-    fn check(&self, (): &(), node: &NodeInfo) -> Result<(), Objection> {
-        if node.is_closed { Err(Objection::lasting("node(s) were unschedulable")) } else { Ok(()) }
+    fn check(&self, (): &(), node: &NodeInfo) -> Result<(), Rejection> {
+        if node.is_closed { Err(Rejection::lasting("node(s) were unschedulable")) } else { Ok(()) }
     }
 }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::{Filter, NoArgs, Plugin, Prepared, Roles};
-use crate::events::{Event, Kinds};
-use crate::host_ports::HostPort;
-use crate::objection::Objection;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::host_ports::HostPort;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Only nodes on which the pod's host ports are free.
 pub(super) struct NodePorts;
@@ -43,9 +43,9 @@ impl Filter for NodePorts {
         if pod.ports.is_empty() { Prepared::Indifferent } else { Prepared::Facts(pod.ports.clone()) }
     }
 
-    fn check(&self, wanted: &Vec<HostPort>, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, wanted: &Vec<HostPort>, node: &NodeInfo) -> Result<(), Rejection> {
         if conflict(wanted, node.ports.keys()) {
-            return Err(Objection::passing("node(s) didn't have free ports for the requested pod ports"));
+            return Err(Rejection::passing("node(s) didn't have free ports for the requested pod ports"));
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use super::{
     Plugin, Roles, affinity, balance, devices, features, fit, fixed, images, interpod, name, ports, spread,
     taints, volumes,
 };
-use crate::events::{Event, Kinds};
-use crate::pod_info::PodInfo;
+use crate::cache::pod_info::PodInfo;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// A plugin that exists.
 pub struct Entry {

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use api::types::core::v1::{Taint, Toleration};
+use component_rules::taints::is_tolerated;
 
 use super::{Filter, NoArgs, Plugin, Prepared, Roles, Score, stretch};
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
 
 pub(super) const NO_SCHEDULE: &str = "NoSchedule";
 const NO_EXECUTE: &str = "NoExecute";
@@ -51,9 +52,9 @@ impl Filter for TaintToleration {
         Prepared::Facts(tolerations(&pod.pod).to_vec())
     }
 
-    fn check(&self, tolerations: &Vec<Toleration>, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, tolerations: &Vec<Toleration>, node: &NodeInfo) -> Result<(), Rejection> {
         if is_kept_out(node, tolerations) {
-            return Err(Objection::lasting("node(s) had untolerated taint(s)"));
+            return Err(Rejection::lasting("node(s) had untolerated taint(s)"));
         }
         Ok(())
     }
@@ -98,27 +99,4 @@ fn forbidding<'a>(taints: &'a [Taint], tolerations: &[Toleration]) -> Option<&'a
 
 pub(super) fn tolerations(pod: &Pod) -> &[Toleration] {
     pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default()
-}
-
-pub(super) fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
-    tolerations.iter().any(|toleration| tolerates(toleration, taint))
-}
-
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let differs = |asked: &Option<String>, has: &str| {
-        asked.as_deref().is_some_and(|asked| !asked.is_empty() && asked != has)
-    };
-    if differs(&toleration.effect, &taint.effect) || differs(&toleration.key, &taint.key) {
-        return false;
-    }
-    let (asked, has) =
-        (toleration.value.as_deref().unwrap_or_default(), taint.value.as_deref().unwrap_or_default());
-    let numbers = || Some((has.parse::<i64>().ok()?, asked.parse::<i64>().ok()?));
-    match toleration.operator.as_deref().unwrap_or_default() {
-        "" | "Equal" => asked == has,
-        "Exists" => true,
-        "Lt" => numbers().is_some_and(|(has, asked)| has < asked),
-        "Gt" => numbers().is_some_and(|(has, asked)| has > asked),
-        _ => false,
-    }
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use jiff::Timestamp;
 
-use crate::room::Candidate;
+use crate::preemption::candidate::Candidate;
 
 /// Candidates, the best first: the fewest broken budgets, the least important
 /// victim of greatest importance, the smallest sum of priorities, the fewest

@@ -1,9 +1,11 @@
-//! Making room for a pod that fits nowhere, at the cost of less important ones.
+//! Preemption: selects lower-priority victims so that an unschedulable Pod fits.
 //!
 //! [`Preemption::attempt`] is pure: it says which pods would have to go from
 //! which node. The rules are upstream's `DefaultPreemption`.
 
+pub mod candidate;
 mod choice;
+pub(crate) mod evict;
 #[cfg(test)]
 mod tests;
 mod victims;
@@ -14,15 +16,15 @@ use rand::RngExt as _;
 
 pub use self::choice::best;
 use self::victims::victims;
-use crate::checks::Checks;
-use crate::diagnosis::{Diagnosis, General};
-use crate::memory::Claimant;
-use crate::objection::{Objection, Refusal};
-use crate::pod_info::PodInfo;
-use crate::room::{Candidate, NAME, Preemption};
-use crate::search::Search;
-use crate::snapshot::Snapshot;
-use crate::writes::condition;
+use crate::binding::writes::condition;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::Snapshot;
+use crate::framework::diagnosis::{Diagnosis, General};
+use crate::framework::equivalence_cache::Claimant;
+use crate::framework::filters::FilterRun;
+use crate::framework::rejection::{Refusal, Rejection};
+use crate::framework::search::Search;
+use crate::preemption::candidate::{Candidate, NAME, Preemption};
 
 /// What came of an attempt.
 #[derive(Clone, Debug)]
@@ -53,7 +55,7 @@ impl Preemption {
         &self,
         pod: &PodInfo,
         snapshot: &Snapshot,
-        checks: Option<&Checks>,
+        checks: Option<&FilterRun>,
         diagnosis: &Diagnosis,
         search: &mut Search,
     ) -> Attempt {
@@ -131,7 +133,7 @@ fn promising(diagnosis: &Diagnosis) -> impl Iterator<Item = &str> {
 }
 
 fn in_vain(nodes: usize, refusals: Vec<(Arc<str>, Arc<Refusal>)>) -> String {
-    let objection = Objection::lasting("Preemption is not helpful for scheduling");
+    let objection = Rejection::lasting("Preemption is not helpful for scheduling");
     let general = General { plugins: vec![NAME], objection, is_against_all: false };
     Diagnosis { nodes, refusals, general: Some(general), eviction: None }.message()
 }

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use super::Attempt;
 use super::victims::victims;
-use crate::checks::Checks;
-use crate::cluster::Cluster;
-use crate::pod_info::PodInfo;
-use crate::profile::Profile;
-use crate::room::{Candidate, Preemption};
-use crate::schedule::fitting;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
+use crate::framework::filters::FilterRun;
+use crate::framework::profile::Profile;
+use crate::framework::schedule::fitting;
+use crate::preemption::candidate::{Candidate, Preemption};
 use crate::testing::{cluster, decoded, info, node_json, plain_node, search, written};
 
 /// A pod that asks for so many cores; on a node, if one is named.
@@ -225,7 +225,7 @@ fn nobody_goes_for_nothing() {
     let mut cluster = full(&[pod("a1", "1", 1, on("a"))]);
     let (wanted, snapshot) = (pod("p", "1", 10, json!({})), cluster.snapshot());
     let checks =
-        Checks::prepare(&wanted, snapshot, &Profile::default()).unwrap_or_else(|_| panic!("it may fit"));
+        FilterRun::prepare(&wanted, snapshot, &Profile::default()).unwrap_or_else(|_| panic!("it may fit"));
     let refusal =
         victims(&wanted, snapshot, &checks, snapshot.node("a").expect("a node")).expect_err("it fits");
     assert_eq!(refusal.objection.reasons[0].text, "expected at least one victim pod on node \"a\"");
@@ -252,7 +252,7 @@ fn what_is_weighed_is_what_would_be_found_by_trying() {
         let mut found = || {
             let snapshot = cluster.snapshot();
             let checks =
-                Checks::prepare(&wanted, snapshot, &profile).unwrap_or_else(|_| panic!("it may fit"));
+                FilterRun::prepare(&wanted, snapshot, &profile).unwrap_or_else(|_| panic!("it may fit"));
             let node = snapshot.node("a").expect("a node");
             let found = victims(&wanted, snapshot, &checks, node);
             let uids = |all: Vec<Arc<PodInfo>>| all.iter().map(|one| one.uid.clone()).collect::<Vec<_>>();

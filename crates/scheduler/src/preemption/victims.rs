@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::checks::Checks;
-use crate::objection::{Objection, Reason, Refusal};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::resources::Amounts;
+use crate::cache::snapshot::{Load, NodeInfo, Snapshot};
+use crate::framework::filters::FilterRun;
+use crate::framework::rejection::{Reason, Refusal, Rejection};
 use crate::plugins::Shift;
-use crate::pod_info::PodInfo;
-use crate::resources::Amounts;
-use crate::room::{Candidate, NAME};
-use crate::snapshot::{Load, NodeInfo, Snapshot};
+use crate::preemption::candidate::{Candidate, NAME};
 
 /// The fewest pods that must go from a node for a pod to fit, sparing those
 /// first whose end would break a budget, then the most important.
@@ -18,14 +18,14 @@ use crate::snapshot::{Load, NodeInfo, Snapshot};
 pub(super) fn victims(
     pod: &PodInfo,
     snapshot: &Snapshot,
-    checks: &Checks,
+    checks: &FilterRun,
     node: &NodeInfo,
 ) -> Result<Candidate, Refusal> {
     let weights = node.weights();
     let is_lesser = |place: &usize| weights[*place].priority < pod.priority;
     let mut lesser: Vec<usize> = (0..weights.len()).filter(is_lesser).collect();
     if lesser.is_empty() {
-        let objection = Objection::lasting("No preemption victims found for incoming pod");
+        let objection = Rejection::lasting("No preemption victims found for incoming pod");
         return Err(Refusal { plugin: NAME, objection });
     }
     lesser.sort_by_key(|place| weights[*place].rank());
@@ -68,7 +68,7 @@ fn choose(
     }
     if gone.is_empty() {
         let text = format!("expected at least one victim pod on node {:?}", node.name).into();
-        let objection = Objection::lasting(Reason { text, shortage: None });
+        let objection = Rejection::lasting(Reason { text, shortage: None });
         return Err(Refusal { plugin: NAME, objection });
     }
     gone.sort_unstable();
@@ -79,14 +79,14 @@ fn choose(
 /// A trial in numbers, for pods to which others matter only by what they ask for. Nothing is
 /// copied, and the pods themselves are not looked at.
 struct Scales<'a> {
-    checks: &'a Checks,
+    checks: &'a FilterRun,
     node: &'a NodeInfo,
     pods: i64,
     requested: Amounts,
 }
 
 impl<'a> Scales<'a> {
-    fn without(places: &[usize], checks: &'a Checks, node: &'a NodeInfo) -> Result<Self, Refusal> {
+    fn without(places: &[usize], checks: &'a FilterRun, node: &'a NodeInfo) -> Result<Self, Refusal> {
         let Amounts { cpu, memory, ephemeral_storage, .. } = node.requested;
         let requested = Amounts { cpu, memory, ephemeral_storage, ..Amounts::default() };
         let mut scales = Self { checks, node, pods: node.pod_count(), requested };
@@ -126,7 +126,7 @@ impl Trial for Scales<'_> {
 struct Rehearsal<'a> {
     pod: &'a PodInfo,
     snapshot: &'a Snapshot,
-    checks: Checks,
+    checks: FilterRun,
     original: &'a NodeInfo,
     node: NodeInfo,
 }
@@ -135,7 +135,7 @@ impl<'a> Rehearsal<'a> {
     fn without(
         places: &[usize],
         (pod, snapshot): (&'a PodInfo, &'a Snapshot),
-        checks: &Checks,
+        checks: &FilterRun,
         original: &'a NodeInfo,
     ) -> Result<Self, Refusal> {
         let mut rehearsal = Self { pod, snapshot, checks: checks.copy(), original, node: original.clone() };

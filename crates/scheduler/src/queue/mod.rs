@@ -1,4 +1,4 @@
-//! The pods that wait for a node.
+//! The scheduling queue: active, backoff and unschedulable Pods.
 //!
 //! A pod is *gated* (it says itself that it is not ready, or its claims are to be made), *active* (to be tried
 //! next, by priority, then by age), *backing off* (tried, and to be tried again
@@ -10,6 +10,7 @@
 //! taken, so no event falls between two stools.
 
 mod backoff;
+pub mod cluster_events;
 #[cfg(test)]
 mod tests;
 
@@ -19,10 +20,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use self::backoff::Backoff;
-use crate::devices::claims_of;
-use crate::events::{Event, Kinds};
-use crate::pod_info::PodInfo;
-use crate::profile::{PluginSet, Profile};
+use crate::binding::devices::claims_of;
+use crate::cache::pod_info::PodInfo;
+use crate::framework::profile::{PluginSet, Profile};
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// The plugin that keeps pods with scheduling gates back.
 const GATES: &str = "SchedulingGates";
@@ -150,7 +151,7 @@ impl Queue {
         if !names.is_empty() {
             return Some((GATES, format!("waiting for scheduling gates: [{}]", names.join(" "))));
         }
-        claims_of(&waiting.pod.pod).err().map(|why| (crate::devices::PLUGIN, why))
+        claims_of(&waiting.pod.pod).err().map(|why| (crate::binding::devices::PLUGIN, why))
     }
 
     /// Takes the next pod to try, with its profile; it is in flight then. Where

@@ -12,17 +12,18 @@ use serde_json::json;
 
 use super::Loop;
 use super::preparation::Preparation;
-use crate::devices::Needs;
-use crate::devices::bind::{self as giving, Writes as Devices, Written};
-use crate::diagnosis::Diagnosis;
-use crate::events::Event;
+use crate::binding::devices::PodResourceClaims;
+use crate::binding::devices::bind as giving;
+use crate::binding::devices::bind::{Writes as Devices, Written};
+use crate::binding::volumes::PodClaims;
+use crate::binding::volumes::bind::Writes;
+use crate::binding::writes;
+use crate::cache::pod_info::PodInfo;
 use crate::extender::{self, Extender};
-use crate::news::{Bound, News};
+use crate::framework::diagnosis::Diagnosis;
 use crate::plugins::Giving;
-use crate::pod_info::PodInfo;
-use crate::volumes::Wishes;
-use crate::volumes::bind::Writes;
-use crate::writes;
+use crate::queue::cluster_events::Event;
+use crate::run::informers::{Bound, LoopEvent};
 
 /// A pod on its way to a node.
 pub(super) struct Binding {
@@ -95,7 +96,7 @@ impl Loop {
             let (written, outcome) = binding.carry_out().await;
             let Binding { pod, node, volumes, devices, .. } = binding;
             // Fails only when the loop has ended.
-            let _ = tell.send(News::Bound(Box::new(Bound {
+            let _ = tell.send(LoopEvent::Bound(Box::new(Bound {
                 pod,
                 node,
                 volumes,
@@ -140,7 +141,7 @@ impl Loop {
     /// Makes what was decided about the volumes of a pod count for the next decisions.
     fn assume_volumes(&mut self, pod: &PodInfo, node: &str) -> Writes {
         let snapshot = self.cluster.snapshot();
-        let wishes = Wishes::of(pod, &snapshot.volumes).ok().flatten();
+        let wishes = PodClaims::of(pod, &snapshot.volumes).ok().flatten();
         let plan = wishes.zip(snapshot.node(node)).and_then(|(wishes, node)| wishes.plan(node).ok());
         let Some(plan) = plan.filter(|plan| !plan.is_empty()) else { return Writes::default() };
         let writes = Writes::new(&plan, node);
@@ -151,7 +152,7 @@ impl Loop {
     /// Makes what was decided about the devices of a pod count for the next decisions.
     fn assume_devices(&mut self, pod: &PodInfo, node: &str, giving: Giving) -> Devices {
         let snapshot = self.cluster.snapshot();
-        let needs = Needs::of(pod, &snapshot.devices, giving.steps).ok().flatten();
+        let needs = PodResourceClaims::of(pod, &snapshot.devices, giving.steps).ok().flatten();
         let plan = needs.zip(snapshot.node(node)).and_then(|(needs, node)| needs.plan(node).ok());
         let Some(plan) = plan.filter(|plan| !plan.is_empty()) else { return Devices::default() };
         let writes = Devices::new(plan, pod);
@@ -164,11 +165,11 @@ impl Loop {
     pub(super) fn release_devices(&mut self, pod: &PodInfo, diagnosis: &Diagnosis) {
         let Some(giving) = self.parts.profiles[self.profile_of(pod)].devices else { return };
         let snapshot = self.cluster.snapshot();
-        let Ok(Some(needs)) = Needs::of(pod, &snapshot.devices, giving.steps) else { return };
+        let Ok(Some(needs)) = PodResourceClaims::of(pod, &snapshot.devices, giving.steps) else { return };
         let (claim, is_leftover) = match needs.leftover() {
             Some(claim) => (Arc::clone(claim), true),
             None => {
-                let refused = diagnosis.refused_by_plugin(crate::devices::PLUGIN);
+                let refused = diagnosis.refused_by_plugin(crate::binding::devices::PLUGIN);
                 let nodes = refused.filter_map(|name| snapshot.node(name));
                 let mut claims = nodes.flat_map(|node| needs.unusable_on(node));
                 let Some(claim) = claims.find(|claim| giving::is_free_for(claim, &pod.uid)) else { return };
@@ -187,7 +188,7 @@ async fn release(client: &Client, claim: &ResourceClaim, is_leftover: bool) {
     };
     if let Err(error) = outcome {
         let name = claim.metadata.name.as_deref().unwrap_or_default();
-        tracing::warn!(kind = "ResourceClaim", name, %error, "cannot take its devices back");
+        tracing::warn!(kind = "ResourceClaim", name, %error, "cannot deallocate the Pod's devices");
     }
 }
 
@@ -215,7 +216,7 @@ impl Binding {
                 .await;
             written = claims;
             if let Err(error) = outcome {
-                return (written, Err(before(crate::devices::PLUGIN, error)));
+                return (written, Err(before(crate::binding::devices::PLUGIN, error)));
             }
         }
         let bound = match extender::bind(&self.extenders, pod, node).await {

@@ -10,14 +10,14 @@ use serde_json::json;
 
 use super::Loop;
 use super::bind::Binding;
-use crate::diagnosis::{Diagnosis, General};
-use crate::events::Event;
-use crate::gangs::{NAME, Turn, group_of};
-use crate::objection::{Objection, Reason as Because};
-use crate::pod_info::PodInfo;
+use crate::cache::pod_info::PodInfo;
+use crate::framework::diagnosis::{Diagnosis, General};
+use crate::framework::gangs::{NAME, Turn, group_of};
+use crate::framework::profile::PluginSet;
+use crate::framework::rejection::{Reason as Because, Rejection};
+use crate::framework::schedule::Decision;
 use crate::preemption::Attempt;
-use crate::profile::PluginSet;
-use crate::schedule::Decision;
+use crate::queue::cluster_events::Event;
 
 impl Loop {
     /// Tries a pod of a group, with those that belong to it. Returns whether that was all
@@ -99,7 +99,7 @@ impl Loop {
 
     /// What speaks against a pod wherever it would be.
     pub(super) fn against_all(&mut self, plugin: &'static str, why: String) -> Diagnosis {
-        let objection = Objection::lasting(Because { text: why.into(), shortage: None });
+        let objection = Rejection::lasting(Because { text: why.into(), shortage: None });
         let general = General { plugins: vec![plugin], objection, is_against_all: true };
         let nodes = self.cluster.snapshot().len();
         Diagnosis { nodes, general: Some(general), ..Diagnosis::default() }
@@ -126,7 +126,7 @@ impl Loop {
             match client.patch_status::<PodGroup>(&group.namespace, &group.name, &patch).await {
                 Err(error) if error.reason != Reason::NotFound => {
                     let (namespace, name) = (&group.namespace, &group.name);
-                    tracing::warn!(kind = "PodGroup", namespace, name, %error, "cannot set the status");
+                    tracing::warn!(kind = "PodGroup", namespace, name, %error, "cannot update the PodGroup's status");
                 }
                 _ => {}
             }

@@ -3,10 +3,11 @@
 //! beside the next decisions. One task owns all state, so there are no locks.
 
 mod bind;
+mod event_handlers;
 mod gang;
+pub mod informers;
 mod preparation;
 mod storage;
-mod take;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,25 +19,25 @@ use daemon::{Clock, Shutdown, tasks};
 use tokio::sync::mpsc;
 
 use self::preparation::Preparation;
-use crate::cluster::Cluster;
-use crate::diagnosis::Diagnosis;
-use crate::events::Event;
-use crate::evict::MakingRoom;
-use crate::explanation::Eviction;
+use crate::binding::writes::{self, Verdict};
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
+use crate::explain::explanation::Eviction;
+use crate::explain::verdicts::Verdicts;
 use crate::extender::{self, Extender};
-use crate::gangs::Gangs;
-use crate::memory::Memory;
+use crate::framework::diagnosis::Diagnosis;
+use crate::framework::equivalence_cache::EquivalenceCache;
+use crate::framework::gangs::Gangs;
+use crate::framework::profile::{PluginSet, Profile};
+use crate::framework::schedule::{Decision, conclude, schedule};
+use crate::framework::search::Search;
 use crate::metrics::Metrics;
-use crate::news::{Caches, News, Teller};
-use crate::pod_info::PodInfo;
+use crate::preemption::candidate::Candidate;
+use crate::preemption::evict::Evictor;
 use crate::preemption::{Attempt, best};
-use crate::profile::{PluginSet, Profile};
 use crate::queue::Queue;
-use crate::room::Candidate;
-use crate::schedule::{Decision, conclude, schedule};
-use crate::search::Search;
-use crate::verdicts::Verdicts;
-use crate::writes::{self, Verdict};
+use crate::queue::cluster_events::Event;
+use crate::run::informers::{EventSender, Informers, LoopEvent};
 
 /// How often what has a time is looked at even if nothing happens.
 const TICK: Duration = Duration::from_secs(5);
@@ -69,8 +70,8 @@ pub struct Loop {
     gangs: Gangs,
     /// Pods on their way to a node that wait for their volumes, by uid.
     preparing: HashMap<String, Arc<Preparation>>,
-    news: mpsc::UnboundedReceiver<News>,
-    tell: Teller,
+    news: mpsc::UnboundedReceiver<LoopEvent>,
+    tell: EventSender,
     /// Cancels the writes in flight when leadership is lost.
     term_end: Shutdown,
 }
@@ -78,7 +79,7 @@ pub struct Loop {
 impl Loop {
     /// A loop that follows caches.
     #[must_use]
-    pub fn new(parts: Parts, queue: Queue, caches: &Caches) -> Self {
+    pub fn new(parts: Parts, queue: Queue, caches: &Informers) -> Self {
         let (tell, news) = mpsc::unbounded_channel();
         caches.tell(&tell);
         Self {
@@ -141,9 +142,9 @@ impl Loop {
     }
 
     /// A panic loses this one event. Restarting would not help: the same object would come again.
-    fn take_contained(&mut self, news: News) {
+    fn take_contained(&mut self, news: LoopEvent) {
         if contain("event-handler", || self.take(news)).is_err() {
-            self.parts.search.memory = Memory::default();
+            self.parts.search.memory = EquivalenceCache::default();
         }
     }
 
@@ -188,7 +189,7 @@ impl Loop {
     async fn decide(&mut self, pod: &PodInfo, profile: usize) -> anyhow::Result<Decision> {
         let decided = contain_future("scheduling-cycle", self.run_plugins(pod, profile)).await;
         // A cycle only reads the cluster's state, but it writes the cached plugin results.
-        decided.inspect_err(|_| self.parts.search.memory = Memory::default())?
+        decided.inspect_err(|_| self.parts.search.memory = EquivalenceCache::default())?
     }
 
     /// The decision, with what extenders have to say.
@@ -265,7 +266,7 @@ impl Loop {
             self.preparing.get(&victim.uid).is_some_and(|preparation| preparation.call_off())
         };
         let (waiting, victims): (Vec<_>, Vec<_>) = victims.into_iter().partition(is_called_off);
-        let making = MakingRoom { pod: Arc::clone(pod), node, victims, claims };
+        let making = Evictor { pod: Arc::clone(pod), node, victims, claims };
         for victim in &waiting {
             making.announce(self.recorder(pod), victim, " (in kube-scheduler memory).");
         }
@@ -279,7 +280,7 @@ impl Loop {
         self.spawn("make-room", async move {
             let was_made = making.carry_out(&client, &recorder, now).await;
             // Fails only when the loop has ended.
-            let _ = tell.send(News::RoomMade { uid: making.pod.uid.clone(), was_made });
+            let _ = tell.send(LoopEvent::RoomMade { uid: making.pod.uid.clone(), was_made });
         });
     }
 

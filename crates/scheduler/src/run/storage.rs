@@ -9,43 +9,43 @@ use api::types::resource::v1::{DeviceClass, ResourceClaim};
 use api::types::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity};
 
 use super::Loop;
-use crate::devices::Devices;
-use crate::devices::inventory::allocation;
-use crate::events::Event;
-use crate::news::News;
-use crate::snapshot::Volumes;
-use crate::volumes::limit;
+use crate::binding::devices::Devices;
+use crate::binding::devices::inventory::allocation;
+use crate::binding::volumes::limit;
+use crate::cache::snapshot::Volumes;
+use crate::queue::cluster_events::Event;
+use crate::run::informers::LoopEvent;
 
 impl Loop {
-    pub(super) fn take_storage(&mut self, news: News) {
+    pub(super) fn take_storage(&mut self, news: LoopEvent) {
         match news {
-            News::Claim(key, claim) => self.take_claim(&key, claim),
-            News::Volume(key, volume) => {
+            LoopEvent::Claim(key, claim) => self.take_claim(&key, claim),
+            LoopEvent::Volume(key, volume) => {
                 let old = self.volumes().volume(&key.name).cloned();
                 self.volumes().set_volume(&key.name, volume.clone());
                 if let Some(new) = &volume {
                     self.happened(&Event::Volume { old: old.as_deref(), new });
                 }
             }
-            News::Class(key, class) => {
+            LoopEvent::Class(key, class) => {
                 let old = self.volumes().class(&key.name).cloned();
                 self.volumes().set_class(&key.name, class.clone());
                 if let Some(new) = &class {
                     self.happened(&Event::Class { old: old.as_deref(), new });
                 }
             }
-            News::Driver(key, driver) => self.take_driver(&key.name, driver),
-            News::Capacity(key, capacity) => self.take_capacity(&key, capacity),
-            News::CsiNode(key, node) => self.take_csi_node(&key.name, node),
-            News::Attachment(key, attachment) => {
+            LoopEvent::Driver(key, driver) => self.take_driver(&key.name, driver),
+            LoopEvent::Capacity(key, capacity) => self.take_capacity(&key, capacity),
+            LoopEvent::CsiNode(key, node) => self.take_csi_node(&key.name, node),
+            LoopEvent::Attachment(key, attachment) => {
                 self.volumes().set_attachment(&key.name, attachment.as_deref());
                 if attachment.is_none() {
                     self.happened(&Event::Attachment);
                 }
             }
-            News::DeviceClaim(key, claim) => self.take_device_claim(&key, claim),
-            News::DeviceClass(key, class) => self.take_device_class(&key.name, class),
-            News::Devices(key, slice) => {
+            LoopEvent::DeviceClaim(key, claim) => self.take_device_claim(&key, claim),
+            LoopEvent::DeviceClass(key, class) => self.take_device_class(&key.name, class),
+            LoopEvent::Devices(key, slice) => {
                 let is_there = slice.is_some();
                 self.devices().set_slice(&key.name, slice);
                 if is_there {

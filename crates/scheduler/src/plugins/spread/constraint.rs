@@ -4,8 +4,8 @@ use api::LabelSelector;
 use api::selector::{Requirement, Test};
 use api::types::core::v1::TopologySpreadConstraint;
 
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
 
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -122,7 +122,10 @@ pub(super) fn check_defaults(args: &Args) -> Result<(), String> {
             other.topology_key == one.topology_key && other.when_unsatisfiable == one.when_unsatisfiable
         };
         if constraints[..place].iter().any(same) {
-            return Err(format!("{at}: {} {} is there twice", one.topology_key, one.when_unsatisfiable));
+            return Err(format!(
+                "{at}: duplicate constraint {} {}",
+                one.topology_key, one.when_unsatisfiable
+            ));
         }
     }
     Ok(())

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use api::types::core::v1::Toleration;
 
 use super::constraint::Constraint;
-use crate::node_selector::Required;
+use crate::cache::pod::Pod;
+use crate::cache::snapshot::{Answer, NodeInfo, Question, Scope, Snapshot, Topology};
 use crate::plugins::taints::{is_kept_out, tolerations};
-use crate::pod::Pod;
-use crate::snapshot::{Answer, NodeInfo, Question, Scope, Snapshot, Topology};
+use component_rules::node_affinity::RequiredNodeAffinity;
 
 /// Which nodes count.
 pub(super) struct Eligibility {
-    required: Option<Required>,
+    required: Option<RequiredNodeAffinity>,
     tolerations: Vec<Toleration>,
     pub(super) topologies: Vec<Arc<Topology>>,
     needs_all_keys: bool,
@@ -35,7 +35,7 @@ impl Eligibility {
         needs_all_keys: bool,
     ) -> Self {
         Self {
-            required: Required::of(pod),
+            required: RequiredNodeAffinity::of(pod),
             tolerations: tolerations(pod).to_vec(),
             topologies: constraints.iter().map(|one| snapshot.topology(&one.key)).collect(),
             needs_all_keys,

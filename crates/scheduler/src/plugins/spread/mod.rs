@@ -13,11 +13,11 @@ use self::constraint::{check_defaults, own_constraints, read, system_defaults};
 use self::eligibility::{Eligibility, ask};
 use super::taints::tolerations;
 use super::{Filter, Plugin, Prepared, Roles, Shift};
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
-use crate::pod::Pod;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{Counts, NodeInfo, Snapshot};
+use crate::cache::pod::Pod;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{Counts, NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Only nodes that keep the pod's hard constraints; rather those that keep its
 /// soft ones, or, for pods without any, the default ones.
@@ -133,15 +133,15 @@ impl Filter for PodTopologySpread {
         Prepared::Facts(Facts { shared: Arc::new(shared), counts })
     }
 
-    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Rejection> {
         for (bound, counts) in facts.shared.bounds.iter().zip(&facts.counts) {
             let Some(here) = counts.at(node.slot) else {
-                return Err(Objection::lasting(
+                return Err(Rejection::lasting(
                     "node(s) didn't match pod topology spread constraints (missing required label)",
                 ));
             };
             if here + bound.own - bound.fewest(counts) > bound.constraint.max_skew {
-                return Err(Objection::passing("node(s) didn't match pod topology spread constraints"));
+                return Err(Rejection::passing("node(s) didn't match pod topology spread constraints"));
             }
         }
         Ok(())

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::PodTopologySpread;
 use super::constraint::{Constraint, HOSTNAME, SOFT, own_constraints};
 use super::eligibility::{Eligibility, ask};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot, Topology};
 use crate::plugins::{MAX_SCORE, Score};
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot, Topology};
 
 /// A score that stands for "not to be scored".
 const UNSCORED: i64 = -1;

@@ -4,9 +4,9 @@ use api::patch::merge_patch;
 use serde_json::{Value, json};
 
 use super::{against, bare, complaint, objection, one_node, plain, raw_score, scores, with};
-use crate::events::Event;
 use crate::plugins::affinity::NodeAffinity;
 use crate::plugins::{Filter, Plugin as _, Prepared};
+use crate::queue::cluster_events::Event;
 use crate::testing::{cluster, labelled_node, pod_info};
 
 fn expression(key: &str, operator: &str, values: &[&str]) -> Value {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{plain, raw_score, with};
-use crate::cluster::Cluster;
+use crate::cache::cluster::Cluster;
 use crate::plugins::balance::BalancedAllocation;
 use crate::plugins::fit::NodeResourcesFit;
 use crate::testing::{cluster, node_json, on_node, pod_json};

@@ -19,10 +19,10 @@ use super::images::ImageLocality;
 use super::name::NodeName;
 use super::ports::NodePorts;
 use super::{Filter, Plugin, Prepared, Score, stretch};
-use crate::cluster::Cluster;
-use crate::events::Event;
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::queue::cluster_events::Event;
 use crate::testing::{node_json, on_node, pod_info, pod_json};
 
 const NODES: [&str; 3] = ["a", "b", "c"];

@@ -3,14 +3,14 @@
 use serde_json::{Value, json};
 
 use super::{complaint, objection, one_node, plain, raw_score, with};
-use crate::cluster::Cluster;
-use crate::events::Event;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::resources::Amounts;
+use crate::cache::snapshot::Leftover;
 use crate::plugins::balance::BalancedAllocation;
 use crate::plugins::fit::NodeResourcesFit;
 use crate::plugins::{Filter as _, Plugin as _, Prepared};
-use crate::pod_info::PodInfo;
-use crate::resources::Amounts;
-use crate::snapshot::Leftover;
+use crate::queue::cluster_events::Event;
 use crate::testing::{node_json, on_node, pod_info, pod_json};
 
 fn requests(requests: Value) -> Value {
@@ -137,7 +137,12 @@ fn arguments_that_make_no_sense_are_refused_with_what_to_do() {
 fn only_more_of_what_is_asked_for_helps() {
     let made = |mut amounts: Value| {
         amounts["pods"] = json!("9");
-        crate::snapshot::NodeInfo::new(std::sync::Arc::new(node_json("n", amounts, json!({}), json!({}))))
+        crate::cache::snapshot::NodeInfo::new(std::sync::Arc::new(node_json(
+            "n",
+            amounts,
+            json!({}),
+            json!({}),
+        )))
     };
     let node = |cpu: &str, memory: &str| made(json!({"cpu": cpu, "memory": memory}));
     let pod = pod_info("p", requests(json!({"cpu": "3"})));

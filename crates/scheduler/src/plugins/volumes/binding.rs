@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::uses;
-use crate::events::{Event, Kinds};
-use crate::objection::Objection;
+use crate::binding::volumes::PodClaims;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::Rejection;
 use crate::plugins::{Filter, Plugin, Prepared, Roles};
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
-use crate::volumes::Wishes;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// How long volumes may take to be bound where nothing else is said.
 const USUAL_PATIENCE: Duration = Duration::from_secs(600);
@@ -58,19 +58,19 @@ impl Plugin for VolumeBinding {
 }
 
 impl Filter for VolumeBinding {
-    type Facts = Arc<Wishes>;
+    type Facts = Arc<PodClaims>;
     const IS_LOCAL: bool = false;
     const LOOKS_AT_PODS: bool = false;
 
-    fn prepare(&self, pod: &PodInfo, snapshot: &Snapshot) -> Prepared<Arc<Wishes>> {
-        match Wishes::of(pod, &snapshot.volumes) {
+    fn prepare(&self, pod: &PodInfo, snapshot: &Snapshot) -> Prepared<Arc<PodClaims>> {
+        match PodClaims::of(pod, &snapshot.volumes) {
             Ok(None) => Prepared::Indifferent,
             Ok(Some(wishes)) => Prepared::Facts(Arc::new(wishes)),
             Err(objection) => Prepared::Refused(objection),
         }
     }
 
-    fn check(&self, wishes: &Arc<Wishes>, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, wishes: &Arc<PodClaims>, node: &NodeInfo) -> Result<(), Rejection> {
         wishes.plan(node).map(drop)
     }
 }

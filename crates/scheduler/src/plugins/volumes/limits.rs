@@ -7,11 +7,11 @@ use api::ObjectKey;
 use api::types::storage::v1::CSINode;
 
 use super::uses;
-use crate::events::{Event, Kinds};
-use crate::objection::{Objection, Reason, Shortage};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot, Volumes, class_of_claim};
+use crate::framework::rejection::{Reason, Rejection, Shortage};
 use crate::plugins::{Filter, NoArgs, Plugin, Prepared, Roles};
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot, Volumes, class_of_claim};
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Only nodes that can have all volumes of the pod beside those they have.
 pub(in crate::plugins) struct NodeVolumeLimits;
@@ -63,7 +63,7 @@ impl Filter for NodeVolumeLimits {
         Prepared::Facts(Facts { wanted: Arc::new(wanted), volumes: Arc::clone(&snapshot.volumes) })
     }
 
-    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Rejection> {
         let volumes = &facts.volumes;
         let limits = volumes.node(&node.name).map(limits).unwrap_or_default();
         if limits.is_empty() {
@@ -85,7 +85,7 @@ impl Filter for NodeVolumeLimits {
             if asked > 0 && asked > left {
                 let shortage = Some(Shortage { of: driver.into(), asked, left });
                 let text = "node(s) exceed max volume count".into();
-                return Err(Objection::passing(Reason { text, shortage }));
+                return Err(Rejection::passing(Reason { text, shortage }));
             }
         }
         Ok(())

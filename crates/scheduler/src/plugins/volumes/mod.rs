@@ -9,7 +9,7 @@ pub(super) mod zone;
 
 use api::ObjectKey;
 
-use crate::pod_info::PodInfo;
+use crate::cache::pod_info::PodInfo;
 
 /// Whether a pod uses a claim.
 fn uses(pod: &PodInfo, key: &ObjectKey) -> bool {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use api::ObjectKey;
 
 use super::uses;
-use crate::events::{Event, Kinds};
-use crate::objection::{Objection, Reason};
+use crate::cache::pod::{Pod, Volume};
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot};
+use crate::framework::rejection::{Reason, Rejection};
 use crate::plugins::{Filter, NoArgs, Plugin, Prepared, Roles, Shift};
-use crate::pod::{Pod, Volume};
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot};
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Only nodes where nobody has a disk that the pod wants for itself, and nobody
 /// anywhere has a claim that only one pod may use.
@@ -64,7 +64,7 @@ impl Filter for VolumeRestrictions {
         for (name, _) in pod.claims().filter(|(_, is_ephemeral)| !is_ephemeral) {
             let Some(claim) = snapshot.volumes.claim(&ObjectKey::new(pod.namespace(), name.as_str())) else {
                 let text = format!("persistentvolumeclaim {name:?} not found").into();
-                return Prepared::Refused(Objection::lasting(Reason { text, shortage: None }));
+                return Prepared::Refused(Rejection::lasting(Reason { text, shortage: None }));
             };
             let modes = claim.spec.as_ref().and_then(|spec| spec.access_modes.as_ref());
             if modes.is_some_and(|modes| modes.iter().any(|mode| mode == "ReadWriteOncePod")) {
@@ -82,12 +82,12 @@ impl Filter for VolumeRestrictions {
         Prepared::Facts(Facts { disks: Arc::new(disks), exclusive: Arc::new(exclusive), namespace, users })
     }
 
-    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, facts: &Facts, node: &NodeInfo) -> Result<(), Rejection> {
         if facts.disks.iter().any(|disk| node.pods.iter().any(|pod| conflicts(disk, &pod.pod))) {
-            return Err(Objection::passing("node(s) had no available disk"));
+            return Err(Rejection::passing("node(s) had no available disk"));
         }
         if facts.users > 0 {
-            return Err(Objection::passing(
+            return Err(Rejection::passing(
                 "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode \
                  already in-use by another pod",
             ));

@@ -11,12 +11,12 @@ use super::binding::VolumeBinding;
 use super::limits::NodeVolumeLimits;
 use super::restrictions::VolumeRestrictions;
 use super::zone::VolumeZone;
-use crate::cluster::Cluster;
-use crate::events::Event;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::Volumes;
 use crate::plugins::tests::{objection, plain};
 use crate::plugins::{Filter as _, Plugin as _, Prepared, Shift};
-use crate::pod_info::PodInfo;
-use crate::snapshot::Volumes;
+use crate::queue::cluster_events::Event;
 use crate::testing::{cluster, info, labelled_node, on_node, pod_info, pod_json};
 
 const ZONE: &str = "topology.kubernetes.io/zone";

@@ -7,12 +7,12 @@ use api::ObjectKey;
 use api::types::core::v1::PersistentVolume;
 
 use super::uses;
-use crate::events::{Event, Kinds};
-use crate::objection::{Objection, Reason};
+use crate::binding::volumes::WAITS;
+use crate::cache::pod_info::PodInfo;
+use crate::cache::snapshot::{NodeInfo, Snapshot, class_of_claim};
+use crate::framework::rejection::{Reason, Rejection};
 use crate::plugins::{Filter, NoArgs, Plugin, Prepared, Roles};
-use crate::pod_info::PodInfo;
-use crate::snapshot::{NodeInfo, Snapshot, class_of_claim};
-use crate::volumes::WAITS;
+use crate::queue::cluster_events::{Event, Kinds};
 
 /// Labels of volumes and nodes that say where they are; the older name of each
 /// beside the one that nodes have today.
@@ -63,11 +63,11 @@ impl Filter for VolumeZone {
         match demands(pod, snapshot) {
             Ok(demands) if demands.is_empty() => Prepared::Indifferent,
             Ok(demands) => Prepared::Facts(Arc::new(demands)),
-            Err(text) => Prepared::Refused(Objection::lasting(Reason { text: text.into(), shortage: None })),
+            Err(text) => Prepared::Refused(Rejection::lasting(Reason { text: text.into(), shortage: None })),
         }
     }
 
-    fn check(&self, demands: &Self::Facts, node: &NodeInfo) -> Result<(), Objection> {
+    fn check(&self, demands: &Self::Facts, node: &NodeInfo) -> Result<(), Rejection> {
         // A cluster of one zone may have no labels at all.
         if !LABELS.iter().any(|(key, _)| node.label(key).is_some()) {
             return Ok(());
@@ -78,7 +78,7 @@ impl Filter for VolumeZone {
         if demands.iter().all(fits) {
             return Ok(());
         }
-        Err(Objection::lasting("node(s) had no available volume zone"))
+        Err(Rejection::lasting("node(s) had no available volume zone"))
     }
 }
 

@@ -1,15 +1,15 @@
 //! What pods that are there mean to one that comes.
 
-use crate::pod::Pod;
+use crate::cache::pod::Pod;
 use api::patch::merge_patch;
 use serde_json::{Value, json};
 
 use super::{NODES, near, objection, plain, scores, zones};
-use crate::cluster::Cluster;
-use crate::events::Event;
+use crate::cache::cluster::Cluster;
 use crate::plugins::Plugin as _;
 use crate::plugins::interpod::InterPodAffinity;
 use crate::plugins::tests::flags;
+use crate::queue::cluster_events::Event;
 use crate::testing::{info, labelled, on_node};
 
 const FITS: Option<&str> = None;

@@ -5,10 +5,10 @@ mod cases;
 use serde_json::{Value, json};
 
 use super::{complaint, objection, plain, scores, with};
-use crate::cluster::Cluster;
-use crate::events::Event;
+use crate::cache::cluster::Cluster;
 use crate::plugins::interpod::InterPodAffinity;
 use crate::plugins::{Filter as _, Plugin as _, Prepared, Shift};
+use crate::queue::cluster_events::Event;
 use crate::testing::{cluster, info, labelled, labelled_node, on_node};
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
@@ -33,11 +33,11 @@ fn preferring(kind: &str, weight: i64, term: &Value) -> Value {
     json!({"affinity": {kind: {"preferredDuringSchedulingIgnoredDuringExecution": terms}}})
 }
 
-fn app(name: &str, app: &str, spec: Value) -> crate::pod::Pod {
+fn app(name: &str, app: &str, spec: Value) -> crate::cache::pod::Pod {
     labelled(name, json!({"app": app}), spec)
 }
 
-fn fits(cluster: &mut Cluster, pod: crate::pod::Pod) -> Vec<&'static str> {
+fn fits(cluster: &mut Cluster, pod: crate::cache::pod::Pod) -> Vec<&'static str> {
     let (plugin, pod, snapshot) = (plain::<InterPodAffinity>(), info(pod), cluster.snapshot());
     NODES.into_iter().filter(|node| objection(&plugin, &pod, snapshot, node).is_none()).collect()
 }
@@ -192,8 +192,9 @@ fn only_pods_and_labels_that_terms_mean_help() {
     assert!(!helps(&near_db, &Event::PodRemoved(&db)));
     assert!(helps(&away_from_db, &Event::PodRemoved(&db)) && helps(&near_db, &Event::PodRemoved(&hates_web)));
     assert!(!helps(&away_from_db, &Event::PodRemoved(&other)));
-    let node =
-        |labels: Value| crate::snapshot::NodeInfo::new(std::sync::Arc::new(labelled_node("n", labels)));
+    let node = |labels: Value| {
+        crate::cache::snapshot::NodeInfo::new(std::sync::Arc::new(labelled_node("n", labels)))
+    };
     let (one, two, none) = (node(json!({"zone": "1"})), node(json!({"zone": "2"})), node(json!({})));
     assert!(helps(&near_db, &Event::NodeAdded(&one)) && !helps(&near_db, &Event::NodeAdded(&none)));
     assert!(helps(&near_db, &Event::NodeChanged { old: &none, new: &one }));

@@ -6,10 +6,10 @@ use api::patch::merge_patch;
 use serde_json::{Value, json};
 
 use super::{objection, plain, scores};
-use crate::cluster::Cluster;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
 use crate::plugins::spread::PodTopologySpread;
 use crate::plugins::tests::flags;
-use crate::pod_info::PodInfo;
 use crate::testing::{info, labelled, labelled_node, on_node};
 
 const NODES: [&str; 4] = ["a", "b", "x", "y"];

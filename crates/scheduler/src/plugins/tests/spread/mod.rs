@@ -7,11 +7,11 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{complaint, objection, plain, scores, with};
-use crate::cluster::Cluster;
-use crate::events::Event;
+use crate::cache::cluster::Cluster;
+use crate::cache::pod_info::PodInfo;
 use crate::plugins::spread::PodTopologySpread;
 use crate::plugins::{Filter as _, Plugin as _, Prepared, Shift};
-use crate::pod_info::PodInfo;
+use crate::queue::cluster_events::Event;
 use crate::testing::{cluster, info, labelled, labelled_node, on_node};
 
 const WORDS: &str = "node(s) didn't match pod topology spread constraints";
@@ -30,7 +30,7 @@ fn zones(pods: [usize; 4]) -> Cluster {
     cluster
 }
 
-fn web(name: &str, spec: Value) -> crate::pod::Pod {
+fn web(name: &str, spec: Value) -> crate::cache::pod::Pod {
     labelled(name, json!({"app": "web"}), spec)
 }
 
@@ -234,7 +234,7 @@ fn only_events_that_move_counts_or_domains_help() {
     assert!(!helps(&Event::PodChanged { old: &other, new: &other }));
     let node = |zone: Value| {
         let labels = if zone.is_null() { json!({}) } else { json!({"zone": zone}) };
-        crate::snapshot::NodeInfo::new(Arc::new(labelled_node("n", labels)))
+        crate::cache::snapshot::NodeInfo::new(Arc::new(labelled_node("n", labels)))
     };
     let (one, two, none) = (node(json!("1")), node(json!("2")), node(json!(null)));
     assert!(helps(&Event::NodeAdded(&one)) && helps(&Event::NodeRemoved(&one)));

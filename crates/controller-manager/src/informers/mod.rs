@@ -1,0 +1,7 @@
+//! Shared informers, and live queries for data that no informer holds.
+
+pub mod live_queries;
+pub mod metadata;
+pub mod shared;
+pub mod trimmed_crd;
+pub mod trimmed_pod;

@@ -1,0 +1,224 @@
+//! Tables of plans.
+
+mod faults;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::metav1::OwnerReference;
+use client::Patch;
+use reconcile::{Action, Plan};
+use serde_json::{Value, json};
+
+use super::{Observed, Owner, plan};
+use crate::informers::metadata::Entry;
+use crate::testing::{now, of_core};
+
+fn entry(uid: &str, owners: &[&str], finalizers: &[&str], deleting: bool) -> Arc<Entry> {
+    let owner = |uid: &&str| OwnerReference {
+        api_version: "v1".into(),
+        kind: "ConfigMap".into(),
+        name: format!("name-{uid}"),
+        uid: (*uid).into(),
+        controller: None,
+        block_owner_deletion: Some(true),
+    };
+    Arc::new(Entry {
+        kind: of_core("configmaps", "ConfigMap"),
+        namespace: "ns".into(),
+        name: format!("name-{uid}"),
+        uid: uid.into(),
+        resource_version: "7".into(),
+        owners: owners.iter().map(owner).collect(),
+        finalizers: finalizers.iter().map(|one| (*one).to_owned()).collect(),
+        deleting,
+    })
+}
+
+/// An entry with something else about it.
+fn but(entry: &Arc<Entry>, change: fn(&mut Entry)) -> Arc<Entry> {
+    let mut entry = (**entry).clone();
+    change(&mut entry);
+    Arc::new(entry)
+}
+
+/// References to a `Widget` are to a kind that nobody knows.
+fn plan_of(item: &Arc<Entry>, known: &[&Arc<Entry>], dependents: &[&Arc<Entry>]) -> Plan {
+    let owner = |reference: &OwnerReference| {
+        let entry = known.iter().find(|entry| entry.uid == reference.uid).map(|entry| Arc::clone(entry));
+        let by_name = || of_core("configmaps", "ConfigMap");
+        let kind = entry.as_ref().map_or_else(by_name, |entry| Arc::clone(&entry.kind));
+        let kind = Some(kind).filter(|_| reference.kind != "Widget");
+        Owner { reference: reference.clone(), kind, entry }
+    };
+    let owners = item.owners.iter().map(owner).collect();
+    let dependents = dependents.iter().map(|entry| Arc::clone(entry)).collect();
+    plan::plan(&Observed { item: Arc::clone(item), owners, dependents, complete: true, began: now() }, now())
+}
+
+fn shape(plan: &Plan) -> Vec<String> {
+    let one = |action: &Action| match action {
+        Action::Delete { options, .. } => options.propagation_policy.clone().unwrap_or_default(),
+        other => other.verb().to_owned(),
+    };
+    plan.actions.iter().map(one).collect()
+}
+
+#[test]
+fn owners_decide_over_their_dependents() {
+    let there = entry("o", &[], &[], false);
+    let going = entry("o", &[], &["x"], true);
+    let waits = entry("o", &[], &["foregroundDeletion"], true);
+    let child = entry("c", &["o"], &[], false);
+    let of_two = entry("c", &["o", "p"], &[], false);
+    let grandchild = entry("g", &["c"], &[], false);
+    let node = but(&there, |one| {
+        let mut kind = (*of_core("nodes", "Node")).clone();
+        kind.namespaced = false;
+        (one.kind, one.namespace) = (Arc::new(kind), String::new());
+    });
+    let lost = vec!["require", "Background"];
+    let table: Vec<(&str, Plan, Vec<&str>)> = vec![
+        ("nobody", plan_of(&there, &[], &[&child]), vec![]),
+        ("an owner that is there", plan_of(&child, &[&there], &[]), vec![]),
+        ("an owner that is going", plan_of(&child, &[&going], &[]), vec![]),
+        ("an owner of the whole cluster", plan_of(&child, &[&node], &[]), vec![]),
+        ("an owner that is gone", plan_of(&child, &[], &[]), lost.clone()),
+        (
+            "an owner of another name",
+            plan_of(&child, &[&but(&there, |one| one.name = "p".into())], &[]),
+            lost,
+        ),
+        ("an owner that waits", plan_of(&child, &[&waits], &[]), vec!["Background"]),
+        ("and it has dependents itself", plan_of(&child, &[&waits], &[&grandchild]), vec!["Foreground"]),
+        ("one of two is gone", plan_of(&of_two, &[&there], &[]), vec!["require", "patch"]),
+        ("both are gone", plan_of(&of_two, &[], &[]), vec!["require", "require", "Background"]),
+        ("one waits, one is gone", plan_of(&of_two, &[&waits], &[]), vec!["require", "Background"]),
+        (
+            "one waits, one is there",
+            plan_of(&of_two, &[&waits, &entry("p", &[], &[], false)], &[&grandchild]),
+            vec!["patch"],
+        ),
+        (
+            "its own are to be left alone",
+            plan_of(&entry("c", &["o"], &["orphan"], false), &[], &[&grandchild]),
+            vec!["require", "Orphan"],
+        ),
+        (
+            "its own are to go first",
+            plan_of(&entry("c", &["o"], &["foregroundDeletion"], false), &[], &[]),
+            vec!["require", "Foreground"],
+        ),
+        ("it is going already", plan_of(&entry("c", &["o"], &["x"], true), &[], &[]), vec![]),
+    ];
+    for (name, plan, expected) in table {
+        assert_eq!(shape(&plan), expected, "{name}");
+    }
+}
+
+#[test]
+fn what_goes_waits_for_those_that_block_or_lets_them_go() {
+    let first = entry("c", &[], &["foregroundDeletion"], true);
+    let child = entry("g", &["c"], &[], false);
+    let loose = but(&child, |one| one.owners[0].block_owner_deletion = None);
+    let twice = but(&child, |one| {
+        let again = one.owners[0].clone();
+        one.owners[0].block_owner_deletion = Some(false);
+        one.owners.push(again);
+    });
+    let leaves = entry("c", &[], &["orphan", "foregroundDeletion"], true);
+    let table = [
+        ("one blocks", &first, vec![&loose, &child], vec![]),
+        ("one of its references blocks", &first, vec![&twice], vec![]),
+        ("none blocks", &first, vec![&loose], vec!["patch"]),
+        ("none is left", &first, vec![], vec!["patch"]),
+        ("they are to stay", &leaves, vec![&child, &loose], vec!["patch", "patch", "patch"]),
+    ];
+    for (case, item, dependents, expected) in table {
+        assert_eq!(shape(&plan_of(item, &[], &dependents)), expected, "{case}");
+    }
+}
+
+/// What a plan's only patch changes.
+fn patched(plan: &Plan) -> Value {
+    let patch = |action: &Action| match action {
+        Action::Patch { patch: Patch::Merge(patch), .. } => Some(patch["metadata"].clone()),
+        _ => None,
+    };
+    plan.actions.iter().find_map(patch).unwrap_or_default()
+}
+
+#[test]
+fn a_patch_takes_away_one_thing_and_only_from_what_was_seen() {
+    let of_two = entry("c", &["o", "p"], &[], false);
+    let (waits, there) = (entry("o", &[], &["foregroundDeletion"], true), entry("p", &[], &[], false));
+    let leaves = entry("c", &[], &["orphan", "x"], true);
+    let reference = |uid: &str, blocks: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "name": format!("name-{uid}"), "uid": uid, "blockOwnerDeletion": blocks});
+    let circle = entry("g", &["c"], &["foregroundDeletion"], true);
+    let table = [
+        (
+            "a finalizer",
+            plan_of(&leaves, &[], &[]),
+            json!({"uid": "c", "resourceVersion": "7", "finalizers": ["x"]}),
+        ),
+        (
+            "an owner that goes",
+            plan_of(&of_two, &[&waits, &there], &[]),
+            json!({"uid": "c", "resourceVersion": "7", "ownerReferences": [reference("p", json!(true))]}),
+        ),
+        (
+            "that it blocks, in a circle",
+            plan_of(&entry("c", &["o"], &[], false), &[&waits], &[&circle]),
+            json!({"uid": "c", "resourceVersion": "7", "ownerReferences": [reference("o", json!(false))]}),
+        ),
+    ];
+    for (case, plan, expected) in table {
+        assert_eq!(patched(&plan), expected, "{case}");
+    }
+    let unblocked =
+        but(&entry("c", &["o"], &[], false), |one| one.owners[0].block_owner_deletion = Some(false));
+    assert_eq!(shape(&plan_of(&unblocked, &[&waits], &[&circle])), ["Foreground"]);
+}
+
+#[test]
+fn an_owner_in_another_namespace_is_none_and_it_is_told() {
+    let stranger = but(&entry("o", &[], &[], false), |one| one.namespace = "other".into());
+    let child = entry("c", &["o"], &[], false);
+    let of_cluster = but(&child, |one| one.namespace = String::new());
+    let table = [
+        ("it is looked for in its own", &child, "ns", vec!["event", "require", "Background"]),
+        ("an object of the cluster has none: nobody can tell", &of_cluster, "", vec!["event"]),
+    ];
+    for (case, child, namespace, expected) in table {
+        let lost = plan_of(child, &[&stranger], &[]);
+        assert_eq!(shape(&lost), expected, "{case}");
+        let text = format!(
+            "ownerRef [v1/ConfigMap, namespace: {namespace}, name: name-o, uid: o] does not exist in namespace {namespace:?}"
+        );
+        assert!(matches!(&lost.actions[0], Action::Event(note) if note.message == text), "{lost:?}");
+    }
+}
+
+#[test]
+fn an_owner_of_unknown_kind_is_believed_and_looked_for_again() {
+    let unknown = but(&entry("c", &["o"], &[], false), |one| one.owners[0].kind = "Widget".into());
+    let besides = but(&entry("c", &["o", "p"], &[], false), |one| one.owners[0].kind = "Widget".into());
+    for item in [unknown, besides] {
+        let plan = plan_of(&item, &[], &[]);
+        assert!(plan.actions.is_empty() && plan.wake_after.is_some(), "{plan:?}");
+    }
+}
+
+#[test]
+fn nothing_is_judged_before_all_is_known_but_for_kinds_that_cannot_be() {
+    for (seconds, is_judged) in [(0, false), (29, false), (30, true)] {
+        let item = entry("c", &[], &["orphan"], true);
+        let observed = Observed { item, owners: vec![], dependents: vec![], complete: false, began: now() };
+        let plan = plan::plan(&observed, now() + Duration::from_secs(seconds));
+        assert_eq!(
+            (!plan.actions.is_empty(), plan.wake_after.is_none()),
+            (is_judged, is_judged),
+            "{seconds}"
+        );
+    }
+}

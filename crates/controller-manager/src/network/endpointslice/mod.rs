@@ -1,0 +1,98 @@
+//! The EndpointSlice controller (upstream: `pkg/controller/endpointslice`).
+
+mod packing;
+mod plan;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use api::ObjectKey;
+use api::types::core::v1::{Node, Service};
+use api::types::discovery::v1::EndpointSlice;
+use client::Cache;
+use reconcile::{Loop, Moment, Plan, Reconciler};
+
+use crate::context::Context;
+use crate::informers::shared::TIED_TO;
+use crate::informers::trimmed_pod::Pod;
+use crate::network::service_pods;
+use crate::objects::{nodes, pods};
+
+/// The label that ties a slice to its service.
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// The loop's caches.
+pub struct EndpointSlices {
+    services: Arc<Cache<Service>>,
+    pods: Arc<Cache<Pod>>,
+    nodes: Arc<Cache<Node>>,
+    slices: Arc<Cache<EndpointSlice>>,
+}
+
+/// What a plan is made of.
+pub struct Observed {
+    service: Arc<Service>,
+    pods: Vec<Arc<Pod>>,
+    /// Those of the pods' nodes that there are, and their zones.
+    zones: HashMap<String, Option<String>>,
+    slices: Vec<Arc<EndpointSlice>>,
+    /// All nodes, where zones are to serve themselves.
+    nodes: Vec<Arc<Node>>,
+}
+
+/// The loop, wired.
+pub fn start(context: &Context) -> Loop {
+    let (services, pods) = (context.caches.services(), context.caches.pods());
+    let (nodes, slices) = (context.caches.nodes(), context.caches.slices());
+    let (by_pod, by_node) = (Arc::clone(&services), Arc::clone(&services));
+    let reconciler = EndpointSlices {
+        services: Arc::clone(&services),
+        pods: Arc::clone(&pods),
+        nodes: Arc::clone(&nodes),
+        slices: Arc::clone(&slices),
+    };
+    Loop::new(reconciler, context.flags.concurrent_service_endpoint_syncs)
+        .own(&services)
+        .mapped(&pods, move |change| service_pods::selecting(&by_pod, change))
+        .mapped(&slices, |change| {
+            // A slice may have changed hands.
+            let slices = [change.old, change.new].into_iter().flatten();
+            let names = slices.filter_map(|slice| slice.metadata.labels.as_ref()?.get(SERVICE_NAME));
+            names.map(|name| ObjectKey::new(change.key.namespace.clone(), name.clone())).collect()
+        })
+        .mapped(&nodes, move |change| {
+            let moved = change.old.map(|node| nodes::zone(node)) != change.new.map(|node| nodes::zone(node));
+            let weighs = |node: &Arc<Node>| topology::weight(node);
+            let shifted = change.old.map(weighs) != change.new.map(weighs);
+            let mut all = if moved || shifted { by_node.list() } else { Vec::new() };
+            all.retain(|service| moved || topology::is_wanted(service));
+            all.iter().map(|service| ObjectKey::of(&**service)).collect()
+        })
+}
+
+impl Reconciler for EndpointSlices {
+    const NAME: &'static str = "endpointslice";
+    const SOURCE: &'static str = "endpoint-slice-controller";
+    type Observed = Observed;
+
+    fn observe(&self, key: &ObjectKey) -> Option<Observed> {
+        let service = self.services.get_key(key)?;
+        service_pods::selector(&service)?;
+        let pods = service_pods::selected(&service, &self.pods);
+        let node_zone = |pod: &Arc<Pod>| {
+            let node = self.nodes.get("", pods::node_name(pod))?;
+            Some((pods::node_name(pod).to_owned(), nodes::zone(&node)))
+        };
+        let zones = pods.iter().filter_map(node_zone).collect();
+        let slices = self.slices.indexed(TIED_TO, &key.to_string());
+        let nodes = if topology::is_wanted(&service) { self.nodes.list() } else { Vec::new() };
+        Some(Observed { service, pods, zones, slices, nodes })
+    }
+
+    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        plan::plan(observed, moment)
+    }
+}

@@ -1,0 +1,102 @@
+//! Node IPAM: allocates each Node's pod CIDR from the cluster CIDR (upstream: `pkg/controller/nodeipam`).
+//!
+//! There is one key, so that no two plans give the same part away. Parts are given in
+//! turn: one that a node left is the last to be given again, for what others still
+//! remember of it.
+
+pub mod cidrs;
+mod plan;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use api::ObjectKey;
+use api::types::core::v1::Node;
+use client::Cache;
+use ipnet::IpNet;
+use parking_lot::Mutex;
+use reconcile::{Loop, Moment, Plan, Reconciler};
+
+use crate::context::Context;
+use cidrs::Range;
+
+/// The loop's cache.
+pub struct NodeIpam {
+    nodes: Arc<Cache<Node>>,
+    ranges: Vec<Range>,
+    /// Ranges of services' addresses, which no node may get.
+    reserved: Vec<IpNet>,
+    given: Mutex<Given>,
+}
+
+/// What was given away lately.
+#[derive(Debug, Default)]
+struct Given {
+    /// The parts that nodes had at the last look; `None`: there was none.
+    seen: Option<HashSet<IpNet>>,
+    /// The newest part of each range.
+    newest: Vec<Option<IpNet>>,
+}
+
+/// What a plan is made of.
+pub struct Observed {
+    nodes: Vec<Arc<Node>>,
+    ranges: Vec<Range>,
+    reserved: Vec<IpNet>,
+    /// Of each range the part that was given last, if that was seen.
+    newest: Vec<Option<IpNet>>,
+}
+
+/// The loop, wired; without `--allocate-node-cidrs` there is nothing to give.
+pub fn start(context: &Context) -> Loop {
+    let nodes = context.caches.nodes();
+    let reconciler = NodeIpam {
+        nodes: Arc::clone(&nodes),
+        // What contradicts itself was refused at the start.
+        ranges: cidrs::ranges(&context.flags).unwrap_or_default(),
+        reserved: context.flags.service_cluster_ip_range.clone(),
+        given: Mutex::default(),
+    };
+    Loop::new(reconciler, 1).mapped(&nodes, |change| {
+        let parts = |node: Option<&Arc<Node>>| node.map(|node| plan::parts_of(node)).unwrap_or_default();
+        let is_news = parts(change.new).is_empty() || parts(change.old) != parts(change.new);
+        is_news.then(|| ObjectKey::new("", "all")).into_iter().collect()
+    })
+}
+
+impl Given {
+    /// Takes note of the parts that nodes have.
+    fn look(&mut self, parts: HashSet<IpNet>, ranges: &[Range]) -> Vec<Option<IpNet>> {
+        self.newest.resize(ranges.len(), None);
+        if let Some(seen) = &self.seen {
+            for (range, newest) in ranges.iter().zip(&mut self.newest) {
+                let news = parts.difference(seen).filter(|part| range.range.contains(*part));
+                // After the last part comes the first.
+                let latest = news.max_by_key(|part| (Some(**part) <= *newest, **part));
+                *newest = latest.copied().or(*newest);
+            }
+        }
+        self.seen = Some(parts);
+        self.newest.clone()
+    }
+}
+
+impl Reconciler for NodeIpam {
+    const NAME: &'static str = "node-ipam";
+    const SOURCE: &'static str = "cidrAllocator";
+    type Observed = Observed;
+
+    fn observe(&self, _: &ObjectKey) -> Option<Observed> {
+        if self.ranges.is_empty() {
+            return None;
+        }
+        let nodes = self.nodes.list();
+        let parts = nodes.iter().flat_map(|node| plan::parts_of(node)).collect();
+        let newest = self.given.lock().look(parts, &self.ranges);
+        Some(Observed { nodes, ranges: self.ranges.clone(), reserved: self.reserved.clone(), newest })
+    }
+
+    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+        plan::plan(observed)
+    }
+}

@@ -1,0 +1,181 @@
+//! What a replica set or a replication controller needs: pods created or deleted, its status told.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use api::LabelSelector;
+use api::types::apps::v1::{ReplicaSetCondition, ReplicaSetStatus};
+use client::events::reference;
+use jiff::Timestamp;
+use reconcile::{Action, Announcement, Failure, Moment, Plan};
+
+use super::{Observed, Replicated};
+use crate::informers::trimmed_pod::Pod;
+use crate::objects::{owners, pods, status};
+
+/// Pods created or deleted in one plan.
+const BATCH: usize = 500;
+
+pub(super) fn plan<K: Replicated>(observed: &Observed<K>, moment: &Moment) -> Plan {
+    let set = &*observed.keeper;
+    // What has ended, or is about to, is neither adopted nor released.
+    let (alive, ending): (Vec<_>, Vec<_>) =
+        observed.pods.iter().cloned().partition(|pod| pods::is_active(pod));
+    let selector = set.selector();
+    let claimed = owners::claim(set, &selector, &alive);
+    let active: Vec<&Arc<Pod>> = claimed.objects.iter().collect();
+    let is_own = |pod: &&Arc<Pod>| {
+        pods::is_terminating(pod)
+            && owners::is_controlled_by(&***pod, set)
+            && selector.matches(&pod.metadata.labels)
+    };
+    let terminating = ending.iter().filter(is_own).count();
+    let wanted = set.wanted();
+
+    let mut plan = Plan::of(claimed.actions);
+    let told = status_of(set, &active, terminating, moment);
+    let telling = status::write(set, set.status(), &told);
+    if moment.failure.is_some() {
+        // What failed may fail again; people must learn of it first.
+        plan.actions.extend(telling.clone());
+    }
+    if set.metadata().deletion_timestamp.is_none() {
+        if active.len() < wanted {
+            let missing = crate::workloads::batch::limit((wanted - active.len()).min(BATCH), &set.template());
+            plan.actions.extend((0..missing).map(|_| create_pod(set)));
+        } else if active.len() > wanted {
+            let surplus = (active.len() - wanted).min(BATCH);
+            let doomed = ranked(&active, &observed.neighbours, moment.now).into_iter().take(surplus);
+            plan.actions.extend(doomed.map(|pod| delete_pod(set, pod)));
+        }
+    }
+    if moment.failure.is_none() {
+        plan.actions.extend(telling);
+    }
+    let min_ready = set.min_ready_seconds();
+    for left in active.iter().filter_map(|pod| pods::until_available(pod, min_ready, moment.now)) {
+        if !left.is_zero() {
+            plan.wake(left);
+        }
+    }
+    plan
+}
+
+fn create_pod<K: Replicated>(set: &K) -> Action {
+    let template = set.template().cloned().unwrap_or_default();
+    let owner = owners::controller_reference(set);
+    let pod = pods::from_template(&template, owners::namespace(set), owners::name(set), owner);
+    Action::create(&pod).announced(Announcement {
+        about: reference(set),
+        success: Some(("SuccessfulCreate", "Created pod: {name}".to_owned())),
+        failure: Some(("FailedCreate", "Error creating: {error}".to_owned())),
+    })
+}
+
+fn delete_pod<K: Replicated>(set: &K, pod: &Pod) -> Action {
+    Action::delete(pod).announced(Announcement {
+        about: reference(set),
+        success: Some(("SuccessfulDelete", "Deleted pod: {name}".to_owned())),
+        failure: Some(("FailedDelete", "Error deleting: {error}".to_owned())),
+    })
+}
+
+/// The pods in the order in which they should go, by upstream's
+/// `ActivePodsWithRanks`.
+pub(super) fn ranked<'a>(
+    active: &[&'a Arc<Pod>],
+    neighbours: &HashMap<String, usize>,
+    now: Timestamp,
+) -> Vec<&'a Arc<Pod>> {
+    let mut order = active.to_vec();
+    order.sort_by(|one, two| goes_first(one, two, neighbours, now));
+    order
+}
+
+fn goes_first(one: &Pod, two: &Pod, neighbours: &HashMap<String, usize>, now: Timestamp) -> Ordering {
+    let phase = |pod: &Pod| match pods::phase(pod) {
+        "Pending" => 0,
+        "Unknown" => 1,
+        _ => 2,
+    };
+    let near = |pod: &Pod| neighbours.get(pods::node_name(pod)).copied().unwrap_or_default();
+    // Times count by their order of magnitude, so that the choice is partly
+    // random and failure domains even out. Without a time it has just begun.
+    let magnitude = |time: Option<Timestamp>| {
+        let Some(time) = time else { return i64::MIN };
+        let nanoseconds = now.duration_since(time).as_secs_f64() * 1e9;
+        if nanoseconds > 0.0 { nanoseconds.log2() as i64 } else { -1 }
+    };
+    let by_age = |one_time: Option<Timestamp>, two_time: Option<Timestamp>| {
+        if one_time == two_time {
+            return Ordering::Equal;
+        }
+        magnitude(one_time).cmp(&magnitude(two_time)).then_with(|| one.metadata.uid.cmp(&two.metadata.uid))
+    };
+    let ready = |pod: &Pod| {
+        let condition = pods::condition(pod, "Ready").filter(|condition| condition.status == "True");
+        condition.and_then(|condition| condition.last_transition_time.as_ref()).map(|time| time.0)
+    };
+    let created = |pod: &Pod| pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    (!pods::node_name(one).is_empty())
+        .cmp(&!pods::node_name(two).is_empty())
+        .then_with(|| phase(one).cmp(&phase(two)))
+        .then_with(|| pods::is_ready(one).cmp(&pods::is_ready(two)))
+        .then_with(|| deletion_cost(one).cmp(&deletion_cost(two)))
+        .then_with(|| Reverse(near(one)).cmp(&Reverse(near(two))))
+        .then_with(|| by_age(ready(one), ready(two)))
+        .then_with(|| pods::restarts(two).cmp(&pods::restarts(one)))
+        .then_with(|| by_age(created(one), created(two)))
+}
+
+fn deletion_cost(pod: &Pod) -> i32 {
+    let annotations = pod.metadata.annotations.as_ref();
+    let cost = annotations.and_then(|all| all.get("controller.kubernetes.io/pod-deletion-cost"));
+    cost.and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+fn status_of<K: Replicated>(set: &K, active: &[&Arc<Pod>], terminating: usize, moment: &Moment) -> K::Status {
+    let labels = set
+        .template()
+        .and_then(|template| template.metadata.as_ref())
+        .and_then(|metadata| metadata.labels.as_ref());
+    let described = LabelSelector::from_map(labels.into_iter().flatten());
+    let min_ready = set.min_ready_seconds();
+    let number = |test: &dyn Fn(&Pod) -> bool| status::count(active.iter().filter(|pod| test(pod)).count());
+    K::status_of(ReplicaSetStatus {
+        replicas: status::whole(active.len()),
+        fully_labeled_replicas: number(&|pod| described.matches(&pod.metadata.labels)),
+        ready_replicas: number(&pods::is_ready),
+        available_replicas: number(&|pod| pods::is_available(pod, min_ready, moment.now)),
+        terminating_replicas: Some(status::whole(terminating)),
+        observed_generation: set.metadata().generation,
+        conditions: conditions(set, active.len(), moment),
+    })
+}
+
+fn conditions<K: Replicated>(set: &K, active: usize, moment: &Moment) -> Option<Vec<ReplicaSetCondition>> {
+    const FAILURE: &str = "ReplicaFailure";
+    let mut conditions = set.conditions();
+    match &moment.failure {
+        Some(Failure { verb: "create" | "delete", message, .. }) => {
+            if !conditions.iter().any(|condition| condition.type_ == FAILURE) {
+                let reason = match active.cmp(&set.wanted()) {
+                    Ordering::Less => "FailedCreate",
+                    Ordering::Greater => "FailedDelete",
+                    Ordering::Equal => "",
+                };
+                conditions.push(ReplicaSetCondition {
+                    type_: FAILURE.to_owned(),
+                    status: "True".to_owned(),
+                    last_transition_time: Some(status::time(moment.now)),
+                    reason: Some(reason.to_owned()),
+                    message: Some(message.clone()),
+                });
+            }
+        }
+        Some(_) => {}
+        None => conditions.retain(|condition| condition.type_ != FAILURE),
+    }
+    (!conditions.is_empty()).then_some(conditions)
+}

@@ -1,0 +1,9 @@
+//! The scheduler cache: Nodes, bound and assumed Pods, and the indexed snapshot that plugins read.
+
+pub mod cluster;
+pub mod host_ports;
+pub mod pod;
+pub mod pod_affinity;
+pub mod pod_info;
+pub mod resources;
+pub mod snapshot;

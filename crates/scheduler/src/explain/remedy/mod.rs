@@ -1,0 +1,210 @@
+//! Remedies for rejections: [`remedy`] for one Node, [`general_remedy`] for those that apply to all.
+
+mod placing;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use api::Quantity;
+use api::types::core::v1::Node;
+
+use crate::cache::pod_info::PodInfo;
+use crate::framework::rejection::{Rejection, Shortage};
+
+/// A pod, and a node that refused it.
+#[derive(Clone, Copy)]
+pub struct Case<'a> {
+    /// The pod.
+    pub pod: &'a PodInfo,
+    /// The node's name.
+    pub node: &'a str,
+    /// The node as it is now; `None`: it is gone, or nobody knows it.
+    pub known: Option<&'a Arc<Node>>,
+}
+
+/// What would change a plugin's mind about a node. `None`: it cannot be said.
+#[must_use]
+pub fn remedy(plugin: &str, objection: &Rejection, case: Case<'_>) -> Option<String> {
+    let Case { pod, node, .. } = case;
+    let said = objection.reasons.first().map_or("", |reason| &*reason.text);
+    let text = match plugin {
+        "NodeUnschedulable" => format!("{node} is cordoned: kubectl uncordon {node}"),
+        "NodeName" => format!("spec.nodeName names another node than {node}: remove the field"),
+        "TaintToleration" => placing::taint(case),
+        "NodeAffinity" => placing::node_affinity(said, case),
+        "NodePorts" => placing::ports(case),
+        "NodeResourcesFit" => return resources(objection, node),
+        "PodTopologySpread" => placing::spread(said, case),
+        "InterPodAffinity" => placing::other_pods(said, node),
+        "NodeVolumeLimits" => {
+            let shortage = objection.reasons.first().and_then(|reason| reason.shortage.as_ref());
+            let driver = shortage.map_or("this driver", |shortage| &*shortage.of);
+            format!(
+                "{node} has reached the volume limit of {driver}: delete a pod there that uses one, or add \
+            a node"
+            )
+        }
+        "VolumeRestrictions" if said.contains("ReadWriteOncePod") => {
+            "another pod uses the ReadWriteOncePod claim: delete that pod, or give each its own claim"
+                .to_owned()
+        }
+        "VolumeRestrictions" => {
+            format!("a pod on {node} uses the same exclusive disk: delete it, or use another node")
+        }
+        "VolumeZone" => format!(
+            "the pod's volume is in another zone than {node}: free resources on a node of the volume's \
+            zone, or add one"
+        ),
+        "VolumeBinding" => volumes(said, node),
+        "DynamicResources" => devices(said, node),
+        "NodeDeclaredFeatures" => {
+            format!("the kubelet of {node} lacks a feature that the pod needs: upgrade it")
+        }
+        crate::extender::NAME => {
+            format!("a scheduler extender rejects {node} ({})", pod.scheduler())
+        }
+        _ => return None,
+    };
+    Some(text)
+}
+
+/// What would help where a plugin is against every node, or against all that it does not name.
+#[must_use]
+pub fn general_remedy(plugin: &str, objection: &Rejection, pod: &PodInfo) -> Option<String> {
+    let said = objection.reasons.first().map_or("", |reason| &*reason.text);
+    let text = match plugin {
+        "NodeAffinity" => {
+            "the pod's node affinity names missing or conflicting nodes: correct the names".to_owned()
+        }
+        "VolumeRestrictions" | "VolumeZone" | "VolumeBinding" => claims(said, pod),
+        "DynamicResources" => claims_for_devices(said),
+        "SchedulingGates" => "the controller that set spec.schedulingGates has to remove them".to_owned(),
+        crate::framework::gangs::NAME => gang(said, pod)?,
+        _ => return None,
+    };
+    Some(text)
+}
+
+/// What is short, all of it: less would not help.
+fn resources(objection: &Rejection, node: &str) -> Option<String> {
+    let short: Vec<&Shortage> = objection.reasons.iter().filter_map(|one| one.shortage.as_ref()).collect();
+    if short.is_empty() {
+        return None;
+    }
+    if !objection.can_be_evicted_away {
+        let all: Vec<String> =
+            short.iter().map(|one| format!("{} of {}", amount(one, one.asked), one.of)).collect();
+        let all = all.join(" and ");
+        return Some(format!(
+            "{node} is too small for {all}: lower the pod's requests, or add a larger node"
+        ));
+    }
+    if let [Shortage { of, .. }] = short.as_slice()
+        && of == "pods"
+    {
+        return Some(format!("{node} has reached its pod limit: delete a pod there, or add a node"));
+    }
+    let missing: Vec<String> = short
+        .iter()
+        .map(|one| format!("{} of {}", amount(one, one.asked.saturating_sub(one.left)), one.of))
+        .collect();
+    let missing = missing.join(" and ");
+    let left: Vec<String> = short
+        .iter()
+        .filter(|one| one.left > 0)
+        .map(|one| format!("{} of {}", amount(one, one.left), one.of))
+        .collect();
+    Some(match left.len() == short.len() {
+        true => format!("free {missing} on {node}, or lower the pod's requests to {}", left.join(" and ")),
+        false => format!("free {missing} on {node}, or add a node"),
+    })
+}
+
+fn amount(shortage: &Shortage, number: i64) -> Quantity {
+    match &*shortage.of {
+        "cpu" => Quantity::from_millis(number),
+        "memory" | "ephemeral-storage" => Quantity::from_bytes(number),
+        _ => Quantity::from_units(number),
+    }
+}
+
+fn volumes(said: &str, node: &str) -> String {
+    if said.contains("node affinity") {
+        return format!(
+            "the PersistentVolume's node affinity excludes {node}: free resources on a node that it \
+            allows (kubectl describe pv)"
+        );
+    }
+    if said.contains("free storage") {
+        return format!(
+            "the storage capacity available to {node} is too small: free some, or request a smaller \
+            volume"
+        );
+    }
+    if said.contains("non-existent") {
+        return "the claim's PersistentVolume was deleted: delete and recreate the claim".to_owned();
+    }
+    format!(
+        "no PersistentVolume matches the pod's claims on {node}, and none can be provisioned: add \
+            one, or use another StorageClass"
+    )
+}
+
+fn devices(said: &str, node: &str) -> String {
+    if said.contains("resourceclaim not available") {
+        return format!(
+            "the devices allocated to the pod's ResourceClaim are not on {node}: free resources on \
+            their node"
+        );
+    }
+    if said.contains("extended resource claim") {
+        return "the ResourceClaim of an earlier attempt is being deleted: the pod is retried afterwards"
+            .to_owned();
+    }
+    format!(
+        "{node} has no free device that matches the request: see kubectl get \
+            resourceslices,resourceclaims"
+    )
+}
+
+fn claims(said: &str, pod: &PodInfo) -> String {
+    if said.contains("waiting for ephemeral volume controller") {
+        return "kube-controller-manager creates the claim: check that it is running".to_owned();
+    }
+    if said.starts_with("persistentvolumeclaim") && said.ends_with("not found") {
+        return "create the claim, or correct its name in the pod".to_owned();
+    }
+    let names: Vec<String> = pod.claims().map(|(name, _)| format!("pvc/{name}")).collect();
+    format!("the pod waits for its claims: kubectl why {} -n {}", names.join(" "), pod.namespace())
+}
+
+fn claims_for_devices(said: &str) -> String {
+    if said.contains("not created yet") {
+        return "kube-controller-manager creates the claim: check that it is running and that the \
+            ResourceClaimTemplate exists"
+            .to_owned();
+    }
+    if said.contains("not found") || said.contains("does not exist") {
+        return "create the missing object, or correct its name: kubectl get resourceclaims,deviceclasses"
+            .to_owned();
+    }
+    if said.contains("in use") {
+        return "the ResourceClaim has reached its limit of consumers: delete one of those pods".to_owned();
+    }
+    "see the pod's claims: kubectl describe resourceclaims".to_owned()
+}
+
+fn gang(said: &str, pod: &PodInfo) -> Option<String> {
+    let group = crate::framework::gangs::group_of(pod)?.name;
+    Some(if said.contains("pod group") {
+        format!("create the PodGroup {group}, or correct its name in the pod")
+    } else if said.contains("minCount") {
+        format!(
+            "the gang is not complete: create the rest of its pods, or lower minCount of podgroup \
+            {group}"
+        )
+    } else {
+        format!("free resources for all pods of the gang, or lower minCount of podgroup {group}")
+    })
+}
