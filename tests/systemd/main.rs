@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use fabric::Fabric;
-use kubeadm::upgrade::PROGRAMS;
+use kubeadm::commands::upgrade::PROGRAMS;
 use machine::Machine;
 
 const CONTROL_PLANE: [&str; 4] = ["kube-apiserver", "kube-scheduler", "kube-controller-manager", "kube-dns"];

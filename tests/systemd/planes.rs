@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use kubeadm::upgrade::PROGRAMS;
+use kubeadm::commands::upgrade::PROGRAMS;
 use tempfile::TempDir;
 
 use crate::fabric::Fabric;

@@ -60,9 +60,8 @@ fn config_path(arguments: &[OsString]) -> Option<OsString> {
 
 fn read_file(path: &Path) -> anyhow::Result<Vec<String>> {
     let shown = path.display();
-    let text = std::fs::read_to_string(path).with_context(|| format!("read configuration {shown}"))?;
-    let value: Value =
-        serde_saphyr::from_str(&text).with_context(|| format!("parse configuration {shown}"))?;
+    let text = yaml::read_text(path).with_context(|| format!("cannot read configuration {shown}"))?;
+    let value: Value = yaml::parse(&text).with_context(|| format!("cannot parse configuration {shown}"))?;
     flags_of(&value).with_context(|| format!("configuration {shown}"))
 }
 
@@ -85,7 +84,7 @@ fn flags_of(value: &Value) -> anyhow::Result<Vec<String>> {
                 Value::String(text) => flags.push(format!("--{name}={text}")),
                 Value::Number(number) => flags.push(format!("--{name}={number}")),
                 Value::Array(_) | Value::Object(_) => {
-                    bail!("{name}: expected a text, a number or a list of these")
+                    bail!("{name}: expected a string, a number or a list of these")
                 }
             }
         }

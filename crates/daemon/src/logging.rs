@@ -4,24 +4,24 @@
 use clap::{Args, ValueEnum};
 use tracing_subscriber::EnvFilter;
 
-/// How log lines look.
+/// Log format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Plain text.
     #[default]
     Text,
-    /// For machines: one JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// The flags about logging.
+/// Logging flags.
 #[derive(Clone, Debug, Args)]
 pub struct LoggingFlags {
     /// Log level (error, warn, info, debug, trace), or a filter such as `info,store=debug`.
-    #[arg(long, default_value = "info", value_name = "FILTER")]
+    #[arg(long, default_value = "info", value_name = "FILTER", help_heading = "Common options")]
     pub log_level: String,
     /// Log format.
-    #[arg(long, value_enum, default_value = "text")]
+    #[arg(long, value_enum, default_value = "text", help_heading = "Common options")]
     pub logging_format: Format,
 }
 

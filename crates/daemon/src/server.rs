@@ -187,7 +187,7 @@ impl<S: Service> Connection<S> {
                 return;
             }
             Err(_) => {
-                tracing::debug!(peer = %self.address, "TLS handshake took too long");
+                tracing::debug!(peer = %self.address, "TLS handshake timed out");
                 return;
             }
         };

@@ -31,11 +31,11 @@ pub struct Shell {
 /// The flags that every daemon has.
 #[derive(Clone, Debug, Args)]
 pub struct CommonFlags {
-    /// File of flags, as YAML; flags on the command line win over it.
-    #[arg(long, value_name = "FILE")]
+    /// YAML configuration file whose keys are flag names. The command line takes precedence.
+    #[arg(long, value_name = "FILE", help_heading = "Common options")]
     pub config: Option<std::path::PathBuf>,
     /// Address of the plain HTTP port with /livez, /readyz and /metrics; keep it on loopback.
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Common options")]
     pub healthz_bind_address: Option<SocketAddr>,
     /// Logging.
     #[command(flatten)]
@@ -75,11 +75,13 @@ where
     logging::start(&flags.logging)?;
     crate::panics::abort_unless_contained();
     tls::install_crypto();
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let outcome = runtime.block_on(async {
         let shell = Shell {
-            shutdown: Shutdown::on_signals().context("install signal handlers")?,
+            shutdown: Shutdown::on_signals().context("cannot install signal handlers")?,
             health: Health::default(),
             clock: SystemClock::shared(),
         };
@@ -87,7 +89,7 @@ where
         tasks::spawn("start-job", systemd::limit_start_job());
         if let Some(address) = flags.healthz_bind_address {
             let listener =
-                TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
+                TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
             serve_health(listener, shell.health.clone(), shell.shutdown.clone());
         }
         if let Some(silence) = systemd::longest_silence() {

@@ -1,10 +1,9 @@
-//! What systemd and a daemon say to each other: "I am ready" and "I work"
-//! (`sd_notify`), "here is your socket" (socket activation).
+//! systemd integration: readiness and watchdog notifications (`sd_notify`), and socket activation.
 
 use std::os::fd::{FromRawFd as _, OwnedFd, RawFd};
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+
+use sd_notify::NotifyState;
 
 use crate::{Health, Shutdown};
 
@@ -15,35 +14,33 @@ const START_JOB_LIMIT: Duration = Duration::from_secs(30);
 
 /// Tells the service manager that the daemon is ready; does nothing without one.
 pub fn notify_ready() {
-    notify("READY=1\nSTATUS=ready");
+    notify(&[NotifyState::Ready, NotifyState::Status("ready")]);
 }
 
 /// Reports [`STATUS_STARTING`] at once. The returned future completes the start job of a daemon that is
 /// still waiting, for an API server or a quorum, so that booting never depends on another host.
 pub(crate) fn limit_start_job() -> impl Future<Output = ()> {
-    notify(&format!("STATUS={STATUS_STARTING}"));
+    notify(&[NotifyState::Status(STATUS_STARTING)]);
     async {
         tokio::time::sleep(START_JOB_LIMIT).await;
-        notify("READY=1");
+        notify(&[NotifyState::Ready]);
     }
 }
 
 /// Tells the service manager that the daemon is stopping.
 pub fn notify_stopping() {
-    notify("STOPPING=1");
+    notify(&[NotifyState::Stopping]);
 }
 
 /// The silence after which the service manager takes the daemon for dead (`WatchdogSec=`).
 #[must_use]
 pub fn longest_silence() -> Option<Duration> {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let is_for_us = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
-    number("WATCHDOG_USEC").filter(|micros| *micros > 0 && is_for_us).map(Duration::from_micros)
+    sd_notify::watchdog_enabled().filter(|timeout| !timeout.is_zero())
 }
 
 /// Tells the service manager that the daemon works, often enough, while it does.
 pub async fn keep_telling(silence: Duration, health: Health, shutdown: Shutdown) {
-    tell_while_alive(silence, &health, &shutdown, || notify("WATCHDOG=1")).await;
+    tell_while_alive(silence, &health, &shutdown, || notify(&[NotifyState::Watchdog])).await;
 }
 
 async fn tell_while_alive(silence: Duration, health: &Health, shutdown: &Shutdown, tell: impl Fn()) {
@@ -58,26 +55,18 @@ async fn tell_while_alive(silence: Duration, health: &Health, shutdown: &Shutdow
         if report.ok {
             tell();
         } else {
-            tracing::warn!(checks = report.lines.join("; "), "the daemon does not work as it should");
+            tracing::warn!(
+                checks = report.lines.join("; "),
+                "liveness check failed; not resetting the systemd watchdog"
+            );
         }
     }
 }
 
-fn notify(state: &str) {
-    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
-    if let Err(error) = send(path.as_encoded_bytes(), state) {
-        tracing::warn!(%error, state, "cannot notify the service manager");
+fn notify(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::warn!(%error, ?states, "cannot notify systemd");
     }
-}
-
-fn send(path: &[u8], state: &str) -> std::io::Result<()> {
-    use std::os::unix::ffi::OsStrExt as _;
-    let address = match path.split_first() {
-        Some((b'@', name)) => SocketAddr::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
-    };
-    UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address)?;
-    Ok(())
 }
 
 /// The sockets passed by the service manager (`LISTEN_FDS`), in order.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::cluster::bootstrap_token::Token;
+use crate::cluster::configuration::Cluster;
+use crate::commands::init::{self, Options, Setup};
 use crate::host::Host;
-use crate::init::{self, Options, Setup};
-use crate::installation::Installation;
-use crate::settings::Cluster;
-use crate::token::Token;
+use crate::host::installation::Installation;
 
 pub(crate) const NOW: Timestamp = Timestamp::constant(1_790_000_000, 0);
 

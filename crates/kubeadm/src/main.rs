@@ -6,9 +6,9 @@ mod cli;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-/// Makes, joins and looks after clusters.
+/// Create, join, upgrade and back up Corten clusters.
 #[derive(Parser)]
 #[command(name = "kubeadm", version)]
 struct Cli {
@@ -18,39 +18,39 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Makes this host the control plane, and first node, of a new cluster.
+    /// Create a cluster with this host as its first control plane and node.
     Init(Box<cli::init::Flags>),
-    /// Makes this host a node of a cluster.
+    /// Join this host to a cluster, as a worker or a control plane.
     Join(cli::join::Flags),
-    /// Removes the cluster from this host; backups and PersistentVolumes stay.
+    /// Remove the cluster from this host; backups and PersistentVolumes stay.
     Reset(cli::reset::Flags),
-    /// Changes this host's address, its API server, certificate SANs or the cluster's features.
+    /// Change this host's address, its API server, certificate SANs or the cluster's features.
     Reconfigure(cli::reconfigure::Flags),
     /// Follows this host's address and replaces invalid certificates; run by kubeadm-monitor.service.
     #[command(hide = true)]
     Monitor,
-    /// Bootstrap tokens, with which nodes join.
+    /// Manage bootstrap tokens.
     #[command(subcommand)]
     Token(cli::token::Command),
-    /// The members of the store: one with each API server.
+    /// Manage the Raft members of the store, one per control plane.
     #[command(subcommand)]
     Members(cli::members::Command),
-    /// Backs up the running cluster; with a passphrase, its PKI too.
+    /// Back up the running cluster; with a passphrase, its PKI too.
     Backup(cli::backup::Flags),
-    /// Restores a backup, on a control plane or on a new host.
+    /// Restore a backup, on a control plane or on a new host.
     Restore(cli::backup::RestoreFlags),
-    /// Brings this host to another release.
+    /// Upgrade this host to a new release.
     #[command(subcommand)]
     Upgrade(cli::upgrade::Command),
-    /// This host's certificates.
+    /// Inspect and renew this host's certificates.
     #[command(subcommand)]
     Certs(cli::certs::Command),
-    /// A whole cluster on this machine, in network namespaces made for it.
+    /// Run a development cluster in network namespaces on this machine.
     #[command(subcommand)]
     Dev(cli::dev::Command),
-    /// Prints shell completion code.
+    /// Print shell completion code.
     Completion {
-        /// The shell.
+        /// Shell to generate code for.
         shell: clap_complete::Shell,
     },
 }
@@ -63,7 +63,12 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Reset(flags) => cli::reset::run(flags),
         Command::Reconfigure(flags) => cli::reconfigure::run(flags),
         Command::Monitor => cli::block_on(async {
-            kubeadm::monitor::run(&cli::HostFlags::default().host()?, &daemon::SystemClock, &cli::say).await;
+            kubeadm::commands::monitor::run(
+                &cli::HostFlags::default().host()?,
+                &daemon::SystemClock,
+                &cli::say,
+            )
+            .await;
             Ok(())
         }),
         Command::Completion { shell } => {
@@ -83,7 +88,8 @@ fn run(cli: Cli) -> anyhow::Result<()> {
 
 #[expect(clippy::print_stderr, reason = "the edge prints the error once")]
 fn main() -> ExitCode {
-    match run(Cli::parse()) {
+    let matches = cli::examples::add(Cli::command(), "kubeadm").get_matches();
+    match run(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");

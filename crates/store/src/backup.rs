@@ -181,7 +181,7 @@ pub fn restore(
             progress(done, total);
         }
     }
-    let meta = kept.ok_or_else(|| StoreError::corrupt(backup, "it does not say where it stands"))?;
+    let meta = kept.ok_or_else(|| StoreError::corrupt(backup, "it has no revision record"))?;
     // The time of day keeps a second restore of the same backup ahead of the first.
     let now = u64::try_from(SystemClock.now().as_millisecond()).unwrap_or(0);
     let newest = (meta.revision.max(revision) + AHEAD).max(now);
@@ -197,7 +197,7 @@ pub fn restore(
 fn unwrap(backup: &Path, snapshot: &Path) -> Result<(), StoreError> {
     use std::io::Read as _;
     let failed = |source| StoreError::io("read", backup, source);
-    let damaged = || StoreError::corrupt(backup, "it is no whole backup");
+    let damaged = || StoreError::corrupt(backup, "it is not a complete backup");
     let mut file = std::fs::File::open(backup).map_err(failed)?;
     let length = file.metadata().map_err(failed)?.len();
     let mut magic = [0; MAGIC.len()];
@@ -233,7 +233,7 @@ fn unwrap(backup: &Path, snapshot: &Path) -> Result<(), StoreError> {
 fn open(disk: &Arc<dyn Disk>, snapshot: &Path) -> Result<CheckedReader, StoreError> {
     let mut reader = CheckedReader::open(disk, snapshot)?;
     if reader.take(MAGIC.len())? != MAGIC {
-        return Err(StoreError::corrupt(snapshot, "it is no snapshot"));
+        return Err(StoreError::corrupt(snapshot, "it is not a snapshot"));
     }
     Ok(reader)
 }

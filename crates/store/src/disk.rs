@@ -177,7 +177,7 @@ impl CheckedReader {
     pub(crate) fn open(disk: &Arc<dyn Disk>, path: &Path) -> std::result::Result<Self, StoreError> {
         let failed = |source| StoreError::io("read", path, source);
         let file = disk.open(path).map_err(failed)?;
-        let damaged = || StoreError::corrupt(path, "it is cut short or damaged");
+        let damaged = || StoreError::corrupt(path, "it is truncated or damaged");
         let end = file.length().map_err(failed)?.checked_sub(4).ok_or_else(damaged)?;
         let path = path.to_owned();
         let mut reader = Self { file, path, buffer: Vec::new(), at: 0, position: 0, end };
@@ -216,7 +216,7 @@ impl CheckedReader {
         let mut taken = Vec::with_capacity(length.min(CHUNK));
         while taken.len() < length {
             if !self.fill()? {
-                return Err(StoreError::corrupt(&self.path, "it ends too early"));
+                return Err(StoreError::corrupt(&self.path, "it is truncated"));
             }
             let more = (length - taken.len()).min(self.buffer.len() - self.at);
             taken.extend_from_slice(&self.buffer[self.at..self.at + more]);

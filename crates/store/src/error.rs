@@ -35,10 +35,10 @@ pub enum StoreError {
     #[error("the store is not available: {0}")]
     Unavailable(String),
     /// The change was submitted but its fate is unknown; it may have happened, or happen later.
-    #[error("the outcome of the change is unknown")]
+    #[error("the outcome of the write is unknown")]
     OutcomeUnknown,
     /// The request is larger than is accepted.
-    #[error("the request has {size} bytes, more than the {limit} that are accepted")]
+    #[error("the request has {size} bytes; the limit is {limit}")]
     TooLarge {
         /// Its size in bytes.
         size: usize,

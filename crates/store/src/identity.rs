@@ -56,7 +56,7 @@ impl Identity {
         let mut text = vec![0; usize::try_from(file.length().map_err(failed)?).unwrap_or(usize::MAX)];
         file.read_exact_at(&mut text, 0).map_err(failed)?;
         let identity = std::str::from_utf8(&text).ok().and_then(Self::from_text);
-        identity.map(Some).ok_or_else(|| StoreError::corrupt(&path, "a line is not understood"))
+        identity.map(Some).ok_or_else(|| StoreError::corrupt(&path, "invalid line"))
     }
 
     fn to_text(&self) -> String {

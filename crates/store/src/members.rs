@@ -116,7 +116,7 @@ impl Members {
                     return Err("there is no such member");
                 }
                 if after.voters().next().is_none() {
-                    return Err("the last member that votes cannot be removed");
+                    return Err("the last voting member cannot be removed");
                 }
                 after.gone.push(*id);
                 let forgotten = after.gone.len().saturating_sub(MOST_GONE);

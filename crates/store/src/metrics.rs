@@ -52,33 +52,41 @@ impl Metrics {
         registry.register("proposals", "Changes submitted", self.proposals.clone());
         registry.register(
             "proposals_failed",
-            "Changes whose outcome is unknown or that were refused",
+            "Proposals that failed or whose outcome is unknown",
             self.proposals_failed.clone(),
         );
         registry.register("batches", "Raft entries proposed", self.batches.clone());
-        registry.register("leader_changes", "Changes of the leader seen", self.leader_changes.clone());
+        registry.register(
+            "leader_changes",
+            "Leader changes seen by this member",
+            self.leader_changes.clone(),
+        );
         registry.register(
             "commit_duration_seconds",
-            "From the arrival of a change to its answer",
+            "Latency of a proposal, from arrival to response",
             self.commit_seconds.clone(),
         );
         registry.register(
             "log_flush_duration_seconds",
-            "One write and sync of the raft log",
+            "Latency of one write and fdatasync of the Raft write-ahead log",
             self.flush_seconds.clone(),
         );
         registry.register(
             "checkpoint_duration_seconds",
-            "Making the state machine durable",
+            "Duration of a checkpoint of the state machine",
             self.checkpoint_seconds.clone(),
         );
-        registry.register("is_leader", "Whether this member leads", self.is_leader.clone());
-        registry.register("committed_index", "The last raft entry committed", self.committed.clone());
-        registry.register("applied_index", "The last raft entry applied", self.applied.clone());
-        registry.register("size_bytes", "The state on disk", self.size.clone());
+        registry.register("is_leader", "Whether this member is the leader", self.is_leader.clone());
+        registry.register(
+            "committed_index",
+            "Index of the last committed Raft entry",
+            self.committed.clone(),
+        );
+        registry.register("applied_index", "Index of the last applied Raft entry", self.applied.clone());
+        registry.register("size_bytes", "Size of the state on disk", self.size.clone());
         registry.register(
             "member_lag",
-            "Raft entries that a member lacks, told by the leader",
+            "Replication lag of a member in Raft entries, reported by the leader",
             self.lag.clone(),
         );
     }

@@ -6,7 +6,7 @@ use clap::Args;
 use daemon::{Clock as _, SystemClock};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
-use kubeadm::backup::{self, Moment, Passphrase, RestoreOptions};
+use kubeadm::commands::backup::{self, Moment, Passphrase, RestoreOptions};
 
 use super::{HostFlags, NodeFlags, block_on, say};
 
@@ -14,22 +14,22 @@ use super::{HostFlags, NodeFlags, block_on, say};
 pub(crate) struct Flags {
     #[command(flatten)]
     host: HostFlags,
-    /// The file to write; one that is named by the time, in --dir, if not given.
+    /// Output file. Defaults to a timestamped name in --dir.
     file: Option<PathBuf>,
-    /// Where backups are kept.
+    /// Backup directory.
     #[arg(long, default_value = "/var/lib/corten/backups", value_name = "DIR", conflicts_with = "file")]
     dir: PathBuf,
-    /// Keep only so many of the newest backups in that folder.
+    /// Number of backups to keep in --dir; older ones are deleted.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "file")]
     keep: Option<u32>,
-    /// Take backups regularly from now on, by systemd's clock: daily, hourly, "Mon 03:00", ...
+    /// Install a systemd timer with this calendar expression, such as daily or "Mon 03:00".
     #[arg(long, value_name = "WHEN", requires = "keep")]
     schedule: Option<String>,
     /// Encrypt the backup with the passphrase in this file, and include the PKI and the settings that
     /// rebuild a lost control plane.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// How to reach an API server as an administrator.
+    /// Administrator's kubeconfig file.
     #[arg(long, env = "KUBECONFIG", default_value = "/etc/kubernetes/admin.conf", value_name = "FILE")]
     kubeconfig: PathBuf,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Flags {
 pub(crate) struct RestoreFlags {
     #[command(flatten)]
     host: HostFlags,
-    /// The backup.
+    /// Backup file.
     file: PathBuf,
     /// Restore the state as of this revision (the resource version of objects) of the backup's history.
     #[arg(long, value_name = "REVISION", conflicts_with = "time")]

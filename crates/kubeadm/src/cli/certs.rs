@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use daemon::{Clock as _, SystemClock};
-use kubeadm::{certs, token};
+use kubeadm::cluster::bootstrap_token;
+use kubeadm::commands::certs;
 
 use super::{HostFlags, block_on, say};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Shows until when this host's certificates are good.
+    /// Show when this host's certificates expire.
     CheckExpiration(HostFlags),
-    /// Makes new certificates in place of old ones.
+    /// Renew certificates.
     Renew(Renew),
 }
 
@@ -20,11 +21,11 @@ pub(crate) enum Command {
 pub(crate) struct Renew {
     #[command(flatten)]
     host: HostFlags,
-    /// Which, as `check-expiration` names them; `all` for all.
+    /// Certificate name from `check-expiration`, or `all`.
     #[arg(value_name = "NAME")]
     name: String,
-    /// Only those that expire within this time, or are not valid yet.
-    #[arg(long, value_parser = token::parse_life, value_name = "DURATION")]
+    /// Renew only certificates that expire within this time, or are not valid yet.
+    #[arg(long, value_parser = bootstrap_token::parse_life, value_name = "DURATION")]
     if_expires_within: Option<Duration>,
 }
 
@@ -36,7 +37,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Renew(flags) => {
             let host = flags.host.host()?;
-            let _lock = kubeadm::installation::lock(&host).ok();
+            let _lock = kubeadm::host::installation::lock(&host).ok();
             block_on(certs::renew(&host, &flags.name, flags.if_expires_within, SystemClock.now(), &say))
         }
     }

@@ -10,13 +10,13 @@ use super::block_on;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Brings the cluster up; what runs already is left alone.
+    /// Create or start the cluster.
     Up(UpFlags),
-    /// Ends the cluster and removes everything of it.
+    /// Stop the cluster and delete its data.
     Down(Flags),
-    /// Lists the cluster's processes.
+    /// List the cluster's processes.
     Status(Flags),
-    /// Imports image archives into every node.
+    /// Import image archives into every node.
     Load {
         /// Uncompressed archives, as from `docker save`, or in the OCI layout; - is standard input.
         #[arg(required = true, value_name = "ARCHIVE")]
@@ -47,25 +47,25 @@ pub(crate) struct UpFlags {
 
 #[derive(Args)]
 pub(crate) struct Flags {
-    /// The cluster's name.
+    /// Cluster name.
     #[arg(long, default_value = "dev", value_parser = cluster_name)]
     name: String,
-    /// Where its files are; /var/lib/corten-dev/NAME where it is not given.
+    /// State directory. Defaults to /var/lib/corten-dev/NAME.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// How many control planes: API servers, each with a member of the store.
+    /// Number of control planes.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
     control_planes: u8,
-    /// How many nodes.
+    /// Number of worker nodes.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=100))]
     nodes: u8,
     /// Port of the API server on the host's loopback.
     #[arg(long, default_value_t = 6443)]
     port: u16,
-    /// Where the CNI plugins are.
+    /// Directory of the CNI plugins.
     #[arg(long, default_value = "/usr/lib/cni", value_name = "DIR")]
     cni_bin_dir: PathBuf,
-    /// Archives of images that every node loads at its start.
+    /// Directory of image archives that every kubelet imports at startup.
     #[arg(long, value_name = "DIR")]
     image_archives: Option<PathBuf>,
 }

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use clap::Args;
 use daemon::SystemClock;
-use kubeadm::certificate::Digest;
+use kubeadm::cluster::bootstrap_token::Token;
+use kubeadm::commands::init::CertificateKey;
+use kubeadm::commands::join::{self, Options};
 use kubeadm::host;
-use kubeadm::init::CertificateKey;
-use kubeadm::join::{self, Options};
-use kubeadm::token::Token;
+use kubeadm::pki::certificate::Digest;
 
 use super::{HostFlags, NodeFlags, block_on, say};
 
@@ -18,25 +18,25 @@ pub(crate) struct Flags {
     host: HostFlags,
     #[command(flatten)]
     node: NodeFlags,
-    /// The cluster's API server.
+    /// Address of an API server.
     #[arg(value_name = "HOST:PORT", value_parser = join::endpoint)]
     endpoint: String,
-    /// A bootstrap token of the cluster.
+    /// Bootstrap token.
     #[arg(long, value_name = "TOKEN")]
     token: Token,
-    /// Digest of the cluster's authority, as `kubeadm init` printed it; one of several, while it changes.
+    /// SHA-256 hash of the cluster CA's public key, from the join command. Repeatable.
     #[arg(long, value_name = "sha256:DIGEST", required = true)]
     discovery_token_ca_cert_hash: Vec<Digest>,
-    /// Address at which the cluster reaches this host; by default that from which it reaches the API server.
+    /// IP address of this node. Defaults to the source address towards the API server.
     #[arg(long, value_name = "ADDRESS")]
     node_ip: Option<IpAddr>,
-    /// Make this host a control plane too, with a member of the store.
+    /// Join as a control plane, with a new store member.
     #[arg(long, requires = "certificate_key")]
     control_plane: bool,
-    /// What encrypts the keys that control planes share; printed with the command to join.
+    /// Key that decrypts the uploaded control plane certificates, from the join command.
     #[arg(long, value_name = "KEY", requires = "control_plane")]
     certificate_key: Option<CertificateKey>,
-    /// Keep pods away from this control plane.
+    /// Taint this node with node-role.kubernetes.io/control-plane:NoSchedule.
     #[arg(long, requires = "control_plane")]
     taint_control_plane: bool,
 }

@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod dev;
+pub(crate) mod examples;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod members;
@@ -18,7 +19,7 @@ use anyhow::Context as _;
 use clap::Args;
 use kubeadm::host::Host;
 
-/// What every command about this host has.
+/// Flags that locate this host's installation.
 #[derive(Args, Default)]
 pub(crate) struct HostFlags {
     /// Directory of the cluster's keys and certificates [default: as given to init or join, else /etc/kubernetes/pki]
@@ -32,7 +33,7 @@ pub(crate) struct HostFlags {
 impl HostFlags {
     pub(crate) fn host(&self) -> anyhow::Result<Host> {
         let installed =
-            kubeadm::installation::installed_host(Host::new(None, "/run/containerd/containerd.sock")?);
+            kubeadm::host::installation::installed_host(Host::new(None, "/run/containerd/containerd.sock")?);
         let pki = self.cert_dir.as_ref().map_or(Ok(installed.pki), std::path::absolute)?;
         anyhow::ensure!(
             !pki.to_string_lossy().contains(char::is_control),
@@ -49,16 +50,17 @@ pub(crate) fn subject_alternative_name(text: &str) -> Result<String, &'static st
     is_valid.then(|| text.to_owned()).ok_or("expected a DNS name or an IP address, without scheme or port")
 }
 
-/// What `init` and `join` have.
+/// Flags shared by `init` and `join`.
 #[derive(Args)]
 pub(crate) struct NodeFlags {
-    /// The node's name; by default this machine's.
+    /// Node name. Defaults to the hostname.
     #[arg(long, value_name = "NAME")]
     pub(crate) node_name: Option<String>,
-    /// Archives of images (docker save, OCI) that the node loads when it starts.
+    /// Directory of image archives (docker save, OCI) that the kubelet imports at startup, for air-gapped
+    /// nodes.
     #[arg(long, value_name = "DIR")]
     image_archives: Option<PathBuf>,
-    /// Preflight checks that only warn; `all` for all.
+    /// Preflight checks whose errors become warnings, or `all`.
     #[arg(long, value_delimiter = ',', value_name = "CHECK")]
     pub(crate) ignore_preflight_errors: Vec<String>,
 }

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use daemon::SystemClock;
-use kubeadm::features::Feature;
-use kubeadm::join;
-use kubeadm::reconfigure::{self, Changes, NodeAddress};
+use kubeadm::cluster::features::Feature;
+use kubeadm::commands::join;
+use kubeadm::commands::reconfigure::{self, Changes, NodeAddress};
 
 use super::{HostFlags, block_on, say, subject_alternative_name};
 
@@ -20,10 +20,10 @@ pub(crate) struct Flags {
     /// DNS names and IP addresses to add to the API server's certificate.
     #[arg(long, value_delimiter = ',', value_name = "NAME", value_parser = subject_alternative_name)]
     apiserver_cert_extra_sans: Vec<String>,
-    /// Features to switch on.
+    /// Built-in features to enable.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
     enable: Vec<Feature>,
-    /// Features to switch off.
+    /// Built-in features to disable.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", hide_possible_values = true)]
     disable: Vec<Feature>,
 }

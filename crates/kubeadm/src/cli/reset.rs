@@ -4,7 +4,7 @@ use std::io::BufRead as _;
 
 use anyhow::bail;
 use clap::Args;
-use kubeadm::{members, reset};
+use kubeadm::commands::{members, reset};
 
 use super::{HostFlags, block_on, say};
 
@@ -12,14 +12,14 @@ use super::{HostFlags, block_on, say};
 pub(crate) struct Flags {
     #[command(flatten)]
     host: HostFlags,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     force: bool,
 }
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
     if !nix::unistd::Uid::effective().is_root() {
-        bail!("kubeadm reset needs to be root");
+        bail!("kubeadm reset must run as root");
     }
     if !flags.force {
         println!(
@@ -34,13 +34,13 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         }
     }
     let host = flags.host.host()?;
-    let name = kubeadm::node::installed_name(&host).unwrap_or_else(|_| "NAME".to_owned());
+    let name = kubeadm::host::node::installed_name(&host).unwrap_or_else(|_| "NAME".to_owned());
     match block_on(members::leave(&host)) {
         Ok(true) => say("[reset] This host's member was removed from the store"),
         Ok(false) => {}
         Err(error) => {
             say(&format!("[reset] WARNING: this host's member of the store was not removed: {error:#}"));
-            say("[reset] If the cluster lives on elsewhere: kubeadm members remove NAME");
+            say("[reset] If the cluster has other control planes, run there: kubeadm members remove NAME");
         }
     }
     let troubles = reset::reset(&host, &say);
@@ -54,6 +54,6 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         println!("  {description}: {}", path.display());
     }
     println!("  images in containerd, and kubeconfig files in home directories");
-    println!("\nIf the cluster lives on elsewhere: kubectl delete node {name}");
+    println!("\nIf the cluster has other hosts: kubectl delete node {name}");
     Ok(())
 }

@@ -2,15 +2,15 @@
 
 use clap::Subcommand;
 use daemon::SystemClock;
-use kubeadm::upgrade;
+use kubeadm::commands::upgrade;
 
 use super::{HostFlags, block_on, say};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Checks whether this host can get the release of this program, and says what would change.
+    /// Check that this host can be upgraded, and show what would change.
     Plan(HostFlags),
-    /// Brings this host to the release of this program: control planes first, one host after the other.
+    /// Upgrade this host to this kubeadm's version. Upgrade control planes first, one at a time.
     #[command(visible_alias = "node")]
     Apply(HostFlags),
 }
@@ -19,11 +19,11 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Plan(flags) => {
             block_on(upgrade::plan(&flags.host()?, &say))?;
-            println!("\nTo do it: kubeadm upgrade apply");
+            println!("\nTo upgrade, run: kubeadm upgrade apply");
         }
         Command::Apply(flags) => {
             block_on(async { upgrade::plan(&flags.host()?, &say).await?.apply(&SystemClock, &say).await })?;
-            println!("\nThis host was upgraded. Go on with the next: control planes first, then nodes.");
+            println!("\nThis host was upgraded. Continue with the next: control planes first, then workers.");
         }
     }
     Ok(())

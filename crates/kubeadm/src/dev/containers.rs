@@ -20,8 +20,9 @@ pub fn load(layout: &Layout, archive: &Path, say: &dyn Fn(&str)) -> anyhow::Resu
     let nodes = node_directories(&layout.state);
     ensure!(!nodes.is_empty(), "no cluster in {}; start one with `kubeadm dev up`", layout.state.display());
     if archive == Path::new("-") {
-        let mut copy = tempfile::NamedTempFile::new_in(&layout.state).context("create a temporary file")?;
-        std::io::copy(&mut std::io::stdin(), &mut copy).context("read standard input")?;
+        let mut copy =
+            tempfile::NamedTempFile::new_in(&layout.state).context("cannot create a temporary file")?;
+        std::io::copy(&mut std::io::stdin(), &mut copy).context("cannot read standard input")?;
         return load(layout, copy.path(), say);
     }
     ensure!(
@@ -37,7 +38,7 @@ pub fn load(layout: &Layout, archive: &Path, say: &dyn Fn(&str)) -> anyhow::Resu
             .arg(node.join("containerd.sock"))
             .arg(archive)
             .output()
-            .context("run kubelet")?;
+            .context("cannot run kubelet")?;
         let why = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "import into {name}: {}", why.trim().trim_start_matches("Error: "));
         for image in String::from_utf8_lossy(&output.stdout).lines() {

@@ -23,7 +23,7 @@ pub(super) fn write_pod_resolv_conf(layout: &Layout) -> anyhow::Result<PathBuf> 
     let rest: Vec<&str> = host.lines().filter(|line| !line.starts_with("nameserver")).collect();
     let path = layout.state.join("resolv.conf");
     std::fs::write(&path, format!("nameserver {}\n{}\n", layout.control_address(), rest.join("\n")))
-        .with_context(|| format!("write {}", path.display()))?;
+        .with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
 }
 
@@ -35,7 +35,8 @@ pub(super) fn start(namespace: &str) -> anyhow::Result<()> {
         .filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok());
     for server in servers.filter(IpAddr::is_loopback).map(|address| SocketAddr::new(address, 53)) {
         let bind = move || Ok((std::net::UdpSocket::bind(server)?, std::net::TcpListener::bind(server)?));
-        let (udp, tcp) = network::inside(namespace, bind).with_context(|| format!("listen on {server}"))?;
+        let (udp, tcp) =
+            network::inside(namespace, bind).with_context(|| format!("cannot listen on {server}"))?;
         udp.set_nonblocking(true)?;
         tcp.set_nonblocking(true)?;
         tasks::spawn("dns-udp", relay_udp(Arc::new(UdpSocket::from_std(udp)?), server));

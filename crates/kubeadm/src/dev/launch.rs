@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::Addons;
 use super::{Layout, sibling};
-use crate::daemons::{Daemon, Node};
+use crate::cluster::daemons::{Daemon, Node};
 
 /// Plugins of containerd 1.x and 2.x that are unused, or would write outside the node's directory.
 const DISABLED_PLUGINS: [&str; 5] = [
@@ -79,7 +79,8 @@ pub(super) fn control_loops(layout: &Layout, addons: &Addons) -> anyhow::Result<
 pub(super) fn node(layout: &Layout, node: &Node) -> anyhow::Result<Vec<Launch>> {
     let folder = node.containerd.parent().unwrap_or(Path::new("/"));
     // containerd would create it with mode 0700, which pods in user namespaces cannot enter.
-    fs::create_dir_all(folder.join("containerd")).with_context(|| format!("create {}", folder.display()))?;
+    fs::create_dir_all(folder.join("containerd"))
+        .with_context(|| format!("cannot create {}", folder.display()))?;
     let config = folder.join("containerd.toml");
     let text = format!(
         "version = 2\nroot = {root:?}\nstate = {state:?}\ndisabled_plugins = {DISABLED_PLUGINS:?}\n\
@@ -89,7 +90,7 @@ pub(super) fn node(layout: &Layout, node: &Node) -> anyhow::Result<Vec<Launch>> 
         socket = node.containerd,
         ttrpc = folder.join("containerd-ttrpc.sock"),
     );
-    fs::write(&config, text).with_context(|| format!("write {}", config.display()))?;
+    fs::write(&config, text).with_context(|| format!("cannot write {}", config.display()))?;
     let (prefix, namespace) = (format!("{}-", node.name), layout.namespace(&node.name));
     let mut launches = vec![Launch {
         name: format!("{prefix}containerd"),

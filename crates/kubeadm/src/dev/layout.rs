@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use crate::daemons::{ControlPlane, Node};
+use crate::cluster::daemons::{ControlPlane, Node};
 
 /// One development cluster.
 #[derive(Clone, Debug)]

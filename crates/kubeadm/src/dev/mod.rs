@@ -34,10 +34,10 @@ use settings::Addons;
 pub use settings::Options;
 pub use supervisor::supervise;
 
-use crate::addons::{self, DnsServers};
-use crate::init;
-use crate::kubeconfigs::{self, Server};
-use crate::leftovers;
+use crate::cluster::addons::{self, DnsServers};
+use crate::commands::init;
+use crate::host::cleanup;
+use crate::pki::kubeconfigs::{self, Server};
 use crate::pki::{Folder, Subject};
 
 /// How long the control plane may take to be ready.
@@ -64,7 +64,7 @@ pub async fn up_with(
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
     check_host(layout)?;
-    fs::create_dir_all(&layout.state).with_context(|| format!("create {}", layout.state.display()))?;
+    fs::create_dir_all(&layout.state).with_context(|| format!("cannot create {}", layout.state.display()))?;
     let _lock = lock(layout)?;
     let mut enabled = Addons::open(layout, options)?;
     say("keys and certificates");
@@ -136,13 +136,13 @@ pub fn down(layout: &Layout, say: &dyn Fn(&str)) -> anyhow::Result<()> {
     let mut processes = Processes::open(&layout.state)?;
     processes.end_all(layout)?;
     say("mounts and cgroups");
-    leftovers::unmount_below(&layout.state)?;
-    leftovers::remove_cgroups(&layout.cgroup_root());
+    cleanup::unmount_below(&layout.state)?;
+    cleanup::remove_cgroups(&layout.cgroup_root());
     say("network namespaces");
     uplink::disconnect(layout)?;
     network::remove(layout)?;
     say("files");
-    fs::remove_dir_all(&layout.state).with_context(|| format!("remove {}", layout.state.display()))
+    fs::remove_dir_all(&layout.state).with_context(|| format!("cannot remove {}", layout.state.display()))
 }
 
 /// Describes what runs, a line for each process.
@@ -167,12 +167,12 @@ pub fn processes(layout: &Layout) -> anyhow::Result<BTreeMap<String, u32>> {
 /// Waits for any other `up` or `down` of the cluster, and holds them off until dropped.
 fn lock(layout: &Layout) -> anyhow::Result<fs::File> {
     let locked = fs::File::open(&layout.state).and_then(|directory| directory.lock().map(|()| directory));
-    locked.with_context(|| format!("lock {}", layout.state.display()))
+    locked.with_context(|| format!("cannot lock {}", layout.state.display()))
 }
 
 fn check_host(layout: &Layout) -> anyhow::Result<()> {
     if !nix::unistd::Uid::effective().is_root() {
-        bail!("kubeadm dev needs to be root: it makes network namespaces and containers");
+        bail!("kubeadm dev must run as root: it creates network namespaces and containers");
     }
     for program in ["ip", "nft", "containerd", "runc", "nsenter"] {
         let found = std::env::var_os("PATH")
@@ -208,7 +208,7 @@ fn make_credentials(layout: &Layout, clock: &dyn Clock) -> anyhow::Result<()> {
     pki.ensure_store_client(&authority, now)?;
     pki.ensure_front_proxy(now)?;
     pki.ensure_service_account_keys()?;
-    fs::create_dir_all(layout.kubeconfigs()).context("create the folder of kubeconfigs")?;
+    fs::create_dir_all(layout.kubeconfigs()).context("cannot create the folder of kubeconfigs")?;
     let inside = Server { cluster: &layout.name, url: &server, others: None };
     let users = [
         ("controller-manager.conf", "system:kube-controller-manager"),
@@ -226,8 +226,8 @@ fn make_credentials(layout: &Layout, clock: &dyn Clock) -> anyhow::Result<()> {
     kubeconfigs::ensure(&layout.admin_kubeconfig(), outside, &authority, &admin, now)?;
     for node in layout.nodes() {
         let folder = Folder::new(&node.pki);
-        fs::create_dir_all(&node.pki).with_context(|| format!("create {}", node.pki.display()))?;
-        fs::write(folder.path("ca.crt"), authority.pem()).context("write the node's ca.crt")?;
+        fs::create_dir_all(&node.pki).with_context(|| format!("cannot create {}", node.pki.display()))?;
+        fs::write(folder.path("ca.crt"), authority.pem()).context("cannot write the node's ca.crt")?;
         let hosts = vec![node.name.clone(), node.address.to_string()];
         folder.ensure(
             "kubelet",
@@ -253,7 +253,7 @@ async fn wait_for_server(layout: &Layout, processes: &Processes) -> anyhow::Resu
         // A list needs a quorum; discovery does not.
         while client.list::<Node>(&ListOptions::default()).await.is_err() {
             if !processes.is_running("kube-apiserver") {
-                bail!("kube-apiserver ended; its log is {}", layout.log("kube-apiserver").display());
+                bail!("kube-apiserver exited; its log is {}", layout.log("kube-apiserver").display());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -283,7 +283,7 @@ async fn wait_for_nodes(layout: &Layout, client: &Client, processes: &Processes)
                 return Ok(());
             }
             if let Some(ended) = processes.ended() {
-                bail!("{ended} ended; its log is {}", layout.log(&ended).display());
+                bail!("{ended} exited; its log is {}", layout.log(&ended).display());
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -300,10 +300,10 @@ async fn wait_for_nodes(layout: &Layout, client: &Client, processes: &Processes)
 
 /// The program that belongs to this build: beside this one.
 fn sibling(name: &str) -> anyhow::Result<std::path::PathBuf> {
-    let own = std::env::current_exe().context("find this program's own path")?;
+    let own = std::env::current_exe().context("cannot find this program's own path")?;
     let path = own.parent().unwrap_or(Path::new("")).join(name);
     if !path.exists() {
-        bail!("{} is not there; build it with `cargo build --release`", path.display());
+        bail!("{} does not exist; build it with `cargo build --release`", path.display());
     }
     Ok(path)
 }

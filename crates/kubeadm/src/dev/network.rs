@@ -32,8 +32,9 @@ pub(super) fn make(layout: &Layout) -> anyhow::Result<()> {
         }
     }
     if !Path::new(BRIDGE_FILTERING).exists() {
-        run("modprobe", &["br_netfilter"])
-            .context("load br_netfilter, which Services need; install kmod and this kernel's modules")?;
+        run("modprobe", &["br_netfilter"]).context(
+            "cannot load br_netfilter, which Services need; install kmod and this kernel's modules",
+        )?;
     }
     // The bridge stands for a switch: the control plane's kube-proxy must not rewrite what crosses it.
     inside(&fabric, || std::fs::write(BRIDGE_FILTERING, "0"))
@@ -108,7 +109,8 @@ pub(super) fn ip(arguments: &[&str]) -> anyhow::Result<()> {
 
 /// Runs a program and returns its output.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let output = Command::new(program).args(arguments).output().with_context(|| format!("run {program}"))?;
+    let output =
+        Command::new(program).args(arguments).output().with_context(|| format!("cannot run {program}"))?;
     if !output.status.success() {
         bail!("{program} {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
     }

@@ -79,7 +79,7 @@ pub(super) struct Processes {
 impl Processes {
     /// Reads which they are, once none is about to end: what is started instead needs its files and ports.
     pub(super) fn open(state: &Path) -> anyhow::Result<Self> {
-        fs::create_dir_all(state).with_context(|| format!("create {}", state.display()))?;
+        fs::create_dir_all(state).with_context(|| format!("cannot create {}", state.display()))?;
         Self::open_file(state.join(DAEMONS_FILE))
     }
 
@@ -123,13 +123,13 @@ impl Processes {
             return Ok(());
         }
         let logs = self.file.with_file_name("logs");
-        fs::create_dir_all(&logs).context("create the folder of logs")?;
+        fs::create_dir_all(&logs).context("cannot create the folder of logs")?;
         let path = logs.join(format!("{name}.log"));
         let log = File::options()
             .create(true)
             .append(true)
             .open(&path)
-            .with_context(|| format!("open {}", path.display()))?;
+            .with_context(|| format!("cannot open {}", path.display()))?;
         let enter = launch
             .namespace
             .iter()
@@ -145,15 +145,21 @@ impl Processes {
         command.process_group(0);
         if let Some(address) = launch.listen {
             let socket = TcpListener::bind(address).with_context(|| {
-                format!("listen on {address} for clients on this host; choose another port with --port")
+                format!(
+                    "cannot listen on {address} for clients on this host; choose another port with --port"
+                )
             })?;
             let mapping = FdMapping { parent_fd: socket.into(), child_fd: 3 };
-            command.env("LISTEN_FDS", "1").fd_mappings(vec![mapping]).context("hand a socket over")?;
+            command
+                .env("LISTEN_FDS", "1")
+                .fd_mappings(vec![mapping])
+                .context("cannot pass the listening socket")?;
         }
-        let child = spawn(command, launch.hostname.clone()).with_context(|| format!("start {name}"))?;
+        let child =
+            spawn(command, launch.hostname.clone()).with_context(|| format!("cannot start {name}"))?;
         let pid = i32::try_from(child.id()).context("process id")?;
         let recorded = Recorded::of(pid)
-            .with_context(|| format!("{name} ended at once; its log is {}", path.display()))?;
+            .with_context(|| format!("{name} exited immediately; its log is {}", path.display()))?;
         self.known.insert(name.clone(), recorded);
         self.save()
     }

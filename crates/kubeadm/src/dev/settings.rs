@@ -66,5 +66,5 @@ pub(super) fn write(file: &Path, value: &impl Serialize) -> anyhow::Result<()> {
     let temporary = file.with_extension("tmp");
     fs::write(&temporary, serde_json::to_vec(value)?)
         .and_then(|()| fs::rename(&temporary, file))
-        .with_context(|| format!("write {}", file.display()))
+        .with_context(|| format!("cannot write {}", file.display()))
 }

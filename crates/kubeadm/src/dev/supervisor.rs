@@ -58,7 +58,7 @@ pub(super) fn stop(state: &Path) -> anyhow::Result<()> {
 /// # Errors
 /// The cluster's state cannot be read.
 pub async fn supervise(state: &Path, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let shutdown = Shutdown::on_signals().context("install signal handlers")?;
+    let shutdown = Shutdown::on_signals().context("cannot install signal handlers")?;
     let config: Config = settings::read(&state.join(CONFIG_FILE))?;
     let namespaces: BTreeSet<&str> =
         config.daemons.values().filter_map(|one| one.namespace.as_deref()).collect();

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::network::{self, BRIDGE, ip, run};
 use super::{Layout, settings};
-use crate::leftovers::remove_empty_filter_tables;
+use crate::host::cleanup::remove_empty_filter_tables;
 
 /// The name of the host's end of the link, and of the nftables table.
 const LINK: &str = "corten-dev";
@@ -34,7 +34,7 @@ pub(super) fn connect(layout: &Layout) -> anyhow::Result<()> {
         "this host already uses the nodes' subnet {SUBNET}; keep the cluster isolated"
     );
     let undo = layout.state.join(UNDO_FILE);
-    let is_off = fs::read_to_string(IP_FORWARD).context("read net.ipv4.ip_forward")?.trim() == "0";
+    let is_off = fs::read_to_string(IP_FORWARD).context("cannot read net.ipv4.ip_forward")?.trim() == "0";
     settings::write(&undo, &(is_off || settings::read(&undo)?))?;
     if link(LINK).is_none() {
         ip(&["link", "add", LINK, "type", "veth", "peer", "name", "host", "netns", &fabric])?;
@@ -46,7 +46,7 @@ pub(super) fn connect(layout: &Layout) -> anyhow::Result<()> {
     run("nft", &[&rules(layout)])?;
     set_forward_rules(true)?;
     if is_off {
-        fs::write(IP_FORWARD, "1").context("set net.ipv4.ip_forward")?;
+        fs::write(IP_FORWARD, "1").context("cannot set net.ipv4.ip_forward")?;
     }
     for namespace in network::namespaces_of(layout) {
         if namespace != fabric {
@@ -82,7 +82,7 @@ pub(super) fn disconnect(layout: &Layout) -> anyhow::Result<()> {
             ip(&["-n", &namespace, "route", "add", "default", "via", &layout.control_address().to_string()])?;
         }
     }
-    fs::remove_file(&undo).with_context(|| format!("remove {}", undo.display()))
+    fs::remove_file(&undo).with_context(|| format!("cannot remove {}", undo.display()))
 }
 
 /// Masquerades the nodes, keeps cluster addresses in, and keeps other hosts out.

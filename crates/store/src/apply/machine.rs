@@ -193,7 +193,7 @@ impl Machine {
                         saved.push(Saved::Put(prefixed(LEASE, id), seconds.to_be_bytes().into()));
                         Ok(Outcome::Done)
                     } else {
-                        Err(StoreError::Invalid("the lease id is taken"))
+                        Err(StoreError::Invalid("the lease ID is in use"))
                     }
                 }
                 Command::LeaseExpire { term: then, .. } if then != term => Ok(Outcome::Done),
@@ -257,7 +257,7 @@ fn load_leases(engine: &Engine, leased: Vec<(u64, Bytes)>, now: Instant) -> Resu
 fn load_members(engine: &Engine) -> Result<Members, StoreError> {
     let Some(record) = engine.get(MEMBERS_KEY)? else { return Ok(Members::default()) };
     Members::decode(record)
-        .ok_or_else(|| StoreError::corrupt("the state", "the record of the members is unreadable"))
+        .ok_or_else(|| StoreError::corrupt("the state", "the membership record is unreadable"))
 }
 
 fn load_origins(engine: &Engine) -> Result<Origins, StoreError> {

@@ -245,7 +245,7 @@ impl Applier {
             Source::Encoded(data) => {
                 let id = batch_id(&data);
                 let batch = id.zip(decode_batch(Bytes::from(data))).ok_or_else(|| {
-                    let what = format!("entry {index} holds no commands of a known form");
+                    let what = format!("entry {index} has an unknown command format");
                     StoreError::corrupt("the raft log", what)
                 })?;
                 (Step::Commands(batch.0, batch.1), Vec::new())

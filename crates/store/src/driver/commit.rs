@@ -34,11 +34,11 @@ impl Driver {
     /// The members after a change, if it may happen. Raft is told when its turn is over.
     fn committed_change(&mut self, entry: &Entry) -> Source {
         let Some((raft, change, ticket)) = MemberChange::from_entry(entry) else {
-            tracing::error!(index = entry.index, "ignored a change of the members in an unknown form");
+            tracing::error!(index = entry.index, "ignored a membership change in an unknown format");
             return Source::Encoded(Vec::new());
         };
         let after = self.members.after(&change);
-        tracing::info!(?change, refused = after.as_ref().err(), "the store's members change");
+        tracing::info!(?change, refused = after.as_ref().err(), "store membership changed");
         let result = after.as_ref().map(|_| ()).map_err(|why| *why);
         let source = match after {
             Ok(Some(members)) => {
@@ -59,7 +59,7 @@ impl Driver {
     pub(super) fn change_members(&mut self) {
         for change in std::mem::take(&mut self.conf_changes) {
             if let Err(error) = self.raw.apply_conf_change(&change) {
-                tracing::error!(%error, "raft refused a change of the members");
+                tracing::error!(%error, "raft rejected a membership change");
             }
         }
         if self.is_leader() && self.members.get(self.parts.config.member).is_none() {

@@ -103,7 +103,7 @@ impl Driver {
             return Err(StoreError::NotLeader { leader: self.raw.raft.leader_id });
         }
         if !self.members.voters().any(|member| member.id == to) {
-            return Err(StoreError::Invalid("there is no such member that votes"));
+            return Err(StoreError::Invalid("there is no such voting member"));
         }
         self.raw.transfer_leader(to);
         Ok(())

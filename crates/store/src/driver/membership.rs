@@ -132,7 +132,7 @@ impl Driver {
         let mut message = Message { from: self.parts.config.member, entries, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         if let Err(error) = self.raw.raft.step(message) {
-            tracing::debug!(%error, "raft did not take a change of the members");
+            tracing::debug!(%error, "raft dropped a membership change");
         }
     }
 

@@ -372,7 +372,7 @@ impl Driver {
 
     fn step_raft(&mut self, message: Message) {
         if let Err(error) = self.raw.step(message) {
-            tracing::debug!(%error, "raft did not take a message");
+            tracing::debug!(%error, "raft dropped a message");
         }
     }
 
@@ -456,7 +456,7 @@ impl Driver {
         let hard = hard.unwrap_or_else(|| self.raw.store().hard_state().clone());
         match self.raw.mut_store().append(&mut turn.entries, Some(&hard)) {
             Err(StoreError::DiskFull { path }) => {
-                tracing::error!(path = %path.display(), "the disk is full, waiting for room");
+                tracing::error!(path = %path.display(), "the disk is full, waiting for free space");
                 return Ok(false);
             }
             result => result?,

@@ -230,7 +230,7 @@ impl Driver {
         let mut message = Message { from: self.parts.config.member, entries, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         if let Err(error) = self.raw.raft.step(message) {
-            tracing::debug!(%error, "raft did not take the proposals");
+            tracing::debug!(%error, "raft dropped the proposals");
             self.proposals.take_back(&numbers[repeated..]);
             return;
         }

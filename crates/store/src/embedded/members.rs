@@ -90,7 +90,7 @@ impl Embedded {
     pub async fn lease_grant_as(&self, id: LeaseId, ttl: Duration) -> Result<LeaseStatus, StoreError> {
         let seconds = ttl.as_secs();
         if seconds == 0 {
-            return Err(StoreError::Invalid("a lease lives for a second at least"));
+            return Err(StoreError::Invalid("a lease's TTL must be at least one second"));
         }
         // etcd's ids are signed and positive.
         let id = if id == 0 { ((self.host.random)() >> 1).max(1) } else { id };

@@ -234,7 +234,7 @@ impl Embedded {
                     tracing::error!(
                         thread = name,
                         error = &error as &dyn std::error::Error,
-                        "the store stops"
+                        "the store is stopping"
                     );
                     failure.lock().get_or_insert(error);
                     failed.cancel();

@@ -219,7 +219,7 @@ impl Store for External {
         Box::pin(async move {
             let client = self.check_open()?;
             if ttl.as_secs() == 0 {
-                return Err(StoreError::Invalid("a lease lives for a second at least"));
+                return Err(StoreError::Invalid("a lease's TTL must be at least one second"));
             }
             let request = pb::LeaseGrantRequest { ttl: signed(ttl.as_secs()), id: 0 };
             let answer = LeaseClient::new(client.channel.clone()).lease_grant(request).await;

@@ -107,7 +107,7 @@ impl Log {
             tracing::warn!(
                 file = %segment.path().display(),
                 position = self.position,
-                "cut the raft log behind its last whole frame"
+                "truncated the raft log after its last complete frame"
             );
             segment.clear_from(self.position)?;
         }

@@ -255,7 +255,7 @@ impl Segment {
         let start = place(position);
         self.file
             .set_length(start)
-            .map_err(|source| StoreError::io("cut the log segment", &self.path, source))?;
+            .map_err(|source| StoreError::io("truncate the log segment", &self.path, source))?;
         self.reserved = start;
         self.reserve(position)?;
         self.sync()
@@ -270,7 +270,7 @@ impl Segment {
         let spare = self.path.with_file_name(SPARE);
         self.disk
             .rename(&self.path, &spare)
-            .map_err(|source| StoreError::io("put aside the log segment", &self.path, source))
+            .map_err(|source| StoreError::io("rename the log segment", &self.path, source))
     }
 }
 

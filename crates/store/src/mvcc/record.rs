@@ -84,7 +84,7 @@ impl Change {
     /// Reads a record; key and value share its bytes.
     pub(crate) fn decode(at: Pointer, data: Bytes, file: &Path) -> Result<Self, StoreError> {
         Self::parse(at, data).ok_or_else(|| {
-            StoreError::corrupt(file, format!("the record of revision {} is cut short", at.revision))
+            StoreError::corrupt(file, format!("the record of revision {} is truncated", at.revision))
         })
     }
 

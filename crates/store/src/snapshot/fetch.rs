@@ -55,7 +55,7 @@ impl Fetch {
         now: Instant,
     ) -> Result<Option<Self>, StoreError> {
         let Some(descriptor) = Descriptor::decode(&message.get_snapshot().data) else {
-            tracing::error!(from = message.from, "a snapshot was offered in a form that is not known");
+            tracing::error!(from = message.from, "a snapshot has an unknown format");
             return Ok(None);
         };
         let path = incoming(data_dir, descriptor.id);
@@ -143,7 +143,7 @@ impl Fetch {
         self.file.sync().map_err(|source| StoreError::io("sync", &path, source))?;
         if let Err(error) = CheckedReader::open(&self.disk, &path) {
             // Parts that a crash tore: the sender will offer the snapshot again.
-            tracing::warn!(error = &error as &dyn std::error::Error, "a snapshot did not arrive whole");
+            tracing::warn!(error = &error as &dyn std::error::Error, "a snapshot transfer was incomplete");
             remove(&*self.disk, &self.data_dir, &["incoming-"])?;
             return Ok(None);
         }

@@ -90,7 +90,7 @@ fn remove(disk: &dyn Disk, data_dir: &Path, prefixes: &[&str]) -> Result<(), Sto
 /// state stands, the engine counts as empty, so that a crash in between is noticed.
 pub(crate) fn restore(engine: &Engine, disk: &Arc<dyn Disk>, file: &Path) -> Result<Meta, StoreError> {
     let mut reader = CheckedReader::open(disk, file)?;
-    let damaged = || StoreError::corrupt(file, "it is no snapshot");
+    let damaged = || StoreError::corrupt(file, "it is not a snapshot");
     let magic = reader.take(MAGIC.len())?;
     StoreError::check_version(file, &magic, MAGIC)?;
     if magic != MAGIC {

@@ -57,7 +57,7 @@ impl SnapshotMaker {
                 slot.underway = None;
             }
             Ok(Err(error)) => {
-                tracing::error!(error = &error as &dyn std::error::Error, "cannot make a snapshot");
+                tracing::error!(error = &error as &dyn std::error::Error, "cannot create a snapshot");
                 slot.underway = None;
             }
             Err(mpsc::TryRecvError::Disconnected) => slot.underway = None,

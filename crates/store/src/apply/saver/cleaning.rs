@@ -62,7 +62,7 @@ impl Saver {
         for (seen, item) in engine.scan(&next.engine_key(), &end).enumerate() {
             let (key, value) = item?;
             let at = Pointer::from_engine_key(&key)
-                .ok_or_else(|| StoreError::corrupt(&file, "a record's key is cut short"))?;
+                .ok_or_else(|| StoreError::corrupt(&file, "a record's key is truncated"))?;
             if seen == STEP {
                 self.cleaning = Some(Cleaning::Engine { next: at, to });
                 break;

@@ -87,7 +87,7 @@ impl Saver {
         match begun {
             Ok(Some(fetch)) => self.gathered(fetch.finish_if_whole()),
             Ok(None) => {}
-            Err(error) => warn("cannot keep a snapshot", &error),
+            Err(error) => warn("cannot save a snapshot", &error),
         }
     }
 
@@ -97,7 +97,7 @@ impl Saver {
             // A closed driver does not care.
             Ok(Some(Progress::Done(message))) => drop(self.parts.driver.push(Input::Fetched(message), 0)),
             Ok(None) => {}
-            Err(error) => warn("cannot keep a snapshot", &error),
+            Err(error) => warn("cannot save a snapshot", &error),
         }
     }
 
@@ -120,7 +120,7 @@ impl Saver {
                 let answer = match self.part(snapshot, offset) {
                     Ok(bytes) => Letter::Part { snapshot, offset, bytes },
                     Err(error) => {
-                        tracing::debug!(%error, from, "a member asked for a snapshot that is not here");
+                        tracing::debug!(%error, from, "a member requested an unknown snapshot");
                         // A closed driver does not care.
                         let _ = self.parts.driver.push(Input::SnapshotLost(from), 0);
                         Letter::Gone { snapshot }

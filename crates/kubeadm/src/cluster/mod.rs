@@ -1,0 +1,8 @@
+//! Cluster-wide configuration: daemon flags, features, add-ons, bootstrap tokens and discovery.
+
+pub mod addons;
+pub mod bootstrap_token;
+pub mod configuration;
+pub mod daemons;
+pub mod discovery;
+pub mod features;

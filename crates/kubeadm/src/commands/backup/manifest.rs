@@ -1,0 +1,198 @@
+//! The backup manifest: keys, certificates and the control plane's settings.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::IpAddr;
+
+use anyhow::{Context as _, ensure};
+use api::types::core::v1::ConfigMap;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::cluster::features::{self, AUDIT_POLICY_FILE, ENCRYPTION_FILE, Feature};
+use crate::host::Host;
+use crate::host::files;
+use crate::host::installation::Installation;
+use crate::pki::certificate;
+
+/// The files of the PKI directory from which all others can be issued again.
+const ROOTS: [&str; 6] = ["ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "sa.key", "sa.pub"];
+
+/// Empty for a backup of release 0.1, or one that was taken away from a control plane.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Manifest {
+    /// Files of the PKI directory, by name.
+    pki: BTreeMap<String, String>,
+    /// Only in an encrypted backup.
+    pub(super) control_plane: Option<ControlPlane>,
+}
+
+/// The settings of the host on which the backup was taken.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ControlPlane {
+    pub(super) node_name: String,
+    pub(super) address: IpAddr,
+    pub(super) detects_address: bool,
+    pub(super) port: u16,
+    pub(super) subject_alternative_names: Vec<String>,
+    /// The `kubeadm-config` ConfigMap.
+    pub(super) config: ConfigMap,
+    audit_policy: Option<String>,
+}
+
+impl Manifest {
+    /// For an unencrypted backup: the CA's certificate, and the keys without which its Secrets are lost.
+    pub(super) fn minimal(host: &Host) -> anyhow::Result<Self> {
+        Self::of_files(host, &["ca.crt"])
+    }
+
+    /// For an encrypted backup: all that a new host needs.
+    pub(super) fn complete(installation: &Installation, config: ConfigMap) -> anyhow::Result<Self> {
+        let host = &installation.host;
+        let plane = installation.control_plane.as_ref().context("this host is not a control plane")?;
+        let control_plane = ControlPlane {
+            node_name: installation.node.name.clone(),
+            address: plane.address,
+            detects_address: installation.detects_address,
+            port: plane.port,
+            subject_alternative_names: certificate::read(&read_pki(host, "apiserver.crt")?)?.subject.hosts,
+            config,
+            audit_policy: fs::read_to_string(host.configuration.join(AUDIT_POLICY_FILE)).ok(),
+        };
+        Ok(Self { control_plane: Some(control_plane), ..Self::of_files(host, &ROOTS)? })
+    }
+
+    fn of_files(host: &Host, names: &[&str]) -> anyhow::Result<Self> {
+        let names =
+            names.iter().copied().chain(host.pki.join(ENCRYPTION_FILE).exists().then_some(ENCRYPTION_FILE));
+        let pki =
+            names.map(|name| Ok((name.to_owned(), read_pki(host, name)?))).collect::<anyhow::Result<_>>()?;
+        Ok(Self { pki, control_plane: None })
+    }
+
+    /// Whether the host's CA is the backup's; `None` if either has none.
+    pub(super) fn has_ca_of(&self, host: &Host) -> Option<bool> {
+        let digest = |pem: &str| certificate::Digest::of_pem(pem).ok();
+        Some(digest(self.pki.get("ca.crt")?)? == digest(&read_pki(host, "ca.crt").ok()?)?)
+    }
+
+    /// The features of the cluster.
+    pub(super) fn features(&self) -> features::Features {
+        let mut features = self
+            .control_plane
+            .as_ref()
+            .map(|plane| features::of_config_map(&plane.config))
+            .unwrap_or_default();
+        features.remove(&Feature::SecretsEncryption);
+        features.extend(self.pki.contains_key(ENCRYPTION_FILE).then_some(Feature::SecretsEncryption));
+        features
+    }
+
+    /// Writes the keys and the audit policy to a host that has no cluster.
+    pub(super) fn install(&self, host: &Host) -> anyhow::Result<()> {
+        for name in ROOTS {
+            let content = self.pki.get(name).with_context(|| format!("the backup has no {name}"))?;
+            files::write(&host.pki.join(name), content, if name.ends_with(".key") { 0o600 } else { 0o644 })?;
+        }
+        if let Some(policy) = self.control_plane.as_ref().and_then(|plane| plane.audit_policy.as_ref()) {
+            files::write(&host.configuration.join(AUDIT_POLICY_FILE), policy, 0o600)?;
+        }
+        self.add_encryption_keys(host)
+    }
+
+    /// Lets the host decrypt the backup's Secrets. It keeps its own keys, and goes on writing with them.
+    pub(super) fn add_encryption_keys(&self, host: &Host) -> anyhow::Result<()> {
+        let Some(saved) = self.pki.get(ENCRYPTION_FILE) else { return Ok(()) };
+        let path = host.pki.join(ENCRYPTION_FILE);
+        if !path.exists() {
+            return files::write(&path, saved, 0o600);
+        }
+        let merged = merge_providers(&read_pki(host, ENCRYPTION_FILE)?, saved);
+        files::write(
+            &path,
+            merged.with_context(|| format!("cannot add the backup's keys to {}", path.display()))?,
+            0o600,
+        )
+    }
+}
+
+fn read_pki(host: &Host, name: &str) -> anyhow::Result<String> {
+    let path = host.pki.join(name);
+    fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EncryptionConfiguration {
+    api_version: String,
+    kind: String,
+    resources: Vec<ResourceRule>,
+}
+
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
+struct ResourceRule {
+    resources: Vec<String>,
+    providers: Vec<Value>,
+}
+
+/// Only the first rule that matches a resource counts, so a saved rule that `own` does not have with
+/// the same resources lends its providers to all rules.
+fn merge_providers(own: &str, saved: &str) -> anyhow::Result<String> {
+    let parse =
+        |text| anyhow::Ok(serde_json::from_value::<EncryptionConfiguration>(api::yaml::parse(text)?)?);
+    let (before, saved) = (parse(own)?, parse(saved)?);
+    ensure!(
+        before.api_version == saved.api_version,
+        "the backup's keys have apiVersion {:?}",
+        saved.api_version
+    );
+    let mut merged = before.clone();
+    for saved in saved.resources {
+        let is_known = merged.resources.iter().any(|rule| rule.resources == saved.resources);
+        for rule in merged.resources.iter_mut().filter(|rule| !is_known || rule.resources == saved.resources)
+        {
+            let missing: Vec<_> =
+                saved.providers.iter().filter(|one| !rule.providers.contains(one)).cloned().collect();
+            rule.providers.extend(missing);
+        }
+        merged.resources.extend((!is_known).then_some(saved));
+    }
+    if merged == before { Ok(own.to_owned()) } else { Ok(api::yaml::format(&serde_json::to_value(merged)?)?) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn keys_move_to_another_host_which_keeps_its_own() {
+        let root = tempfile::tempdir().unwrap();
+        let [old, other, bare] = ["old", "other", "bare"].map(|name| fixtures::host(&root.path().join(name)));
+        let [installation, _] = [&old, &other].map(fixtures::control_plane);
+        let providers = |host: &Host| {
+            Feature::SecretsEncryption.ensure_file(host).unwrap();
+            let configuration = api::yaml::parse(&read_pki(host, ENCRYPTION_FILE).unwrap()).unwrap();
+            configuration["resources"][0]["providers"].as_array().unwrap().clone()
+        };
+        let expected = [&providers(&other)[..], &providers(&old)[..1]].concat();
+
+        let minimal = Manifest::minimal(&old).unwrap();
+        assert!(!serde_json::to_string(&minimal).unwrap().contains("PRIVATE KEY"));
+        assert_eq!(
+            [&old, &other, &bare].map(|host| minimal.has_ca_of(host)),
+            [Some(true), Some(false), None]
+        );
+        for _ in 0..2 {
+            minimal.add_encryption_keys(&other).unwrap();
+            assert_eq!(providers(&other), expected);
+        }
+
+        Manifest::complete(&installation, ConfigMap::default()).unwrap().install(&bare).unwrap();
+        for name in ROOTS.into_iter().chain([ENCRYPTION_FILE]) {
+            assert_eq!(read_pki(&bare, name).unwrap(), read_pki(&old, name).unwrap(), "{name}");
+        }
+    }
+}

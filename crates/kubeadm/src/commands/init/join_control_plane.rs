@@ -1,0 +1,90 @@
+//! `kubeadm join --control-plane`: adds a control plane and store member, for high availability.
+
+use anyhow::Context as _;
+use api::types::core::v1::ConfigMap;
+use client::Client;
+use daemon::Clock;
+
+use super::credentials::{self, bare};
+use super::{CertificateKey, Options, Setup, admin, check, start_control_plane, start_node, upload_certs};
+use crate::cluster::configuration::{CONFIG_MAP, Cluster};
+use crate::cluster::features::{self, Feature};
+use crate::host::Host;
+
+/// Makes it.
+///
+/// # Errors
+/// What could not be made, and what to do about it.
+pub async fn join(
+    host: &Host,
+    options: &Options,
+    stranger: &Client,
+    key: &CertificateKey,
+    (clock, say): (&dyn Clock, &dyn Fn(&str)),
+) -> anyhow::Result<()> {
+    join_with(host, options, true, stranger, key, (clock, say)).await
+}
+
+/// Like [`join`]; see [`Setup::pins_address`].
+pub(crate) async fn join_with(
+    host: &Host,
+    options: &Options,
+    pins_address: bool,
+    stranger: &Client,
+    key: &CertificateKey,
+    (clock, say): (&dyn Clock, &dyn Fn(&str)),
+) -> anyhow::Result<()> {
+    check(host, options, say)?;
+    let map = stranger
+        .get::<ConfigMap>("kube-system", CONFIG_MAP)
+        .await
+        .context("cannot read the cluster's features")?;
+    say("[download-certs] Downloading the shared control plane certificates and keys");
+    let encrypts = upload_certs::download(host, stranger, key).await?;
+    credentials::make(host, options, clock.now(), say)?;
+    // The shared file decides: a key generated here could not decrypt what the others wrote.
+    let mut features = features::of_config_map(&map);
+    features.remove(&Feature::SecretsEncryption);
+    features.extend(encrypts.then_some(Feature::SecretsEncryption));
+    let installation = options.installation(host, &Setup { features, pins_address });
+    start_control_plane(&installation, say).await?;
+    start_node(&installation, &admin(host)?, options.taint, say).await
+}
+
+/// The options of a host that joins `cluster` through `endpoint`.
+///
+/// # Errors
+/// The endpoint has no port.
+pub fn options(
+    joining: &crate::commands::join::Options,
+    cluster: Cluster,
+    address: std::net::IpAddr,
+    taint: bool,
+) -> anyhow::Result<Options> {
+    let port = joining.endpoint.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    Ok(Options {
+        address,
+        port: port.context("the endpoint has no port")?,
+        extra_names: joining.endpoint.rsplit_once(':').map(|(name, _)| bare(name)).into_iter().collect(),
+        cluster,
+        node_name: joining.node_name.clone(),
+        token: joining.token.clone(),
+        token_life: std::time::Duration::ZERO,
+        hides_token: true,
+        taint,
+        images: joining.images.clone(),
+        ignored: joining.ignored.clone(),
+        joins: Some(joining.endpoint.clone()),
+    })
+}
+
+/// What to say at the end.
+#[must_use]
+pub fn next_steps(options: &Options) -> String {
+    format!(
+        "\nThis node has joined the cluster and a new control plane instance was created:\n\
+         * Its API server is at https://{}.\n\
+         * A new member was added to the store; it votes once it has caught up: kubeadm members list",
+        options.own_endpoint()
+    )
+}

@@ -1,0 +1,297 @@
+//! `kubeadm init`: makes this host the control plane of a new cluster, and its
+//! first node.
+//!
+//! Phases have upstream's names and order, as far as there is the same to do.
+//! The control plane runs as systemd units beside the pods, not in pods, so it
+//! is not in their way and the host takes pods like any other; with
+//! `--taint-control-plane` it does not.
+
+mod credentials;
+mod join_control_plane;
+mod roles;
+mod upload_certs;
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use api::types::core::v1::{ConfigMap, Node};
+use client::{Client, Patch, Session};
+use daemon::Clock;
+use serde_json::json;
+
+use crate::cluster::addons::{self, DnsServers};
+use crate::cluster::bootstrap_token::{self, Token, TokenSpec};
+use crate::cluster::configuration::{CONFIG_MAP, Cluster};
+use crate::cluster::daemons::Daemon;
+use crate::cluster::features::{self, Feature, Features};
+use crate::commands::token;
+use crate::host::installation::Installation;
+use crate::host::preflight::{self, Role};
+use crate::host::{self, Host};
+use crate::host::{node, systemd};
+
+pub use credentials::make as make_credentials;
+pub(crate) use join_control_plane::join_with as join_control_plane_with;
+pub use join_control_plane::{
+    join as join_control_plane, next_steps as next_steps_after_join, options as options_to_join,
+};
+pub use roles::{ensure as ensure_roles, mark_upgraded, retire_legacy_bindings};
+pub use upload_certs::{CertificateKey, upload as upload_certificates};
+
+const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
+
+/// What to make.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Where this host is reached.
+    pub address: IpAddr,
+    /// The API server's port.
+    pub port: u16,
+    /// Further names and addresses of the API server.
+    pub extra_names: Vec<String>,
+    /// What all members agree on.
+    pub cluster: Cluster,
+    /// This host as a node.
+    pub node_name: String,
+    /// The token with which nodes join.
+    pub token: Token,
+    /// Its life; zero: for ever.
+    pub token_life: Duration,
+    /// Whether the token is kept out of the output.
+    pub hides_token: bool,
+    /// Whether pods stay away from this host.
+    pub taint: bool,
+    /// Archives of images that are loaded at start.
+    pub images: Option<PathBuf>,
+    /// Preflight checks that are only warnings.
+    pub ignored: Vec<String>,
+    /// `HOST:PORT` of an API server whose cluster this control plane joins.
+    pub joins: Option<String>,
+}
+
+/// Choices for a new control plane beside its [`Options`].
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The enabled features.
+    pub features: Features,
+    /// Whether the operator chose the address, which then never changes by itself.
+    pub pins_address: bool,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self { features: features::all_but(&[]), pins_address: true }
+    }
+}
+
+impl Options {
+    /// The control plane's daemons, the API server first, and those of the node, without optional features.
+    #[must_use]
+    pub fn daemons(&self, host: &Host) -> (Vec<Daemon>, Vec<Daemon>) {
+        let all = self.installation(host, &Setup { features: Features::new(), pins_address: true }).daemons();
+        all.into_iter().partition(|daemon| !["kubelet", "kube-proxy"].contains(&daemon.name))
+    }
+
+    /// The installation that these options describe.
+    #[must_use]
+    pub fn installation(&self, host: &Host, setup: &Setup) -> Installation {
+        let mut plane = host.control_plane(&self.node_name, self.address, self.port, &self.cluster);
+        plane.joins = self.joins.clone();
+        Installation {
+            host: host.clone(),
+            node: host.node(&self.node_name, self.address, &self.cluster, self.images.clone()),
+            control_plane: Some(plane),
+            features: setup.features.clone(),
+            detects_address: !setup.pins_address && host::default_route_address() == Some(self.address),
+        }
+    }
+
+    /// `HOST:PORT` of this host's API server.
+    #[must_use]
+    pub fn own_endpoint(&self) -> String {
+        SocketAddr::new(self.address, self.port).to_string()
+    }
+
+    fn role(&self) -> Role {
+        Role {
+            address: self.address,
+            ports: vec![self.port, 10_250],
+            local_ports: vec![10_248, 10_254, 10_256, 10_257, 10_259],
+            serves_dns: true,
+            programs: vec![
+                "kube-apiserver",
+                "kube-scheduler",
+                "kube-controller-manager",
+                "kube-dns",
+                "kubelet",
+                "kubelet-logger",
+                "kube-proxy",
+            ],
+        }
+    }
+}
+
+/// Makes the cluster, and returns what to type next.
+///
+/// # Errors
+/// What could not be made, and what to do about it.
+pub async fn init(
+    host: &Host,
+    options: &Options,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<String> {
+    init_with(host, options, &Setup::default(), clock, say).await
+}
+
+/// Like [`init`], with a choice of features.
+///
+/// # Errors
+/// As [`init`].
+pub async fn init_with(
+    host: &Host,
+    options: &Options,
+    setup: &Setup,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<String> {
+    if let Some(server) = running_cluster(host).await {
+        say("[init] This host is the control plane of a running cluster already; nothing was changed");
+        return Ok(format!(
+            "The API server is at {server}. To add a node:\n\n  kubeadm token create --print-join-command\n\n\
+             To remove everything of the cluster from this host: kubeadm reset"
+        ));
+    }
+    check(host, options, say)?;
+    credentials::make(host, options, clock.now(), say)?;
+    let installation = options.installation(host, setup);
+    start_control_plane(&installation, say).await?;
+    let client = admin(host)?;
+    say("[bootstrap-token] Configuring RBAC for TLS bootstrapping");
+    roles::ensure(&client).await?;
+    say("[addons] Creating the kube-dns Service");
+    let servers = DnsServers::OnControlPlanes { first: options.address };
+    addons::publish_dns(&client, options.cluster.dns_address(), servers).await?;
+    if setup.features.contains(&Feature::LocalStorage) {
+        say(&format!("[addons] Creating the default StorageClass {:?}", addons::STORAGE_CLASS));
+        addons::install_default_storage_class(&client).await?;
+    }
+    start_node(&installation, &client, options.taint, say).await?;
+    let terms = TokenSpec {
+        expires: bootstrap_token::expiry(options.token_life, clock.now())?,
+        usages: vec!["signing".to_owned(), "authentication".to_owned()],
+        groups: vec![bootstrap_token::NODE_GROUP.to_owned()],
+        description: "The default bootstrap token generated by 'kubeadm init'.".to_owned(),
+    };
+    say(&format!("[bootstrap-token] Creating the token {}", options.token.id()));
+    client
+        .create(&bootstrap_token::secret(&options.token, &terms))
+        .await
+        .context("cannot create the bootstrap token")?;
+    // The last phase: whoever finds it knows that the others were done.
+    say(&format!(
+        "[upload-config] Storing the configuration in the ConfigMap {CONFIG_MAP:?} in \"kube-system\""
+    ));
+    let mut map = options.cluster.to_config_map()?;
+    map.data
+        .get_or_insert_default()
+        .insert(features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features));
+    client.create(&map).await.context("cannot store the configuration")?;
+    next_steps(host, options)
+}
+
+/// Checks this host and the options.
+///
+/// # Errors
+/// What is not as it must be.
+pub fn check(host: &Host, options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    say("[preflight] Running pre-flight checks");
+    options.cluster.check(options.address)?;
+    preflight::check(host, &options.role()).with_routes(&options.cluster).judge(&options.ignored, say)
+}
+
+/// A client that may do everything.
+///
+/// # Errors
+/// There is no kubeconfig of an administrator here.
+pub fn admin(host: &Host) -> anyhow::Result<Client> {
+    let session = Session::from_file(&host.kubeconfig("super-admin.conf"))?;
+    Ok(Client::new(&session, "kubeadm")?)
+}
+
+/// URL of this host's API server, if it is the control plane of a cluster already.
+async fn running_cluster(host: &Host) -> Option<String> {
+    let session = Session::from_file(&host.kubeconfig("super-admin.conf")).ok()?;
+    let client = Client::new(&session, "kubeadm").ok()?;
+    let asked = client.get::<ConfigMap>("kube-system", CONFIG_MAP);
+    let map = tokio::time::timeout(Duration::from_secs(30), asked).await.ok()?.ok()?;
+    Cluster::from_config_map(&map).ok().map(|_| session.server)
+}
+
+pub(crate) async fn start_control_plane(
+    installation: &Installation,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    say(&format!("[control-plane] Writing systemd units to {:?}", installation.host.units.display()));
+    installation.warn_about_root(say);
+    installation.write_units()?;
+    for daemon in installation.control_plane.iter().flat_map(|plane| plane.daemons()) {
+        say(&format!("[control-plane] Starting {}", daemon.name));
+        systemd::start(&daemon.unit(), systemd::START_TIMEOUT).await?;
+    }
+    say("[wait-control-plane] The control plane is ready");
+    Ok(())
+}
+
+/// Starts cluster DNS and the node of a control plane host.
+pub(crate) async fn start_node(
+    installation: &Installation,
+    client: &Client,
+    taint: bool,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    say("[addons] Starting kube-dns");
+    systemd::start("kube-dns.service", systemd::START_TIMEOUT).await?;
+    node::start_installed(&installation.node.daemons(), say).await?;
+    let name = &installation.node.name;
+    node::wait_until_ready(client, name, say).await?;
+    mark(client, name, taint, say).await?;
+    mark_upgraded(client, name).await?;
+    let is_excluded = taint || !installation.features.contains(&Feature::ServiceLoadBalancer);
+    addons::exclude_from_load_balancers(client, name, is_excluded).await
+}
+
+/// Says of a node that it is a control plane, and keeps pods away from it if `taint` says so.
+pub(crate) async fn mark(client: &Client, name: &str, taint: bool, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let mut change = json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}});
+    say(&format!("[mark-control-plane] Marking the node {name} as control-plane by its labels"));
+    if taint {
+        say(&format!("[mark-control-plane] Tainting the node {name} with {CONTROL_PLANE_TAINT}:NoSchedule"));
+        change["spec"]["taints"] = json!([{"key": CONTROL_PLANE_TAINT, "effect": "NoSchedule"}]);
+    }
+    client
+        .patch::<Node>("", name, &Patch::Strategic(change))
+        .await
+        .with_context(|| format!("cannot mark the node {name}"))?;
+    Ok(())
+}
+
+fn next_steps(host: &Host, options: &Options) -> anyhow::Result<String> {
+    let endpoint = options.cluster.shared_endpoint().map_or_else(|| options.own_endpoint(), str::to_owned);
+    let token = if options.hides_token { "<token>".to_owned() } else { options.token.reveal() };
+    let join = token::join_command(host, &endpoint, &token)?;
+    Ok(format!(
+        "\nYour Kubernetes control-plane has initialized successfully!\n\n\
+         To start using your cluster, run the following as a regular user:\n\n  \
+         mkdir -p $HOME/.kube\n  \
+         sudo cp -i {admin} $HOME/.kube/config\n  \
+         sudo chown $(id -u):$(id -g) $HOME/.kube/config\n\n\
+         Alternatively, as root:\n\n  \
+         export KUBECONFIG={admin}\n\n\
+         Pods reach each other on all nodes without anything more to install.\n\n\
+         To join any number of nodes, run the following on each as root:\n\n{join}",
+        admin = host.kubeconfig("admin.conf").display(),
+    ))
+}

@@ -1,0 +1,221 @@
+//! `kubeadm join`: makes this host a node of a cluster.
+//!
+//! The cluster is known by an address, a token, and the digest of its authority.
+//! What is sent, the token first of all, goes over a connection whose server was
+//! proven by that digest.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail};
+use api::types::core::v1::{ConfigMap, Node};
+use client::kubeconfig::Impersonation;
+use client::{Client, Material, Route, Session, Trust};
+use daemon::Clock;
+
+use crate::cluster::bootstrap_token::Token;
+use crate::cluster::configuration::{CONFIG_MAP, Cluster};
+use crate::cluster::discovery;
+use crate::cluster::features::Features;
+use crate::commands::init::{self, CertificateKey};
+use crate::host::installation::Installation;
+use crate::host::preflight::{self, Role};
+use crate::host::{self, Host};
+use crate::host::{node, proxy_identity};
+use crate::pki::Pair;
+use crate::pki::certificate::Digest;
+use crate::pki::csr::{self, CertificateRequest};
+
+/// What to join.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `HOST:PORT` of the API server.
+    pub endpoint: String,
+    /// What proves that this host is wanted.
+    pub token: Token,
+    /// What proves the cluster.
+    pub digests: Vec<Digest>,
+    /// This host as a node.
+    pub node_name: String,
+    /// Where this host is reached; from where it reaches the API server, if not given.
+    pub address: Option<IpAddr>,
+    /// Archives of images that are loaded at start.
+    pub images: Option<PathBuf>,
+    /// Preflight checks that are only warnings.
+    pub ignored: Vec<String>,
+    /// The key of what control planes share, if this host becomes one.
+    pub control_plane: Option<CertificateKey>,
+    /// Whether pods stay away from a control plane.
+    pub taint: bool,
+}
+
+/// A cluster that took this host's word.
+pub struct Joined {
+    /// The authority's certificate.
+    pub authority: String,
+    /// The node's certificates.
+    pub credentials: node::Credentials,
+    /// What all members agree on.
+    pub cluster: Cluster,
+    /// Where this host is reached.
+    pub address: IpAddr,
+    /// The cluster, as this node.
+    pub client: Client,
+}
+
+/// Joins.
+///
+/// # Errors
+/// What could not be done, and what to do about it.
+pub async fn join(
+    host: &Host,
+    options: &Options,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<String> {
+    if let Some(key) = &options.control_plane {
+        let stranger = meet(options, say).await?;
+        let cluster = stranger.cluster.clone();
+        let own = init::options_to_join(options, cluster, stranger.address, options.taint)?;
+        init::join_control_plane_with(
+            host,
+            &own,
+            options.address.is_some(),
+            &stranger.client,
+            key,
+            (clock, say),
+        )
+        .await?;
+        return Ok(init::next_steps_after_join(&own));
+    }
+    say("[preflight] Running pre-flight checks");
+    let role = Role {
+        address: options.address.unwrap_or(IpAddr::from([127, 0, 0, 1])),
+        ports: vec![10_250],
+        local_ports: vec![10_248, 10_256],
+        serves_dns: false,
+        programs: vec!["kubelet", "kubelet-logger", "kube-proxy"],
+    };
+    preflight::check(host, &role).judge(&options.ignored, say)?;
+    let joined = introduce(options, say).await?;
+    preflight::Findings::default().with_routes(&joined.cluster).judge(&options.ignored, say)?;
+    say("[tls-bootstrap] Requesting kube-proxy's client certificate");
+    let bootstrap = session(&options.endpoint, &joined.authority, Some(options.token.reveal()), None);
+    let subject = proxy_identity::subject(&options.node_name);
+    let proxy = proxy_identity::request(&Client::new(&bootstrap, "kubeadm")?, &subject).await;
+    let proxy = proxy.context(
+        "cannot get kube-proxy's certificate (the control plane must not be older than this host)",
+    )?;
+    node::write_files(host, &joined.authority, &options.endpoint, &joined.credentials)?;
+    proxy_identity::install(host, &proxy)?;
+    let installation = Installation {
+        host: host.clone(),
+        node: host.node(&options.node_name, joined.address, &joined.cluster, options.images.clone()),
+        control_plane: None,
+        features: Features::new(),
+        detects_address: options.address.is_none() && host::default_route_address() == Some(joined.address),
+    };
+    node::start(host, &installation.daemons(), say).await?;
+    node::wait_until_ready(&joined.client, &options.node_name, say).await?;
+    init::mark_upgraded(&joined.client, &options.node_name).await?;
+    Ok(next_steps().to_owned())
+}
+
+/// A cluster that was found, and knows the token.
+struct Met {
+    authority: String,
+    cluster: Cluster,
+    address: IpAddr,
+    /// The cluster, as somebody with the token.
+    client: Client,
+}
+
+fn session(endpoint: &str, authority: &str, token: Option<String>, pair: Option<&Pair>) -> Session {
+    let bytes = |text: &str| Material::Bytes(text.as_bytes().to_vec());
+    Session {
+        server: format!("https://{endpoint}"),
+        servers_file: None,
+        route: Route::Straight,
+        trust: Trust::Authority(bytes(authority)),
+        server_name: None,
+        identity: pair.map(|pair| (bytes(&pair.certificate), bytes(&pair.key))),
+        token: token.map(|token| Material::Bytes(token.into_bytes())),
+        impersonation: Impersonation::default(),
+        namespace: "default".to_owned(),
+    }
+}
+
+/// Finds the cluster and reads its settings.
+async fn meet(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Met> {
+    let endpoint = &options.endpoint;
+    say(&format!("[discovery] Fetching the cluster's CA from {endpoint}"));
+    let found = discovery::find(endpoint, &options.digests).await?;
+    let address = options.address.unwrap_or(found.own_address);
+    let client =
+        Client::new(&session(endpoint, &found.authority, Some(options.token.reveal()), None), "kubeadm")?;
+    say(&format!("[preflight] Reading configuration from the ConfigMap {CONFIG_MAP:?} in \"kube-system\""));
+    let map = client.get::<ConfigMap>("kube-system", CONFIG_MAP).await.map_err(explain)?;
+    let cluster = Cluster::from_config_map(&map)?;
+    let name = &options.node_name;
+    if client.find::<Node>("", name).await?.is_some_and(|node| node::is_ready(&node)) {
+        bail!(
+            "a node with the name {name:?} is Ready in the cluster already; delete it (kubectl delete node {name}), \
+             or choose another name with --node-name"
+        );
+    }
+    Ok(Met { authority: found.authority, cluster, address, client })
+}
+
+/// Finds the cluster and gets certificates from it; nothing on the host changes.
+///
+/// # Errors
+/// The cluster is another, does not know the token, or signs nothing.
+pub async fn introduce(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Joined> {
+    let Met { authority, cluster, address, client } = meet(options, say).await?;
+    let name = &options.node_name;
+    say("[tls-bootstrap] Requesting the kubelet's client certificate");
+    let own = csr::obtain(&client, name, &CertificateRequest::Client).await?;
+    let client = Client::new(&session(&options.endpoint, &authority, None, Some(&own)), "kubeadm")?;
+    say("[tls-bootstrap] Requesting the kubelet's serving certificate");
+    let serving = csr::obtain(&client, name, &CertificateRequest::Serving(vec![address])).await?;
+    let credentials = node::Credentials { client: own, serving };
+    Ok(Joined { authority, credentials, cluster, address, client })
+}
+
+fn explain(status: api::Status) -> anyhow::Error {
+    if status.reason == api::Reason::Unauthorized {
+        return anyhow::anyhow!(
+            "the bootstrap token is unknown or has expired; create one on the control plane: kubeadm \
+            token create --print-join-command"
+        );
+    }
+    anyhow::Error::from(status).context("cannot read the cluster's configuration")
+}
+
+/// What to say at the end.
+#[must_use]
+const fn next_steps() -> &'static str {
+    "\nThis node has joined the cluster:\n\
+     * Certificate signing requests were sent to apiserver and a response was received.\n\
+     * The Kubelet was informed of the new secure connection details.\n\n\
+     Run 'kubectl get nodes' on the control-plane to see this node join the cluster."
+}
+
+/// Checks `HOST:PORT`.
+///
+/// # Errors
+/// It has another form.
+pub fn endpoint(text: &str) -> Result<String, String> {
+    let parts = text.rsplit_once(':').filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    parts.map(|_| text.to_owned()).ok_or_else(|| format!("{text:?} is not HOST:PORT"))
+}
+
+/// A node's own session, for renewing its certificates.
+///
+/// # Errors
+/// The host is no node.
+pub fn own_client(host: &Host) -> anyhow::Result<Client> {
+    let session =
+        Session::from_file(&host.kubeconfig("kubelet.conf")).context("cannot use this node's credentials")?;
+    Ok(Client::new(&session, "kubeadm")?)
+}

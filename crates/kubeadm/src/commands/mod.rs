@@ -1,0 +1,12 @@
+//! One module per subcommand. Their flags are parsed in `cli/`.
+
+pub mod backup;
+pub mod certs;
+pub mod init;
+pub mod join;
+pub mod members;
+pub mod monitor;
+pub mod reconfigure;
+pub mod reset;
+pub mod token;
+pub mod upgrade;

@@ -1,0 +1,146 @@
+//! The files that `kubeadm reset` deletes, and those that it keeps.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use anyhow::Context as _;
+
+use crate::cluster::features::{AUDIT_LOG_DIRECTORY, AUDIT_POLICY_FILE, ENCRYPTION_FILE};
+use crate::host::cleanup::unmount_below;
+use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS};
+use crate::pki::STORE_CLIENT;
+
+const REPLACED_STORE: &str = "a store that a restore replaced";
+const OWN_CNI_CONFIGURATION: &str = "10-corten.conflist";
+
+/// The users' data that a reset leaves on the host, each path with a description.
+#[must_use]
+pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
+    let describe = |path: PathBuf| {
+        let description = match path.file_name().and_then(|name| name.to_str()).unwrap_or_default() {
+            "backups" => "backups",
+            "local-path" => "PersistentVolumes",
+            name if name.starts_with("store.") => REPLACED_STORE,
+            _ => "other data",
+        };
+        (path, description)
+    };
+    let beside_store = host.data.parent().map(entries).unwrap_or_default();
+    let mut kept: Vec<_> = beside_store.into_iter().filter(|path| *path != host.data).map(describe).collect();
+    if !entries(Path::new(AUDIT_LOG_DIRECTORY)).is_empty() {
+        kept.push((AUDIT_LOG_DIRECTORY.into(), "the audit log"));
+    }
+    kept.sort();
+    kept
+}
+
+/// Deletes the cluster's state and credentials, and reports each step.
+pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
+    let directories = [&host.data, &host.kubelet, &host.kubelet_state, &host.pod_logs, &host.cni_cache];
+    for directory in directories.into_iter().filter(|directory| directory.exists()) {
+        step(&format!("Deleting {}", directory.display()), clear_directory(directory));
+    }
+    if owns_encryption_keys {
+        let keys = host.pki.join(ENCRYPTION_FILE);
+        step(
+            &format!("Deleting {}", keys.display()),
+            keep_keys_with_replaced_stores(host).and_then(|()| remove(&keys)),
+        );
+    }
+    for file in files(host).into_iter().filter(|file| file.exists()) {
+        step(&format!("Deleting {}", file.display()), remove(&file));
+    }
+    for directory in [host.pki.as_path(), &host.configuration].into_iter().chain(host.data.parent()) {
+        if fs::remove_dir(directory).is_ok() {
+            step(&format!("Deleting the empty {}", directory.display()), Ok(()));
+        }
+    }
+}
+
+/// Backups carry their encryption keys; a store that a restore put aside does not.
+fn keep_keys_with_replaced_stores(host: &Host) -> anyhow::Result<()> {
+    let Ok(keys) = fs::read(host.pki.join(ENCRYPTION_FILE)) else { return Ok(()) };
+    let stores =
+        kept(host).into_iter().filter(|(path, description)| *description == REPLACED_STORE && path.is_dir());
+    let mut missing = stores.map(|(path, _)| path.join(ENCRYPTION_FILE)).filter(|path| !path.exists());
+    missing.try_for_each(|path| crate::host::files::write(&path, &keys, 0o600))
+}
+
+fn clear_directory(directory: &Path) -> anyhow::Result<()> {
+    unmount_below(directory)?;
+    entries(directory).iter().try_for_each(|path| remove(path))?;
+    // An operator's mount point, or link to another disk, stays in place.
+    let _ = fs::remove_dir(directory);
+    Ok(())
+}
+
+fn files(host: &Host) -> Vec<PathBuf> {
+    let pairs =
+        ["ca", "apiserver", "apiserver-kubelet-client", STORE_CLIENT, "front-proxy-ca", "front-proxy-client"];
+    let pair = |name| ["crt", "key"].map(|suffix| host.pki.join(format!("{name}.{suffix}")));
+    let mut files: Vec<_> = pairs.into_iter().flat_map(pair).collect();
+    files.extend(["sa.key", "sa.pub"].map(|name| host.pki.join(name)));
+    files.extend(CONTROL_PLANE_KUBECONFIGS.iter().chain(&NODE_KUBECONFIGS).map(|name| host.kubeconfig(name)));
+    files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
+    let policy = host.configuration.join(AUDIT_POLICY_FILE);
+    // An edited policy is the operator's work.
+    if fs::read_to_string(&policy).is_ok_and(|text| text == crate::cluster::features::DEFAULT_AUDIT_POLICY) {
+        files.push(policy);
+    }
+    files
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+fn remove(path: &Path) -> anyhow::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot remove {}", path.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::mount::{MsFlags, mount};
+
+    use super::*;
+    use crate::fixtures;
+    use crate::host::files::write;
+
+    #[test]
+    fn no_encryption_key_is_lost_that_kept_data_may_need() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let (keys, replaced) = (host.pki.join(ENCRYPTION_FILE), host.data.with_extension("before-1"));
+        write(&keys, "keys", 0o600).unwrap();
+        fs::create_dir_all(&replaced).unwrap();
+        clear(&host, false, &mut |step, outcome| outcome.expect(step));
+        assert!(keys.exists(), "the operator's own file stays");
+        clear(&host, true, &mut |step, outcome| outcome.expect(step));
+        assert!(!keys.exists() && replaced.join(ENCRYPTION_FILE).exists());
+    }
+
+    #[test]
+    fn backups_and_volumes_stay_even_while_mounted_behind_a_link() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |path: &str| root.path().join(path);
+        let data = ["corten/backups/a.backup", "corten/local-path/pvc/rows", "corten/store.before-1/db"];
+        for file in data.iter().chain(&["corten/store/db", "other-disk/pods/volume/covered"]) {
+            write(&at(file), "x", 0o600).unwrap();
+        }
+        let host = fixtures::host(root.path());
+        std::os::unix::fs::symlink(at("other-disk"), &host.kubelet).unwrap();
+        fixtures::control_plane(&host);
+        let (volume, target) = (at("corten/local-path/pvc"), at("kubelet/pods/volume"));
+        mount(Some(&volume), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>).expect("needs root");
+
+        clear(&host, true, &mut |step, outcome| outcome.expect(step));
+        assert!(data.iter().all(|file| at(file).exists()));
+        assert!(!host.data.exists() && !host.configuration.exists() && entries(&at("other-disk")).is_empty());
+        let kept = kept(&host);
+        assert!(kept.contains(&(at("corten/backups"), "backups")), "{kept:?}");
+        assert!(kept.contains(&(at("corten/local-path"), "PersistentVolumes")), "{kept:?}");
+    }
+}

@@ -1,0 +1,142 @@
+//! The daemons installed on a host, with the options given to `kubeadm init` or `join`.
+//!
+//! The systemd units are the only record of those options. Every later command reads them back from
+//! there, so none needs `--cert-dir` or `--cri-socket` again, nor a running API server.
+
+mod read;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+
+use crate::cluster::daemons::{ControlPlane, Daemon, Node};
+use crate::cluster::features::Features;
+use crate::host::Host;
+use crate::host::systemd;
+use crate::host::units::{self, Unit};
+
+pub use read::installed_host;
+pub(crate) use read::manages_encryption;
+
+/// The daemons of a host and their options.
+#[derive(Clone, Debug)]
+pub struct Installation {
+    /// Its files and programs.
+    pub host: Host,
+    /// The kubelet's and kube-proxy's options.
+    pub node: Node,
+    /// The control plane's options, if the host runs one.
+    pub control_plane: Option<ControlPlane>,
+    /// The features of the control plane.
+    pub features: Features,
+    /// Whether the host's address is that of its default route, and may change with it.
+    pub detects_address: bool,
+}
+
+impl Installation {
+    /// The daemons, in the order in which they start.
+    #[must_use]
+    pub fn daemons(&self) -> Vec<Daemon> {
+        let mut daemons = Vec::new();
+        if let Some(plane) = &self.control_plane {
+            daemons.extend(plane.daemons());
+            daemons.push(plane.dns(&self.node.domain));
+        }
+        daemons.extend(self.node.daemons());
+        for daemon in &mut daemons {
+            daemon
+                .flags
+                .extend(self.features.iter().flat_map(|feature| feature.flags(daemon.name, &self.host)));
+            if daemon.name == "kubelet" {
+                if self.detects_address {
+                    daemon.flags.retain(|(flag, _)| flag != "node-ip" && flag != "address");
+                }
+                let on_hosts = [("cgroup-driver", "auto"), ("tune-kernel", "true")];
+                daemon.flags.extend(on_hosts.map(|(flag, value)| (flag.to_owned(), value.to_owned())));
+            }
+        }
+        daemons
+    }
+
+    /// All units. The API server's is the last: it records the address, so an interrupted change of
+    /// address is repeated.
+    #[must_use]
+    pub fn units(&self) -> Vec<Unit> {
+        let kubeadm = self.host.programs.join("kubeadm");
+        let mut all = units::renewal(&kubeadm, &self.host.pki);
+        all.push(units::monitor(&kubeadm));
+        for daemon in self.daemons().iter().rev() {
+            let render =
+                if self.reason_for_root(daemon).is_some() { units::daemon_as_root } else { units::daemon };
+            all.push(render(daemon, &self.host.programs.join(daemon.name)));
+        }
+        all
+    }
+
+    /// Writes the features' configuration files and the units, and reloads systemd.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn write_units(&self) -> anyhow::Result<()> {
+        self.features.iter().try_for_each(|feature| feature.ensure_file(&self.host))?;
+        systemd::write(&self.host.units, &self.units())
+    }
+
+    /// Warns about daemons that cannot have the user that their unit file gives them.
+    pub fn warn_about_root(&self, say: &dyn Fn(&str)) {
+        for daemon in self.daemons() {
+            if let Some(reason) = self.reason_for_root(&daemon) {
+                say(&format!("\t[WARNING ServiceUser]: {} runs as root, because {reason}", daemon.name));
+            }
+        }
+    }
+
+    fn reason_for_root(&self, daemon: &Daemon) -> Option<String> {
+        let program = self.host.programs.join(daemon.name);
+        if !units::daemon(daemon, &program).has_own_user() {
+            return None;
+        }
+        let is_private =
+            |path: &&Path| fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 1 == 0);
+        if let Some(private) = program.ancestors().find(is_private) {
+            return Some(format!("other users have no access to {}", private.display()));
+        }
+        // Only a unit that runs as root today can depend on it.
+        let text = fs::read_to_string(self.host.units.join(daemon.unit())).ok()?;
+        if (Unit { name: daemon.unit(), text }).has_own_user() {
+            return None;
+        }
+        let overrides =
+            [Path::new("/etc/default").join(daemon.name), self.host.units.join(daemon.unit() + ".d")];
+        let found = overrides.into_iter().find(|path| path.exists())?;
+        Some(format!("{} may name files that only root can read", found.display()))
+    }
+}
+
+/// Starts, now and at each boot, the units that maintain a host's certificates and address.
+///
+/// # Errors
+/// systemd refuses.
+pub fn start_maintenance() -> anyhow::Result<()> {
+    let timer = format!("{}.timer", units::RENEWAL);
+    systemd::systemctl(&["enable", "--quiet", "--no-reload", &timer, units::MONITOR])?;
+    systemd::systemctl(&["restart", &timer, units::MONITOR]).map(drop)
+}
+
+/// Keeps other kubeadm processes from changing certificates and units until the result is dropped.
+///
+/// # Errors
+/// The host belongs to no cluster.
+pub fn lock(host: &Host) -> anyhow::Result<File> {
+    let locked = File::open(&host.configuration).and_then(|file| file.lock().map(|()| file));
+    locked.with_context(|| format!("cannot lock {}", host.configuration.display()))
+}
+
+/// Like [`lock`], but `None` instead of waiting.
+pub(crate) fn try_lock(host: &Host) -> Option<File> {
+    File::open(&host.configuration).ok().filter(|file| file.try_lock().is_ok())
+}

@@ -1,0 +1,119 @@
+//! Recovers an [`Installation`] from the units that this or an earlier release wrote.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use anyhow::Context as _;
+
+use super::Installation;
+use crate::cluster::configuration::Cluster;
+use crate::cluster::daemons::{ControlPlane, Daemon, Node};
+use crate::cluster::features;
+use crate::host::units;
+use crate::host::{self, Host};
+
+impl Installation {
+    /// The installation on a host; `None` if it belongs to no cluster.
+    ///
+    /// # Errors
+    /// A unit cannot be read, or was not written by kubeadm.
+    pub fn read(host: &Host) -> anyhow::Result<Option<Self>> {
+        let Some((program, kubelet)) = unit(host, "kubelet")? else { return Ok(None) };
+        let programs = program.parent().context("the kubelet's unit names no directory")?.to_owned();
+        let host = Host { programs, ..installed_host(host.clone()) };
+        let daemon = |name| unit(&host, name).map(|found| found.map(|(_, daemon)| daemon));
+        let server = daemon("kube-apiserver")?;
+        let controllers = daemon("kube-controller-manager")?;
+        let proxy = daemon("kube-proxy")?.context("kube-proxy.service is missing")?;
+
+        let dns: IpAddr = value(&kubelet, "cluster-dns")?;
+        let cluster = Cluster {
+            endpoint: String::new(),
+            pod_range: value(&proxy, "cluster-cidr")?,
+            // Of the Service CIDR a worker knows, and needs, only the DNS address.
+            service_range: server
+                .as_ref()
+                .map_or(Ok(dns.into()), |server| value(server, "service-cluster-ip-range"))?,
+            dns_domain: value(&kubelet, "cluster-domain")?,
+        };
+        let name: String = value(&kubelet, "hostname-override")?;
+        let control_plane =
+            server.as_ref().map(|server| control_plane(&host, &name, server, &cluster)).transpose()?;
+        let detects_address = kubelet.flag("node-ip").is_none();
+        let address = if detects_address {
+            host::default_route_address().unwrap_or(Ipv4Addr::UNSPECIFIED.into())
+        } else {
+            value(&kubelet, "node-ip")?
+        };
+        let images = kubelet.flag("image-archives").map(PathBuf::from);
+        let node = Node { dns, ..host.node(&name, address, &cluster, images) };
+        let features =
+            features::of_daemons(&server.into_iter().chain(controllers).collect::<Vec<_>>(), &host);
+        Ok(Some(Self { host, node, control_plane, features, detects_address }))
+    }
+
+    /// Like [`Self::read`], for commands that need a cluster.
+    ///
+    /// # Errors
+    /// Also if the host belongs to none.
+    pub fn require(host: &Host) -> anyhow::Result<Self> {
+        Self::read(host)?.context("this host belongs to no cluster: there is no kubelet.service")
+    }
+
+    /// Whether the units are those of release 0.1.
+    #[must_use]
+    pub fn predates_monitor(&self) -> bool {
+        !self.host.units.join(units::MONITOR).exists()
+    }
+}
+
+/// Whether the API server's unit names kubeadm's EncryptionConfiguration. Otherwise a file of that name is
+/// the operator's own, or a leftover.
+pub(crate) fn manages_encryption(host: &Host) -> bool {
+    let Ok(Some((_, server))) = unit(host, "kube-apiserver") else { return false };
+    features::of_daemons(&[server], host).contains(&features::Feature::SecretsEncryption)
+}
+
+/// `host` with the PKI directory and the containerd socket that its units name, as far as they can be read.
+#[must_use]
+pub fn installed_host(mut host: Host) -> Host {
+    for name in ["kube-apiserver", "kubelet"] {
+        let Ok(Some((_, daemon))) = unit(&host, name) else { continue };
+        if let Some(directory) = daemon.flag("client-ca-file").and_then(|file| Path::new(file).parent()) {
+            directory.clone_into(&mut host.pki);
+        }
+        if let Some(socket) = daemon.flag("container-runtime-endpoint") {
+            host.containerd = socket.into();
+        }
+    }
+    host
+}
+
+fn control_plane(
+    host: &Host,
+    name: &str,
+    server: &Daemon,
+    cluster: &Cluster,
+) -> anyhow::Result<ControlPlane> {
+    let plane =
+        host.control_plane(name, value(server, "advertise-address")?, value(server, "secure-port")?, cluster);
+    Ok(ControlPlane { joins: server.flag("store-join").map(str::to_owned), ..plane })
+}
+
+fn unit(host: &Host, name: &'static str) -> anyhow::Result<Option<(PathBuf, Daemon)>> {
+    let path = host.units.join(format!("{name}.service"));
+    if !path.exists() {
+        return Ok(None);
+    }
+    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let (program, flags) =
+        units::read(&text).with_context(|| format!("{} was not written by kubeadm", path.display()))?;
+    Ok(Some((program, Daemon { name, flags })))
+}
+
+fn value<T: FromStr>(daemon: &Daemon, flag: &str) -> anyhow::Result<T> {
+    let parsed = daemon.flag(flag).and_then(|text| text.parse().ok());
+    parsed.with_context(|| format!("{} has no valid --{flag}", daemon.unit()))
+}

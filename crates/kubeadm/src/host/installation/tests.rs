@@ -1,0 +1,47 @@
+use super::*;
+use crate::fixtures;
+use crate::host::files;
+
+fn install(host: &Host, units: &[Unit]) {
+    for unit in units {
+        files::write(&host.units.join(&unit.name), &unit.text, 0o644).unwrap();
+    }
+}
+
+#[test]
+fn every_option_is_recovered_from_the_units() {
+    for (is_worker, detects_address, has_features) in
+        [(false, true, true), (false, false, false), (true, false, false)]
+    {
+        let root = tempfile::tempdir().unwrap();
+        let defaults = fixtures::host(root.path());
+        assert!(Installation::read(&defaults).unwrap().is_none());
+        let given = Host {
+            pki: root.path().join("100% keys"),
+            containerd: "/run/other.sock".into(),
+            ..defaults.clone()
+        };
+        let mut installed = Installation { detects_address, ..fixtures::control_plane(&given) };
+        installed.control_plane.take_if(|_| is_worker);
+        installed.features.retain(|_| has_features);
+        install(&given, &installed.units());
+
+        let read = Installation::require(&defaults).unwrap();
+        assert_eq!((&read.host.pki, &read.host.containerd), (&given.pki, &given.containerd));
+        assert_eq!(read.units(), installed.units());
+    }
+}
+
+#[test]
+fn a_customised_daemon_that_runs_as_root_stays_root() {
+    let root = tempfile::tempdir().unwrap();
+    let host = fixtures::host(root.path());
+    let installed = fixtures::control_plane(&host);
+    let as_root: Vec<_> =
+        installed.daemons().iter().map(|daemon| units::daemon_as_root(daemon, Path::new("/x"))).collect();
+    install(&host, &as_root);
+    fs::create_dir(host.units.join("kube-scheduler.service.d")).unwrap();
+    let own_users: Vec<_> =
+        installed.units().into_iter().filter(Unit::has_own_user).map(|unit| unit.name).collect();
+    assert_eq!(own_users, ["kube-dns.service", "kube-controller-manager.service"]);
+}

@@ -1,0 +1,130 @@
+//! Installs the node daemons and waits until the Node is Ready.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use api::types::core::v1::Node;
+use client::Client;
+
+use crate::cluster::daemons::Daemon;
+use crate::host::Host;
+use crate::host::{files, installation, systemd, units};
+use crate::pki::kubeconfigs::{self, Server};
+use crate::pki::{Folder, Pair, write_secret};
+
+const POLL: Duration = Duration::from_millis(200);
+const PATIENCE: Duration = systemd::START_TIMEOUT;
+
+/// A node's certificates.
+#[derive(Clone)]
+pub struct Credentials {
+    /// With which it calls the API server.
+    pub client: Pair,
+    /// With which it is called.
+    pub serving: Pair,
+}
+
+/// Writes the client certificate and its key into one file, as upstream does.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn write_client(host: &Host, client: &Pair) -> anyhow::Result<()> {
+    let folder = host.kubelet_pki();
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    write_secret(&host.kubelet_client(), &format!("{}{}", client.certificate, client.key))
+}
+
+/// Writes a node's certificates and kubeconfigs.
+///
+/// # Errors
+/// A file cannot be written.
+pub fn write_files(
+    host: &Host,
+    authority: &str,
+    endpoint: &str,
+    credentials: &Credentials,
+) -> anyhow::Result<()> {
+    for folder in [&host.pki, &host.configuration] {
+        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    }
+    let path = host.pki.join("ca.crt");
+    files::write(&path, authority, 0o644)?;
+    write_client(host, &credentials.client)?;
+    Folder::new(host.kubelet_pki()).write("kubelet", &credentials.serving)?;
+    for (file, user) in [("kubelet.conf", "default-auth"), ("kube-proxy.conf", "default-auth")] {
+        let (url, all) = (format!("https://{endpoint}"), host.api_servers());
+        let server = Server { cluster: "kubernetes", url: &url, others: Some(&all) };
+        let text = kubeconfigs::with_file(server, authority, user, &host.kubelet_client())?;
+        write_secret(&host.kubeconfig(file), &text)?;
+    }
+    Ok(())
+}
+
+/// The name under which this host is a node.
+///
+/// # Errors
+/// It is none.
+pub fn installed_name(host: &Host) -> anyhow::Result<String> {
+    let path = host.units.join("kubelet.service");
+    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let flags = units::read(&text).map(|(_, flags)| flags).unwrap_or_default();
+    let name = flags.into_iter().find(|(flag, _)| flag == "hostname-override");
+    name.map(|(_, name)| name).with_context(|| format!("{} names no node", path.display()))
+}
+
+/// Writes the units of a node and starts them.
+///
+/// # Errors
+/// A daemon is not ready in time.
+pub async fn start(host: &Host, daemons: &[Daemon], say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    say(&format!("[kubelet-start] Writing the units of the node to {:?}", host.units.display()));
+    let mut written: Vec<_> = daemons
+        .iter()
+        .map(|daemon| Ok(units::daemon(daemon, &host.program(daemon.name)?)))
+        .collect::<anyhow::Result<_>>()?;
+    written.extend(units::renewal(&host.program("kubeadm")?, &host.pki));
+    written.push(units::monitor(&host.program("kubeadm")?));
+    systemd::write(&host.units, &written)?;
+    start_installed(daemons, say).await
+}
+
+/// Starts a node's daemons and the maintenance units, all of which are written already.
+pub(crate) async fn start_installed(daemons: &[Daemon], say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    for daemon in daemons {
+        say(&format!("[kubelet-start] Starting {}", daemon.name));
+        systemd::start(&daemon.unit(), PATIENCE).await?;
+    }
+    installation::start_maintenance()
+}
+
+/// Whether a node says that it takes pods.
+#[must_use]
+pub fn is_ready(node: &Node) -> bool {
+    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
+    conditions.into_iter().flatten().any(|one| one.type_ == "Ready" && one.status == "True")
+}
+
+/// Waits until the node is ready.
+///
+/// # Errors
+/// It is not in time.
+pub async fn wait_until_ready(client: &Client, name: &str, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    say(&format!("[kubelet-check] Waiting until the node {name} is Ready"));
+    let ready = async {
+        // The API server may be away for a moment.
+        while !client.get::<Node>("", name).await.is_ok_and(|node| is_ready(&node)) {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    if tokio::time::timeout(PATIENCE, ready).await.is_ok() {
+        return Ok(());
+    }
+    let seen = client.get::<Node>("", name).await.ok().and_then(|node| node.status?.conditions);
+    let why = seen.into_iter().flatten().find(|one| one.type_ == "Ready").and_then(|one| one.message);
+    bail!(
+        "the node {name} is not Ready after {} seconds ({}); see journalctl -u kubelet -u kube-proxy",
+        PATIENCE.as_secs(),
+        why.unwrap_or_else(|| "it has not registered".to_owned())
+    )
+}

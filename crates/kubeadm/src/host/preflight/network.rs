@@ -1,0 +1,89 @@
+//! Preflight checks of the host's network: firewalls, and routes that overlap the cluster's CIDRs.
+
+use ipnet::IpNet;
+
+use super::{Findings, Role, output};
+use crate::cluster::configuration::Cluster;
+use crate::host::systemd;
+
+pub(super) fn check_firewall(role: &Role, findings: &mut Findings) {
+    let ports = role.ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
+    let ufw = std::fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
+    if ufw.lines().any(|line| line.trim() == "ENABLED=yes") {
+        findings.warning("Firewall", format!(
+            "ufw is enabled and may block other hosts of the cluster (TCP {ports}, cluster DNS); for each of \
+             them and for the pod CIDR: ufw allow from ADDRESS"
+        ));
+    }
+    if systemd::is_active("firewalld.service") {
+        findings.warning("Firewall", format!(
+            "firewalld blocks pod traffic and TCP {ports}; for the pod CIDR and each host of the cluster: \
+             firewall-cmd --permanent --zone=trusted --add-source=ADDRESS, then firewall-cmd --reload"
+        ));
+    }
+    for table in dropping_tables(&output("nft", &["list", "chains"])) {
+        findings.warning("Firewall", format!(
+            "the nftables table {table} drops forwarded packets, which cuts pods off; accept the pod CIDR there, \
+             as source and as destination"
+        ));
+    }
+}
+
+/// Tables whose forward chain drops by default, except iptables' own, where kube-proxy adds its rules.
+fn dropping_tables(chains: &str) -> Vec<&str> {
+    let (mut table, mut chain, mut dropping) = ("", "", Vec::new());
+    for line in chains.lines().map(|line| line.trim().trim_end_matches(" {")) {
+        table = line.strip_prefix("table ").unwrap_or(table);
+        chain = line.strip_prefix("chain ").unwrap_or(chain);
+        let is_iptables = chain == "FORWARD" && matches!(table, "ip filter" | "ip6 filter");
+        if line.contains("hook forward") && line.contains("policy drop") && !is_iptables {
+            dropping.push(table);
+        }
+    }
+    dropping
+}
+
+impl Findings {
+    /// Adds a warning for each of the host's routes that leads into the cluster's CIDRs.
+    pub(crate) fn with_routes(mut self, cluster: &Cluster) -> Self {
+        let routes = output("ip", &["route", "show"]);
+        for (flag, cidr) in
+            [("--pod-network-cidr", cluster.pod_range), ("--service-cidr", cluster.service_range)]
+        {
+            let is_inside = |route: &&str| {
+                let destination = route.split(' ').next().and_then(|text| text.parse::<IpNet>().ok());
+                destination.is_some_and(|destination| cidr.contains(&destination))
+            };
+            for route in routes.lines().filter(is_inside) {
+                self.warning(
+                    "Routes",
+                    format!(
+                        "the route {:?} overlaps {cidr}; remove it, or give kubeadm init another {flag}",
+                        route.trim()
+                    ),
+                );
+            }
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_drop_that_kube_proxy_cannot_override_is_reported() {
+        let table = |name: &str, chain: &str, policy: &str| {
+            format!(
+                "table {name} {{\n\tchain {chain} {{\n\t\ttype filter hook forward priority filter; policy {policy};\n\t}}\n}}\n"
+            )
+        };
+        let chains = [
+            table("ip filter", "FORWARD", "drop"),
+            table("inet filter", "forward", "drop"),
+            table("inet open", "forward", "accept"),
+        ];
+        assert_eq!(dropping_tables(&chains.concat()), ["inet filter"]);
+    }
+}

@@ -1,0 +1,50 @@
+//! Public paths of release 0.1.0, kept for programs written against it. Do not use them here.
+
+#![allow(missing_docs, reason = "documented at their current paths")]
+
+pub use crate::cluster::addons;
+pub use crate::cluster::configuration as settings;
+pub use crate::cluster::daemons;
+pub use crate::commands::backup;
+pub use crate::commands::init;
+pub use crate::commands::join;
+pub use crate::commands::members;
+pub use crate::commands::token as tokens;
+pub use crate::commands::upgrade;
+pub use crate::host::cleanup as leftovers;
+pub use crate::host::node;
+pub use crate::host::preflight;
+pub use crate::host::systemd;
+pub use crate::host::units;
+pub use crate::pki::kubeconfigs;
+
+pub mod certificate {
+    pub use crate::pki::certificate::CertificateInfo as Facts;
+    pub use crate::pki::certificate::*;
+}
+
+pub mod certs {
+    pub use crate::commands::certs::ManagedCertificate as Held;
+    pub use crate::commands::certs::*;
+}
+
+pub mod discovery {
+    pub use crate::cluster::discovery::DiscoveredCluster as Found;
+    pub use crate::cluster::discovery::*;
+}
+
+pub mod reset {
+    pub use crate::commands::reset::ResetErrors as Troubles;
+    pub use crate::commands::reset::*;
+}
+
+pub mod signing {
+    pub use crate::pki::csr::CertificateRequest as Wanted;
+    pub use crate::pki::csr::*;
+}
+
+pub mod token {
+    pub use crate::cluster::bootstrap_token::ListedToken as Listed;
+    pub use crate::cluster::bootstrap_token::TokenSpec as Terms;
+    pub use crate::cluster::bootstrap_token::*;
+}
