@@ -11,6 +11,7 @@ const CONTRACTS: &[&str] = &[
     "etcd/kv.proto",
     "etcd/rpc.proto",
     "kms/v2.proto",
+    "cri/runtime.proto",
     "csi/node.proto",
     "kubelet/registration.proto",
     "kubelet/deviceplugin.proto",

@@ -53,6 +53,11 @@ pub mod kms {
     tonic::include_proto!("v2");
 }
 
+/// The read-only calls of the Container Runtime Interface.
+pub mod cri {
+    tonic::include_proto!("runtime.v1");
+}
+
 /// The node's side of the Container Storage Interface.
 pub mod csi {
     tonic::include_proto!("csi.v1");
