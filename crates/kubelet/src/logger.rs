@@ -1,5 +1,5 @@
-//! `kubelet-logger`: writes one container's log; see [`kubelet::logs::logger`].
+//! `kubelet-logger`: writes one container's log; see [`kubelet_logger`].
 
 fn main() -> std::io::Result<()> {
-    kubelet::logs::logger::run(&std::env::args().next_back().unwrap_or_default())
+    kubelet_logger::run(&std::env::args().next_back().unwrap_or_default())
 }

@@ -1,19 +1,17 @@
-//! What the kubelet has done, for monitoring, under the names that upstream has: dashboards and
-//! alerts that were made for it show something.
+//! The kubelet's Prometheus metrics, under upstream's names.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::core::v1::{ContainerStatus, PodStatus};
+use container_runtime::pod::Role;
+use container_runtime::runtime::metrics::OperationMetrics;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-
-use crate::pod::Role;
-use crate::runtime::operations::Operations;
 
 type Labels<const N: usize> = [(&'static str, String); N];
 type Counters<const N: usize> = Family<Labels<N>, Counter>;
@@ -37,7 +35,7 @@ pub struct Metrics {
     evictions: Counters<1>,
     starts: Histogram,
     steps: Family<[(&'static str, &'static str); 1], Histogram>,
-    operations: Operations,
+    operations: OperationMetrics,
     registry: Arc<Mutex<Registry>>,
 }
 
@@ -53,7 +51,7 @@ const fn kind(role: Role) -> &'static str {
 impl Metrics {
     /// Nothing was done yet, but what the runtime tells of itself.
     #[must_use]
-    pub fn new(operations: &Operations) -> Self {
+    pub fn new(operations: &OperationMetrics) -> Self {
         let steps: fn() -> Histogram = || Histogram::new(STEPS);
         let metrics = Self {
             started_pods: Counter::default(),
@@ -184,7 +182,7 @@ mod tests {
 
     #[test]
     fn each_end_counts_once() {
-        let metrics = Metrics::new(&Operations::default());
+        let metrics = Metrics::new(&OperationMetrics::default());
         let end = |id: &str| json!({"terminated": {"exitCode": 3, "reason": "Error", "containerID": id}});
         let story = [
             PodStatus::default(),
@@ -208,7 +206,7 @@ mod tests {
 
     #[test]
     fn what_was_before_a_restart_is_no_news() {
-        let metrics = Metrics::new(&Operations::default());
+        let metrics = Metrics::new(&OperationMetrics::default());
         let ended = status("Failed", json!({"state": {"terminated": {"exitCode": 1, "containerID": "a"}}}));
         metrics.changed(&PodStatus::default(), &ended, Duration::ZERO);
         assert!(!metrics.text().contains("kubelet_terminated_containers_total{"));

@@ -5,12 +5,12 @@
 //!
 //! It knows no pod, and takes no configuration but the one that [`super`] writes.
 
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use container_runtime::runtime::namespaces::inside_network;
 use ipnet::IpNet;
 use nix::errno::Errno;
 use serde::Deserialize;
@@ -20,7 +20,6 @@ use super::configuration::{Attachment, NetworkList};
 use super::everywhere;
 use super::leases::{Leases, gateway};
 use super::netlink::{Device, Netlink};
-use crate::runtime::namespaces::inside_network;
 
 /// Our configuration of the plugin `bridge`; any other is the plugin's business.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -136,7 +135,7 @@ impl Bridge {
 
     /// Sets the sysctls that this network needs.
     pub(super) fn prepare_kernel(&self) -> Result<(), String> {
-        crate::kernel::prepare_bridge(&self.ranges)
+        crate::node::kernel::prepare_bridge(&self.ranges)
     }
 
     /// The network's own end: made when the first pod comes.
@@ -250,11 +249,11 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{TcpListener, TcpStream};
 
+    use container_runtime::runtime::namespaces::{Namespace, Pins, pin, unpin};
     use nix::sched::{CloneFlags, unshare};
 
     use super::*;
     use crate::network::{Settings, own_configuration};
-    use crate::runtime::namespaces::{Namespace, Pins, pin, unpin};
 
     fn ours(dir: &Path, ranges: &[&str]) -> NetworkList {
         let settings = Settings {

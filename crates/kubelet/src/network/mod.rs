@@ -17,11 +17,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use api::types::core::v1::Pod;
+use configuration::{Attachment, CniError, NetworkList};
+use container_runtime::pod::{self, PodId};
+use container_runtime::runtime::network::{NetworkError, PodNetwork, SandboxNetwork};
+use futures::future::BoxFuture;
 use ipnet::IpNet;
 use serde_json::{Value, json};
-
-use crate::pod::{self, PodId};
-use configuration::{Attachment, CniError, NetworkList};
 
 /// Name of the configuration that we write.
 const OWN_CONFIGURATION: &str = "10-corten.conflist";
@@ -128,7 +129,7 @@ impl Network {
         }
         let write = |source| CniError::Io { path: own.clone(), source };
         std::fs::create_dir_all(&self.settings.conf_dir).map_err(write)?;
-        crate::durable::write(&own, text.as_bytes()).map_err(write)?;
+        container_runtime::fs::durable::write(&own, text.as_bytes()).map_err(write)?;
         tracing::info!(file = %own.display(), "wrote the pod network's configuration");
         Ok(true)
     }
@@ -193,6 +194,25 @@ impl Network {
             bin_dirs: self.settings.bin_dirs.clone(),
             cache_dir: self.settings.cache_dir.clone(),
         }
+    }
+}
+
+impl PodNetwork for Network {
+    fn set_up<'a>(&'a self, request: SandboxNetwork<'a>) -> BoxFuture<'a, Result<Vec<IpAddr>, NetworkError>> {
+        Box::pin(async move { Ok(self.attach(request.sandbox, request.namespace, request.pod).await?) })
+    }
+
+    fn tear_down<'a>(
+        &'a self,
+        sandbox: &'a str,
+        namespace: &'a Path,
+        pod: &'a PodId,
+    ) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move { Ok(self.detach(sandbox, namespace, pod).await?) })
+    }
+
+    fn collect_garbage(&self, live: &[&str]) -> std::io::Result<()> {
+        self.release_stale_addresses(live)
     }
 }
 

@@ -1,9 +1,9 @@
-//! What a node has, and what of it is for pods: pure.
+//! Node capacity and allocatable resources.
 
 use api::Quantity;
+use container_runtime::pod::resources::Amounts;
 
-use crate::eviction::thresholds::{Signal, Threshold};
-use crate::pod::resources::Amounts;
+use crate::node::eviction::thresholds::{Signal, Threshold};
 
 /// What a machine has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,7 +120,7 @@ pub fn allocatable(machine: &Machine, reserved: &[&Reserved], thresholds: &[Thre
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eviction::thresholds::Amount;
+    use crate::node::eviction::thresholds::Amount;
 
     #[test]
     fn what_is_left_for_pods() {

@@ -1,9 +1,13 @@
-//! The machine as a node of the cluster: registered once, its lease renewed,
-//! its status reported when it changes ([`status`], from [`facts`] and [`capacity`]).
+//! Node registration, the heartbeat Lease and [`status`] reporting. Node-wide managers are below it:
+//! [`eviction`], [`shutdown`] and [`plugin_manager`].
 
 pub mod capacity;
-pub mod facts;
+pub mod eviction;
+pub(crate) mod kernel;
+pub mod machine_info;
 pub mod oom;
+pub mod plugin_manager;
+pub mod shutdown;
 pub mod status;
 
 use std::collections::BTreeMap;
@@ -15,21 +19,21 @@ use anyhow::Context as _;
 use api::metav1::{MicroTime, OwnerReference};
 use api::types::coordination::v1::{Lease, LeaseSpec};
 use api::types::core::v1::{Node, Taint};
+use capacity::{Devices, Machine, Reserved, allocatable};
 use client::verbs::{Patch, target};
+use container_runtime::pod::resources::Amounts;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use status::{Inputs, essence};
 use tokio::sync::{Notify, watch};
 use wire::objects::Target;
 
-use crate::cluster::{Cluster, ClusterError, Happening, node_as_owner};
-use crate::config::Flags;
-use crate::eviction::thresholds::{Condition, Threshold};
+use crate::cluster::{Cluster, ClusterError, EventMessage, node_as_owner};
+use crate::flags::Flags;
 use crate::network::{Network, uplink};
-use crate::pod::resources::Amounts;
+use crate::node::eviction::thresholds::{Condition, Threshold};
+use crate::pods::worker::manager::PodManager;
 use crate::stats::disk::file_system;
-use crate::worker::pods::Pods;
-use capacity::{Devices, Machine, Reserved, allocatable};
-use status::{Inputs, essence};
 
 const LEASES: &str = "kube-node-lease";
 const LEASE_EVERY: Duration = Duration::from_secs(10);
@@ -85,7 +89,7 @@ impl Identity {
         containerd: String,
         thresholds: Vec<Threshold>,
     ) -> anyhow::Result<Self> {
-        let architecture = crate::images::store::architecture();
+        let architecture = container_runtime::images::store::architecture();
         let mut labels: BTreeMap<String, String> = [
             ("kubernetes.io/hostname", name),
             ("kubernetes.io/os", "linux"),
@@ -126,9 +130,9 @@ impl Identity {
     pub fn machine(&self, root: &std::path::Path, devices: Vec<(String, Devices)>) -> Machine {
         Machine {
             cores: std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64,
-            memory: facts::memory(),
+            memory: machine_info::memory(),
             disk: file_system(root).capacity,
-            huge_pages: facts::huge_pages(),
+            huge_pages: machine_info::huge_pages(),
             pods: self.max_pods,
             devices,
         }
@@ -185,7 +189,7 @@ fn parse_taint(text: &str) -> anyhow::Result<Taint> {
 }
 
 /// What others know about the node that its status tells.
-pub struct Signs {
+pub struct NodeSignals {
     /// What it is short of.
     pub pressure: watch::Receiver<Vec<Condition>>,
     /// Devices that plugins have, by resource.
@@ -199,8 +203,8 @@ pub struct Reporter {
     identity: Identity,
     cluster: Arc<dyn Cluster>,
     network: Network,
-    pods: Arc<Pods>,
-    signs: Signs,
+    pods: Arc<PodManager>,
+    signs: NodeSignals,
     changed: Notify,
     /// When the runtime last answered.
     answered: Mutex<Instant>,
@@ -209,9 +213,9 @@ pub struct Reporter {
 impl Reporter {
     /// A reporter that has not begun.
     #[must_use]
-    pub fn new(identity: Identity, network: Network, pods: Arc<Pods>, signs: Signs) -> Arc<Self> {
+    pub fn new(identity: Identity, network: Network, pods: Arc<PodManager>, signs: NodeSignals) -> Arc<Self> {
         let cluster = Arc::clone(&pods.tools().cluster);
-        let answered = Mutex::new(crate::time::monotonic());
+        let answered = Mutex::new(container_runtime::time::monotonic());
         Arc::new(Self { identity, cluster, network, pods, signs, changed: Notify::new(), answered })
     }
 
@@ -254,7 +258,7 @@ impl Reporter {
         let message = "Starting kubelet.".to_owned();
         self.cluster.tell_node(
             &self.identity.name,
-            Happening { is_warning: false, reason: "Starting".into(), message, field_path: None },
+            EventMessage { is_warning: false, reason: "Starting".into(), message, field_path: None },
         );
     }
 
@@ -297,7 +301,7 @@ impl Reporter {
             lease.spec = Some(LeaseSpec {
                 holder_identity: Some(self.identity.name.clone()),
                 lease_duration_seconds: Some(LEASE_LASTS),
-                renew_time: Some(MicroTime(crate::time::now())),
+                renew_time: Some(MicroTime(container_runtime::time::now())),
                 ..lease.spec.unwrap_or_default()
             });
             match self.cluster.put_lease(&lease).await {
@@ -361,7 +365,7 @@ impl Reporter {
                         for happening in status::news(&node, &status) {
                             self.cluster.tell_node(&self.identity.name, happening);
                         }
-                        last = Some((status, crate::time::monotonic()));
+                        last = Some((status, container_runtime::time::monotonic()));
                     }
                     Err(error) => {
                         tracing::warn!(node = self.identity.name, error = %error, "node status not written");
@@ -399,7 +403,7 @@ impl Reporter {
         match self.network.with_uplink(addresses).ensure_configuration(&ranges) {
             Ok(true) => self.network.ensure_usable(),
             Ok(false) => Err(NO_POD_CIDR.to_owned()),
-            Err(error) => Err(crate::images::chain(&error)),
+            Err(error) => Err(api::text::chain(&error)),
         }
     }
 
@@ -417,7 +421,7 @@ impl Reporter {
         });
         let images = tools.images.store().list().await;
         if images.is_ok() {
-            *self.answered.lock() = crate::time::monotonic();
+            *self.answered.lock() = container_runtime::time::monotonic();
         }
         let is_down = self.answered.lock().elapsed() >= SILENCE;
         let network = network.err().map(|why| format!("container runtime network not ready: {why}"));
@@ -439,10 +443,13 @@ impl Reporter {
             images: images.unwrap_or_default(),
             volumes: tools.volumes.csi().in_use(),
             handlers: settings.handlers.all().map(|(name, one)| (name.to_owned(), one.has_users())).collect(),
-            info: facts::node_info(&identity.containerd),
+            info: machine_info::node_info(&identity.containerd),
         }
     }
 }
+
+#[doc(hidden)]
+pub use crate::released::in_node::*;
 
 #[cfg(test)]
 mod tests {
@@ -450,7 +457,7 @@ mod tests {
 
     #[tokio::test]
     async fn addresses_of_one_type_stay_apart() {
-        let cluster = crate::objects::Objects::default();
+        let cluster = crate::cluster::fake::Objects::default();
         let address = |address: &str| json!({"type": "InternalIP", "address": address});
         cluster
             .put("nodes", json!({"metadata": {"name": "a"}, "status": {"addresses": [address("10.0.0.1")]}}));

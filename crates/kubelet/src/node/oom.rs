@@ -1,13 +1,12 @@
-//! Processes that the kernel ended because the machine had no memory left: told as events,
-//! because such a machine has promised too much. (A container that exceeds its own limit is
-//! no business of the node; its status says so.)
+//! The OOM watcher: reports system-wide OOM kills as Events. A container that exceeds its own limit is
+//! reported in its status instead.
 
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::Arc;
 
 use tokio::net::unix::pipe::Receiver;
 
-use crate::cluster::{Cluster, Happening};
+use crate::cluster::{Cluster, EventMessage};
 
 /// The victim in a line of the kernel's log: its number and its name.
 fn victim(line: &str) -> Option<(u32, &str)> {
@@ -47,7 +46,7 @@ async fn read(node: &str, cluster: &dyn Cluster) -> std::io::Result<()> {
         let line = String::from_utf8_lossy(&record[..length]);
         if let Some((pid, name)) = victim(&line) {
             let message = format!("System OOM encountered, victim process: {name}, pid: {pid}");
-            cluster.tell_node(node, Happening::warning("SystemOOM", message));
+            cluster.tell_node(node, EventMessage::warning("SystemOOM", message));
         }
     }
 }

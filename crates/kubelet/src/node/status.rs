@@ -1,17 +1,17 @@
-//! A node's status as a value: pure, but for the time.
+//! Computes the Node's status.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use api::openapi::apimachinery::pkg::api::resource::Quantity;
 use api::types::core::v1::{Node, NodeCondition};
+use container_runtime::images::store::identity;
+use container_runtime::pod::resources::Amounts;
 use serde_json::{Value, json};
 
-use crate::cluster::Happening;
-use crate::eviction::thresholds::Condition;
-use crate::images::store::identity;
-use crate::pod::resources::Amounts;
-use crate::status::api_time;
+use crate::cluster::EventMessage;
+use crate::node::eviction::thresholds::Condition;
+use crate::pods::status::api_time;
 
 /// How many images a status names (upstream's).
 const MOST_IMAGES: usize = 50;
@@ -128,7 +128,7 @@ fn images(list: &[(String, String, u64)]) -> Vec<Value> {
 /// What a new status has to tell people, beside what it says itself: conditions that have
 /// changed, and that the machine was started anew.
 #[must_use]
-pub fn news(node: &Node, status: &Value) -> Vec<Happening> {
+pub fn news(node: &Node, status: &Value) -> Vec<EventMessage> {
     const WORDS: [(&str, [&str; 2]); 4] = [
         ("MemoryPressure", ["NodeHasInsufficientMemory", "NodeHasSufficientMemory"]),
         ("DiskPressure", ["NodeHasDiskPressure", "NodeHasNoDiskPressure"]),
@@ -141,7 +141,7 @@ pub fn news(node: &Node, status: &Value) -> Vec<Happening> {
     let boot = status["nodeInfo"]["bootID"].as_str().unwrap_or_default();
     if before.node_info.is_some_and(|info| !info.boot_id.is_empty() && info.boot_id != boot) {
         let message = format!("Node {name} has been rebooted, boot id: {boot}");
-        all.push(Happening::warning("Rebooted", message));
+        all.push(EventMessage::warning("Rebooted", message));
     }
     for condition in status["conditions"].as_array().into_iter().flatten() {
         let Some((kind, [yes, no])) = WORDS.iter().find(|(kind, _)| condition["type"] == *kind) else {
@@ -160,9 +160,9 @@ pub fn news(node: &Node, status: &Value) -> Vec<Happening> {
 
 /// The state that a node has changed to.
 #[must_use]
-pub fn is_now(name: &str, state: &str) -> Happening {
+pub fn is_now(name: &str, state: &str) -> EventMessage {
     let message = format!("Node {name} status is now: {state}");
-    Happening { is_warning: false, ..Happening::warning(state, message) }
+    EventMessage { is_warning: false, ..EventMessage::warning(state, message) }
 }
 
 /// A status without what changes all the time.
@@ -177,7 +177,7 @@ pub fn essence(status: &Value) -> Value {
 
 /// The conditions, with the times of those that did not change.
 fn conditions(node: &Node, inputs: &Inputs) -> Vec<NodeCondition> {
-    let now = api_time(crate::time::now());
+    let now = api_time(container_runtime::time::now());
     let old = node.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
     let has = |condition| inputs.pressure.contains(&condition);
     let choose =

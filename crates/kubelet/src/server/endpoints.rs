@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::NodeService;
 use super::journal::Query;
-use super::page::{PLAIN, Page, decoded, show};
-use crate::stats::{Figures, metrics, summary};
+use super::response::{PLAIN, Page, decoded, show};
+use crate::stats::{StatsProvider, metrics, summary};
 
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const JSON: &str = "application/json";
@@ -19,7 +19,7 @@ const JSON: &str = "application/json";
 #[derive(Clone)]
 pub(super) struct Endpoints {
     pub(super) node: String,
-    pub(super) figures: Arc<Figures>,
+    pub(super) figures: Arc<StatsProvider>,
     /// The kubelet's settings, as `/configz` has them.
     pub(super) configuration: Value,
     /// The directory that `/logs/` shows.
@@ -66,7 +66,7 @@ impl Endpoints {
         }
     }
 
-    fn pods(&self, is_wanted: impl Fn(&crate::worker::task::Shown) -> bool) -> Page {
+    fn pods(&self, is_wanted: impl Fn(&crate::pods::worker::task::Shown) -> bool) -> Page {
         let all = self.figures.pods().list().into_iter().filter(|(_, shown)| is_wanted(shown));
         let items = all.map(|(pod, shown)| {
             let mut pod = api::types::core::v1::Pod::clone(&pod);

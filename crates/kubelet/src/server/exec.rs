@@ -6,6 +6,11 @@ use std::sync::Arc;
 
 use api::types::core::v1::Pod;
 use bytes::Bytes;
+use container_runtime::logs::read::Options;
+use container_runtime::pod;
+use container_runtime::runtime::Runtime;
+use container_runtime::runtime::exec::{Command, Process};
+use container_runtime::runtime::record::ContainerRecord;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::pipe;
@@ -18,12 +23,7 @@ use wire::node::exec_input::Input;
 use wire::node::exec_output::Output;
 
 use super::{Answers, bad_request};
-use crate::logs::read::Options;
-use crate::pod;
-use crate::runtime::Runtime;
-use crate::runtime::exec::{Command, Process};
-use crate::runtime::record::Record;
-use crate::worker::pods::Pods;
+use crate::pods::worker::manager::PodManager;
 
 /// Reads the first message.
 pub(super) async fn begin(
@@ -74,7 +74,7 @@ pub(super) async fn exec(
             daemon::tasks::spawn_contained("exec", connect(process, input, sender));
         }
         Err(error) => {
-            let status = failure(&crate::images::chain(&error)).to_string().into();
+            let status = failure(&api::text::chain(&error)).to_string().into();
             send(&sender, Output::Status(status)).await;
         }
     }
@@ -167,14 +167,14 @@ async fn feed(
 /// Connects to a container's first process: its input pipe, and its log from
 /// now on, which is where its output goes.
 pub(super) fn attach(
-    pods: &Arc<Pods>,
+    pods: &Arc<PodManager>,
     pod: &Arc<Pod>,
-    record: &Record,
+    record: &ContainerRecord,
     start: &pb::ExecStart,
     input: Streaming<pb::ExecInput>,
 ) -> Answers<pb::ExecOutput> {
     // Before any input: the answer to it may be in the log before we look there.
-    let since = crate::time::now();
+    let since = container_runtime::time::now();
     let (sender, receiver) = mpsc::channel(64);
     let runtime = pods.tools().runtime.clone();
     let specification = pod::container(pod, &record.name);
@@ -188,7 +188,7 @@ pub(super) fn attach(
     let left = stdin.left.clone();
     let feeding = daemon::tasks::spawn_contained("attach-input", stdin.feed(input)).abort_handle();
     let id = pod::id(pod);
-    let path = crate::logs::path(&runtime.settings().logs, &id, &record.name, record.attempt);
+    let path = container_runtime::logs::path(&runtime.settings().logs, &id, &record.name, record.attempt);
     let (pods, container) = (Arc::clone(pods), record.id.clone());
     let (wants_stdout, wants_stderr) = (start.stdout, start.stderr && !start.tty);
     daemon::tasks::spawn_contained("attach-output", async move {
@@ -239,7 +239,7 @@ async fn follow_log(
             }
         }
     };
-    let reading = async move { crate::logs::read::stream(path, &options, over, &lines).await };
+    let reading = async move { container_runtime::logs::read::stream(path, &options, over, &lines).await };
     tokio::select! {
         (outcome, ()) = async { tokio::join!(reading, passing) } => outcome,
         () = sender.closed() => Ok(()),

@@ -1,7 +1,9 @@
-//! Images for other nodes, and for nobody else.
+//! The gRPC service that serves image blobs to other nodes.
 
 use std::sync::Arc;
 
+use api::text::chain;
+use container_runtime::images::store::ImageStore;
 use daemon::server::Peer;
 use futures::StreamExt as _;
 use tokio::sync::Semaphore;
@@ -10,9 +12,7 @@ use wire::node as pb;
 use wire::node::images_server::Images;
 
 use super::Answers;
-use super::access::certified;
-use crate::images::chain;
-use crate::images::store::Store;
+use super::auth::certified;
 
 /// Blobs that are given away at once: pods need the disk and the network, too.
 const MOST: usize = 4;
@@ -21,12 +21,12 @@ const MOST: usize = 4;
 #[derive(Clone)]
 pub(super) struct Sharing {
     /// The images; nothing, if they are not shared.
-    store: Option<Store>,
+    store: Option<ImageStore>,
     turns: Arc<Semaphore>,
 }
 
 impl Sharing {
-    pub(super) fn new(store: Option<Store>) -> Self {
+    pub(super) fn new(store: Option<ImageStore>) -> Self {
         Self { store, turns: Arc::new(Semaphore::new(MOST)) }
     }
 }

@@ -1,5 +1,4 @@
-//! Logs of the node's services, for who may read its files of logs: from the journal, or from
-//! the files that a service writes itself (upstream's node log query).
+//! Node log query: service logs from the journal or from files.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -9,7 +8,7 @@ use http::StatusCode;
 use jiff::Timestamp;
 use tokio::io::AsyncReadExt as _;
 
-use super::page::{LARGEST_FILE, PLAIN, Page, decoded, show};
+use super::response::{LARGEST_FILE, PLAIN, Page, decoded, show};
 
 /// How long the journal may take (upstream's).
 const LIMIT: Duration = Duration::from_secs(30);

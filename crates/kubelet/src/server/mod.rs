@@ -1,16 +1,17 @@
 //! The node's server. Its gRPC service is for the API server, over mutual TLS: only the
 //! client certificate with the configured name is let in. Other nodes may ask for [`images`].
 //! The HTTP endpoints of stock tools
-//! ([`endpoints`]) are for whom the API server allows them ([`access`]).
+//! ([`endpoints`]) are for whom the API server allows them ([`auth`]).
 
-mod access;
+mod auth;
 mod endpoints;
 mod exec;
 mod images;
 mod journal;
-mod page;
 mod port_forward;
+mod response;
 
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,14 +19,20 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use api::types::core::v1::Pod;
 use api::{Reason, Status as ApiStatus};
+use auth::Access;
 use bytes::Bytes;
+use container_runtime::runtime::record::{ContainerRecord, State};
+use container_runtime::{logs, pod};
 use daemon::server::{Limits, Peer, Service};
 use daemon::shell::Shell;
 use daemon::tls::{ServerFiles, ServerTls};
+use endpoints::Endpoints;
 use futures::Stream;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use images::Sharing;
+use response::Page;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
@@ -33,16 +40,10 @@ use wire::node as pb;
 use wire::node::images_server::ImagesServer;
 use wire::node::node_server::{Node, NodeServer};
 
-use crate::config::Flags;
-use crate::runtime::record::{Record, State};
-use crate::stats::{self, Figures};
-use crate::worker::pods::Pods;
-use crate::worker::task::Shown;
-use crate::{logs, pod};
-use access::Access;
-use endpoints::Endpoints;
-use images::Sharing;
-use page::Page;
+use crate::flags::Flags;
+use crate::pods::worker::manager::PodManager;
+use crate::pods::worker::task::Shown;
+use crate::stats::{self, StatsProvider};
 
 /// Where the service is that nodes may ask.
 const IMAGES: &str = "/corten.node.v1.Images/";
@@ -57,14 +58,14 @@ type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// When the port or the TLS files cannot be had.
 pub async fn serve(
     flags: &Flags,
-    figures: Arc<Figures>,
+    figures: Arc<StatsProvider>,
     shell: Shell,
 ) -> anyhow::Result<Option<tokio::task::JoinHandle<()>>> {
     let (Some(certificate), Some(key)) = (flags.tls_cert_file.clone(), flags.tls_private_key_file.clone())
     else {
         return Ok(None);
     };
-    let address = crate::build::listen_address(flags, &figures.pods().tools().addresses);
+    let address = listen_address(flags, &figures.pods().tools().addresses);
     let listener =
         tokio::net::TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
     let client_ca = flags.client_ca_file.clone();
@@ -166,7 +167,7 @@ fn common_name(certificate: &[u8]) -> Option<String> {
 /// The service.
 #[derive(Clone)]
 pub struct NodeService {
-    pods: Arc<Pods>,
+    pods: Arc<PodManager>,
     endpoints: Endpoints,
 }
 
@@ -192,7 +193,7 @@ struct Found {
 }
 
 impl Found {
-    fn running(&self) -> Result<&Record, Status> {
+    fn running(&self) -> Result<&ContainerRecord, Status> {
         let latest = self.shown.observed.latest(&self.container).filter(|record| record.is_running());
         latest.ok_or_else(|| bad_request(format!("container {} is not running", self.container)))
     }
@@ -201,10 +202,10 @@ impl Found {
 impl NodeService {
     /// A service about these pods.
     #[must_use]
-    pub fn new(pods: Arc<Pods>) -> Self {
+    pub fn new(pods: Arc<PodManager>) -> Self {
         Self::of(Endpoints {
             node: String::new(),
-            figures: Figures::new(pods),
+            figures: StatsProvider::new(pods),
             configuration: serde_json::Value::Null,
             logs: PathBuf::from("/var/log"),
             has_journal: false,
@@ -286,7 +287,7 @@ fn without_log(shown: &Shown, container: &str, pod: &str, previous: bool) -> Str
 fn log_options(request: &pb::LogsRequest) -> Result<logs::read::Options, Status> {
     let mut since = None;
     if let Some(seconds) = request.since_seconds {
-        since = Some(api::time::add_seconds(crate::time::now(), seconds.saturating_neg()));
+        since = Some(api::time::add_seconds(container_runtime::time::now(), seconds.saturating_neg()));
     } else if !request.since_time.is_empty() {
         since = Some(request.since_time.parse().map_err(|error| bad_request(format!("sinceTime: {error}")))?);
     }
@@ -326,7 +327,7 @@ impl Node for NodeService {
             observed.previous(&found.container).filter(|record| record.exit().is_some())
         } else {
             // While one cannot be started, people want to know how the one before it ended.
-            let has_run = |record: &&Record| record.state != State::Created;
+            let has_run = |record: &&ContainerRecord| record.state != State::Created;
             let latest = observed.latest(&found.container).filter(has_run);
             latest.or_else(|| observed.previous(&found.container).filter(has_run))
         };
@@ -402,6 +403,12 @@ impl Node for NodeService {
         };
         Ok(tonic::Response::new(Box::pin(tokio_stream::once(Ok(answer)))))
     }
+}
+
+/// Where the server listens. On a node with an IPv6 address, 0.0.0.0 stands for both families.
+fn listen_address(flags: &Flags, node_addresses: &[IpAddr]) -> SocketAddr {
+    let is_dual = flags.address.is_unspecified() && node_addresses.iter().any(IpAddr::is_ipv6);
+    SocketAddr::new(if is_dual { Ipv6Addr::UNSPECIFIED.into() } else { flags.address }, flags.port)
 }
 
 #[cfg(test)]

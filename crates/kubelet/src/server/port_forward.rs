@@ -2,6 +2,7 @@
 //! network.
 
 use bytes::Bytes;
+use container_runtime::runtime::Runtime;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
@@ -11,7 +12,6 @@ use wire::node as pb;
 use wire::node::port_forward_data::Message;
 
 use super::{Answers, bad_request};
-use crate::runtime::Runtime;
 
 /// Reads the first message.
 pub(super) async fn begin(

@@ -1,4 +1,4 @@
-//! How much of a disk is used: by a directory, and altogether.
+//! Disk usage of directories and file systems.
 //!
 //! Directories are walked now and then at most, because that costs; what was found is
 //! good for a minute.
@@ -10,32 +10,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use container_runtime::fs::tree;
+use container_runtime::runtime::record::DiskUsage;
+use container_runtime::time::monotonic;
 use parking_lot::Mutex;
-
-use crate::time::monotonic;
-use crate::volumes::tree;
 
 /// How long a finding is good.
 const GOOD_FOR: Duration = Duration::from_secs(60);
 /// How long a file system may take to answer.
 const ANSWER: Duration = Duration::from_secs(2);
-
-/// Space in use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Space {
-    /// Bytes on the disk.
-    pub bytes: u64,
-    /// Files.
-    pub inodes: u64,
-}
-
-impl std::ops::Add for Space {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self { bytes: self.bytes + other.bytes, inodes: self.inodes + other.inodes }
-    }
-}
 
 /// A file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,17 +62,17 @@ pub fn file_system(path: &Path) -> FileSystem {
 /// The space that a directory uses on its own file system. Links are not followed, a
 /// file with several names counts once, and what vanishes meanwhile counts nothing.
 #[must_use]
-pub fn measure(directory: &Path) -> Space {
+pub fn measure(directory: &Path) -> DiskUsage {
     use std::os::unix::fs::MetadataExt as _;
-    let Ok(top) = std::fs::symlink_metadata(directory) else { return Space::default() };
-    let mut space = Space { bytes: top.blocks() * 512, inodes: 1 };
+    let Ok(top) = std::fs::symlink_metadata(directory) else { return DiskUsage::default() };
+    let mut space = DiskUsage { bytes: top.blocks() * 512, inodes: 1 };
     let Some(opened) = File::open(directory).ok().filter(|_| top.is_dir()) else { return space };
     let mut seen = HashSet::new();
     let Ok(()) = tree::entries::<Infallible>(opened, |_, entry| {
         let Ok(meta) = entry.metadata() else { return Ok(()) };
         let is_new = meta.nlink() == 1 || meta.is_dir() || seen.insert(meta.ino());
         if is_new && meta.dev() == top.dev() {
-            space = space + Space { bytes: meta.blocks() * 512, inodes: 1 };
+            space = space + DiskUsage { bytes: meta.blocks() * 512, inodes: 1 };
         }
         Ok(())
     });
@@ -98,11 +81,11 @@ pub fn measure(directory: &Path) -> Space {
 
 /// What directories use, as found in the last minute.
 #[derive(Default)]
-pub struct Findings(Mutex<HashMap<PathBuf, (Instant, Space)>>);
+pub struct Findings(Mutex<HashMap<PathBuf, (Instant, DiskUsage)>>);
 
 impl Findings {
     /// What a directory uses.
-    pub async fn of(&self, directory: PathBuf) -> Space {
+    pub async fn of(&self, directory: PathBuf) -> DiskUsage {
         let known = self.0.lock().get(&directory).copied();
         if let Some((found, space)) = known
             && found.elapsed() < GOOD_FOR
@@ -167,6 +150,9 @@ impl FileSystems {
     }
 }
 
+#[doc(hidden)]
+pub use crate::released::in_stats_disk::*;
+
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
@@ -185,8 +171,12 @@ mod tests {
         std::os::unix::fs::symlink("/", inside.join("all")).expect("link");
         let two = measure(&inside);
         assert!(two.inodes == 5 && two.bytes < one.bytes + 50_000, "{two:?}");
-        assert_eq!(measure(&dir.path().join("nothing")), Space::default());
-        tree::tests::dig(&inside, 1_500);
+        assert_eq!(measure(&dir.path().join("nothing")), DiskUsage::default());
+        let deepest = (0..1_500).fold(File::open(&inside).expect("open"), |parent, _| {
+            let child = format!("{}/deeper", tree::itself(&parent));
+            std::fs::create_dir(&child).and_then(|()| File::open(&child)).expect("mkdir")
+        });
+        std::fs::write(format!("{}/last", tree::itself(&deepest)), vec![1; 100_000]).expect("write");
         let deep = measure(&inside);
         assert!(
             deep.inodes == 1_506 && deep.bytes >= two.bytes + 100_000,

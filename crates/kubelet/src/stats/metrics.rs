@@ -1,13 +1,13 @@
-//! Figures in Prometheus' text format, under the names that dashboards know: those of
-//! the resource metrics (for autoscalers) and those of cAdvisor (for people).
+//! The `/metrics/resource` and `/metrics/cadvisor` endpoints.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use container_runtime::cgroups::usage::Usage;
+use container_runtime::pod;
+
 use super::disk::FileSystem;
-use super::{ContainerFigures, Figures, PodFigures};
-use crate::cgroups::usage::Usage;
-use crate::pod;
+use super::{ContainerStats, PodStats, StatsProvider};
 
 /// Metrics of one name, written together as the format wants it.
 #[derive(Default)]
@@ -43,7 +43,7 @@ fn seconds(nanoseconds: u64) -> f64 {
 
 /// What `/metrics/resource` says: as little as an autoscaler needs.
 #[must_use]
-pub fn resource(figures: &Figures) -> String {
+pub fn resource(figures: &StatsProvider) -> String {
     let (node, _) = figures.of_node();
     let pods = figures.of_pods();
     let mut text = Text::default();
@@ -53,7 +53,7 @@ pub fn resource(figures: &Figures) -> String {
     text.value("node_memory_working_set_bytes", &[], float(node.working_set));
     text.family("node_swap_usage_bytes", "gauge", "Swap that the node uses, in bytes");
     text.value("node_swap_usage_bytes", &[], float(node.swap));
-    let of_containers: [(&str, &str, &str, fn(&ContainerFigures) -> f64); 4] = [
+    let of_containers: [(&str, &str, &str, fn(&ContainerStats) -> f64); 4] = [
         (
             "container_cpu_usage_seconds_total",
             "counter",
@@ -81,7 +81,7 @@ pub fn resource(figures: &Figures) -> String {
             }
         }
     }
-    let of_pods: [(&str, &str, &str, fn(&PodFigures) -> f64); 3] = [
+    let of_pods: [(&str, &str, &str, fn(&PodStats) -> f64); 3] = [
         ("pod_cpu_usage_seconds_total", "counter", "CPU time of the pod, in core-seconds", |one| {
             seconds(one.usage.cpu_nanoseconds)
         }),
@@ -152,7 +152,7 @@ impl Row<'_> {
 
 /// What `/metrics/cadvisor` says.
 #[must_use]
-pub fn cadvisor(figures: &Figures) -> String {
+pub fn cadvisor(figures: &StatsProvider) -> String {
     let pods = figures.of_pods();
     let groups = figures.pods().tools().runtime.cgroups();
     let mut rows = vec![Row { group: "/".to_owned(), usage: figures.of_node().0, ..Row::default() }];
@@ -200,7 +200,7 @@ pub fn cadvisor(figures: &Figures) -> String {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     text.value("machine_cpu_cores", &[], float(u64::try_from(cores).unwrap_or(1)));
     text.family("machine_memory_bytes", "gauge", "Memory of the machine");
-    text.value("machine_memory_bytes", &[], float(crate::node::facts::memory()));
+    text.value("machine_memory_bytes", &[], float(crate::node::machine_info::memory()));
     text.0
 }
 
@@ -217,7 +217,7 @@ const OF_CLAIMS: [(&str, &str, fn(&FileSystem) -> u64); 6] = [
 ];
 
 /// How full claims' volumes are, each once, however many pods use it.
-pub async fn claims(figures: &Figures) -> String {
+pub async fn claims(figures: &StatsProvider) -> String {
     let mut all = BTreeMap::new();
     for (one, _) in figures.pods().list() {
         let namespace = pod::id(&one).namespace;
@@ -244,7 +244,7 @@ fn of_claims(all: &BTreeMap<(String, String), FileSystem>) -> String {
 /// What `/metrics/probes` says: how often each probe of each container succeeded and
 /// failed.
 #[must_use]
-pub fn probes(figures: &Figures) -> String {
+pub fn probes(figures: &StatsProvider) -> String {
     let mut text = Text::default();
     text.family("prober_probe_total", "counter", "Results of probes");
     for (one, shown) in figures.pods().list() {

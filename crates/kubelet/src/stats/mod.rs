@@ -1,6 +1,5 @@
-//! What the node and its pods use: collected here once for everybody who asks, which is
-//! the API server and `kubectl top` ([`summary`]), Prometheus ([`metrics`]) and the
-//! eviction of pods.
+//! The stats provider: resource usage of the node and its Pods, for the [`summary`] API, [`metrics`]
+//! and eviction.
 
 pub mod disk;
 pub mod metrics;
@@ -13,24 +12,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::core::v1::Pod;
+use container_runtime::cgroups::usage::Usage;
+use container_runtime::pod;
+use container_runtime::runtime::record::{ContainerRecord, DiskUsage, State};
+use disk::{FileSystem, FileSystems, Findings};
 use jiff::Timestamp;
-
-use crate::cgroups::usage::Usage;
-use crate::pod;
-use crate::runtime::record::{Record, State};
-use crate::volumes::InUse;
-use crate::worker::pods::Pods;
-use crate::worker::task::Shown;
-use disk::{FileSystem, FileSystems, Findings, Space};
 use network::Interface;
 use rates::Rates;
+
+use crate::pods::worker::manager::PodManager;
+use crate::pods::worker::task::Shown;
+use crate::volumes::InUse;
 
 /// The time over which the use of processors is measured.
 const BETWEEN: Duration = Duration::from_secs(10);
 
 /// Figures of a container that runs.
 #[derive(Clone, Debug)]
-pub struct ContainerFigures {
+pub struct ContainerStats {
     /// Its name.
     pub name: String,
     /// Its id.
@@ -47,7 +46,7 @@ pub struct ContainerFigures {
 
 /// Figures of a pod that runs.
 #[derive(Clone, Debug)]
-pub struct PodFigures {
+pub struct PodStats {
     /// The pod.
     pub pod: Arc<Pod>,
     /// CPU and memory of all of it.
@@ -57,21 +56,21 @@ pub struct PodFigures {
     /// Its network.
     pub interfaces: Vec<Interface>,
     /// Its containers.
-    pub containers: Vec<ContainerFigures>,
+    pub containers: Vec<ContainerStats>,
 }
 
 /// Space that a pod uses.
 #[derive(Clone, Debug, Default)]
 pub struct PodSpace {
     /// By container: files of its own, and logs.
-    pub containers: Vec<(String, Space, Space)>,
+    pub containers: Vec<(String, DiskUsage, DiskUsage)>,
     /// By scratch volume on the disk.
-    pub volumes: Vec<(String, Space)>,
+    pub volumes: Vec<(String, DiskUsage)>,
 }
 
 /// How full a claim's volume is.
 #[derive(Clone, Debug)]
-pub struct ClaimFigures {
+pub struct VolumeStats {
     /// The pod's name for it, the claim's own, and where it is.
     pub claim: InUse,
     /// Its file system.
@@ -79,17 +78,17 @@ pub struct ClaimFigures {
 }
 
 /// Collects figures.
-pub struct Figures {
-    pods: Arc<Pods>,
+pub struct StatsProvider {
+    pods: Arc<PodManager>,
     rates: Rates,
     findings: Findings,
     file_systems: FileSystems,
 }
 
-impl Figures {
+impl StatsProvider {
     /// Figures of these pods.
     #[must_use]
-    pub fn new(pods: Arc<Pods>) -> Arc<Self> {
+    pub fn new(pods: Arc<PodManager>) -> Arc<Self> {
         Arc::new(Self {
             pods,
             rates: Rates::default(),
@@ -100,7 +99,7 @@ impl Figures {
 
     /// The pods.
     #[must_use]
-    pub const fn pods(&self) -> &Arc<Pods> {
+    pub const fn pods(&self) -> &Arc<PodManager> {
         &self.pods
     }
 
@@ -144,13 +143,13 @@ impl Figures {
 
     /// What pods that run use.
     #[must_use]
-    pub fn of_pods(&self) -> Vec<PodFigures> {
+    pub fn of_pods(&self) -> Vec<PodStats> {
         self.of_some(|_| true)
     }
 
     /// What some of the pods that run use.
     #[must_use]
-    pub fn of_some(&self, is_wanted: impl Fn(&Pod) -> bool) -> Vec<PodFigures> {
+    pub fn of_some(&self, is_wanted: impl Fn(&Pod) -> bool) -> Vec<PodStats> {
         let is_running = |shown: &Shown| shown.observed.running().next().is_some();
         let running = self.pods.list().into_iter().filter(|(pod, shown)| is_wanted(pod) && is_running(shown));
         let figures = running.map(|(pod, shown)| self.of_pod(pod, &shown)).collect();
@@ -158,13 +157,13 @@ impl Figures {
         figures
     }
 
-    fn of_pod(&self, pod: Arc<Pod>, shown: &Shown) -> PodFigures {
+    fn of_pod(&self, pod: Arc<Pod>, shown: &Shown) -> PodStats {
         let groups = self.pods.tools().runtime.cgroups();
         let group = groups.group_of(&pod);
         let usage = groups.usage(&group).unwrap_or_default();
-        let container = |record: &Record| {
+        let container = |record: &ContainerRecord| {
             let usage = groups.usage(&groups.of_container(&group, &record.id)).unwrap_or_default();
-            ContainerFigures {
+            ContainerStats {
                 name: record.name.clone(),
                 id: record.id.clone(),
                 image: record.image.clone(),
@@ -179,7 +178,7 @@ impl Figures {
         });
         // With the node's network, its figures would be those of the node.
         let process = process.filter(|_| !pod::uses_host_network(&pod));
-        PodFigures {
+        PodStats {
             usage,
             nanocores: self.rates.take(&pod::id(&pod).uid, usage.cpu_nanoseconds),
             interfaces: process.map(network::of_process).unwrap_or_default(),
@@ -189,17 +188,17 @@ impl Figures {
     }
 
     /// How full the volumes of a pod's claims are.
-    pub async fn claims(&self, pod: &Pod) -> Vec<ClaimFigures> {
+    pub async fn claims(&self, pod: &Pod) -> Vec<VolumeStats> {
         let claims = self.pods.tools().volumes.claimed(&pod::id(pod).uid);
         let figures = claims.into_iter().map(async |claim| {
             let disk = self.file_systems.of(claim.path.clone()).await?;
-            Some(ClaimFigures { claim, disk })
+            Some(VolumeStats { claim, disk })
         });
         futures::future::join_all(figures).await.into_iter().flatten().collect()
     }
 
     /// The space that a pod uses on the node's disk.
-    pub async fn space(&self, pod: &Pod, containers: &[ContainerFigures]) -> PodSpace {
+    pub async fn space(&self, pod: &Pod, containers: &[ContainerStats]) -> PodSpace {
         let runtime = &self.pods.tools().runtime;
         let id = pod::id(pod);
         let logs = runtime.settings().logs.join(pod::log_directory(&id));
@@ -226,3 +225,6 @@ impl Figures {
         space
     }
 }
+
+#[doc(hidden)]
+pub use crate::released::in_stats::*;

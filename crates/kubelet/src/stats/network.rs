@@ -1,4 +1,4 @@
-//! What went through the network devices that a process sees.
+//! Interface counters of a network namespace.
 
 /// A device and its counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

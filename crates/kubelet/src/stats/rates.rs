@@ -1,11 +1,10 @@
-//! How fast a counter of CPU time grows, between two who ask.
+//! CPU usage rates from cumulative counters.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use container_runtime::time::monotonic;
 use parking_lot::Mutex;
-
-use crate::time::monotonic;
 
 /// The shortest time over which a rate says something.
 const LEAST: Duration = Duration::from_secs(5);

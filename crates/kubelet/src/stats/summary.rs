@@ -1,12 +1,13 @@
 //! The kubelet's stats Summary, as its clients know it.
 
+use container_runtime::cgroups::usage::{Pressure, Usage};
+use container_runtime::pod;
+use container_runtime::runtime::record::DiskUsage;
 use serde_json::{Value, json};
 
-use super::disk::{FileSystem, Space, file_system};
+use super::disk::{FileSystem, file_system};
 use super::network::{Interface, of_machine};
-use super::{ClaimFigures, Figures, PodFigures, PodSpace};
-use crate::cgroups::usage::{Pressure, Usage};
-use crate::pod;
+use super::{PodSpace, PodStats, StatsProvider, VolumeStats};
 
 fn cpu(usage: &Usage, nanocores: Option<u64>, now: &str) -> Value {
     let mut cpu = json!({"time": now, "usageCoreNanoSeconds": usage.cpu_nanoseconds});
@@ -37,7 +38,7 @@ fn put_pressure(value: &mut Value, pressure: Option<Pressure>) {
     value["psi"] = json!({"some": of(pressure.some), "full": of(pressure.full)});
 }
 
-fn space(used: Space, of: &FileSystem, now: &str) -> Value {
+fn space(used: DiskUsage, of: &FileSystem, now: &str) -> Value {
     json!({
         "time": now, "usedBytes": used.bytes, "inodesUsed": used.inodes,
         "availableBytes": of.available, "capacityBytes": of.capacity,
@@ -47,10 +48,10 @@ fn space(used: Space, of: &FileSystem, now: &str) -> Value {
 
 /// A file system with all that is on it.
 fn whole(of: &FileSystem, now: &str) -> Value {
-    space(Space { bytes: of.used(), inodes: of.inodes.saturating_sub(of.inodes_free) }, of, now)
+    space(DiskUsage { bytes: of.used(), inodes: of.inodes.saturating_sub(of.inodes_free) }, of, now)
 }
 
-fn of_claim(one: &PodFigures, claim: &ClaimFigures, now: &str) -> Value {
+fn of_claim(one: &PodStats, claim: &VolumeStats, now: &str) -> Value {
     let mut value = whole(&claim.disk, now);
     value["name"] = claim.claim.volume.as_str().into();
     value["pvcRef"] = json!({"name": claim.claim.claim, "namespace": pod::id(&one.pod).namespace});
@@ -72,8 +73,8 @@ fn network(interfaces: &[Interface], now: &str) -> Value {
 }
 
 /// The summary of the node and its pods; with `only_cpu_and_memory`, quickly.
-pub async fn summary(figures: &Figures, node: &str, only_cpu_and_memory: bool) -> Value {
-    let now = crate::status::api_time(crate::time::now()).0.to_string();
+pub async fn summary(figures: &StatsProvider, node: &str, only_cpu_and_memory: bool) -> Value {
+    let now = crate::pods::status::api_time(container_runtime::time::now()).0.to_string();
     let settings = figures.pods().tools().runtime.settings();
     let disk = file_system(&settings.root);
     let mut pods = Vec::new();
@@ -92,7 +93,7 @@ pub async fn summary(figures: &Figures, node: &str, only_cpu_and_memory: bool) -
     }
     let (usage, nanocores) = figures.of_node();
     let (all_pods, pods_nanocores) = figures.of_all_pods();
-    let available = json!(crate::node::facts::memory_available());
+    let available = json!(crate::node::machine_info::memory_available());
     let mut node_memory = memory(&usage, &now);
     node_memory["availableBytes"] = available.clone();
     let mut pods_memory = memory(&all_pods, &now);
@@ -111,13 +112,12 @@ pub async fn summary(figures: &Figures, node: &str, only_cpu_and_memory: bool) -
         summary["network"] = network(&of_machine(), &now);
         summary["fs"] = of(&disk);
         summary["runtime"] = json!({"imageFs": of(&images), "containerFs": of(&images)});
-        summary["rlimit"] =
-            json!({"time": now, "maxpid": crate::node::facts::most_processes(), "curproc": usage.tasks});
+        summary["rlimit"] = json!({"time": now, "maxpid": crate::node::machine_info::most_processes(), "curproc": usage.tasks});
     }
     json!({"node": summary, "pods": pods})
 }
 
-fn of_pod(one: &PodFigures, used: Option<&PodSpace>, disk: &FileSystem, now: &str) -> Value {
+fn of_pod(one: &PodStats, used: Option<&PodSpace>, disk: &FileSystem, now: &str) -> Value {
     let id = pod::id(&one.pod);
     let containers: Vec<Value> = one
         .containers
@@ -161,7 +161,7 @@ fn of_pod(one: &PodFigures, used: Option<&PodSpace>, disk: &FileSystem, now: &st
         let of_containers = used.containers.iter().map(|(_, own, logs)| *own + *logs);
         let all = of_containers
             .chain(used.volumes.iter().map(|(_, own)| *own))
-            .fold(Space::default(), std::ops::Add::add);
+            .fold(DiskUsage::default(), std::ops::Add::add);
         value["ephemeral-storage"] = space(all, disk, now);
     }
     value

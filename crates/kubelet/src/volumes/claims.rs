@@ -1,11 +1,11 @@
-//! Claims: the persistent volume behind one, and whether this pod may use it here.
+//! Resolves a PersistentVolumeClaim to its PersistentVolume and checks that the Pod may use it.
 
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume};
+use container_runtime::pod;
 
 use super::VolumeError;
-use crate::allocation::admission::{NodeFacts, matches_term};
 use crate::cluster::{self, Cluster};
-use crate::pod;
+use crate::resource_managers::allocation::admission::{NodeFacts, matches_term};
 
 /// A persistent volume that a pod uses through a claim.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What the kernel mounts by itself: NFS, and file systems on block devices.
+//! Kernel mounts of NFS exports and block devices.
 //!
 //! It is done by `mount`, which knows the helpers of the host, and in time: a server
 //! that does not answer costs one try, not the pod's worker.
@@ -10,8 +10,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use api::types::core::v1::NFSVolumeSource;
-
-use super::mounts;
+use container_runtime::fs::mounts;
 
 /// How long a mount may take.
 const LIMIT: Duration = Duration::from_secs(120);

@@ -6,8 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use api::types::core::v1::{PersistentVolume, Pod};
-
-use crate::pod;
+use container_runtime::pod;
 
 const PROVISIONER: &str = "corten.dev/local-path";
 /// The annotation of a cleanup Pod: the directory to delete in the Pod's hostPath volume.

@@ -1,8 +1,8 @@
 //! Volumes: what a pod's containers see of the host, of API objects, of scratch space
 //! and of storage elsewhere. Each is a directory under the pod's directory (or a path on
-//! the host); what is mounted is found again from the mount table ([`mounts`]).
+//! the host); what is mounted is found again from the mount table ([`container_runtime::fs::mounts`]).
 //!
-//! One file a kind: [`host`], [`scratch`], [`projected`], [`claims`] (which lead to one of
+//! One file a kind: [`host_path`], [`empty_dir`], [`projected`], [`claims`] (which lead to one of
 //! the others), [`kernel`] (NFS, file systems on devices), [`disks`] (of storage networks),
 //! [`csi`].
 
@@ -10,18 +10,16 @@ pub mod atomic;
 pub mod claims;
 pub mod csi;
 mod disks;
-mod host;
+mod empty_dir;
+pub mod fs_group;
+mod host_path;
 mod kernel;
 pub(crate) mod local_path;
-pub(crate) mod mounts;
+mod locks;
 mod nested;
-pub mod ownership;
 mod persistent;
 pub mod projected;
-mod scratch;
 pub mod subpath;
-pub(crate) mod tree;
-mod turns;
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -31,17 +29,17 @@ use std::time::Duration;
 
 use api::Quantity;
 use api::types::core::v1::{Container, Pod, Volume, VolumeMount};
+use container_runtime::oci::Device;
+use container_runtime::oci::host_mount::{Access, HostMount};
+use container_runtime::pod;
+use container_runtime::pod::expansion::Budget;
+use csi::Csi;
+use csi::plan::MountRequest;
+use disks::Disks;
 use parking_lot::Mutex;
 
-use crate::allocation::Allocations;
-use crate::cluster::{Cluster, ClusterError, Happening};
-use crate::pod;
-use crate::runtime::expansion::Budget;
-use crate::runtime::host_mount::{Access, HostMount};
-use crate::runtime::spec::Device;
-use csi::Csi;
-use csi::plan::Wanted;
-use disks::Disks;
+use crate::cluster::{Cluster, ClusterError, EventMessage};
+use crate::resource_managers::allocation::Allocations;
 
 /// After this time people are told what a pod waits for (upstream's).
 const LONG: Duration = Duration::from_secs(30);
@@ -133,7 +131,7 @@ pub struct InUse {
 
 /// The volumes of this node's pods.
 #[derive(Clone)]
-pub struct Volumes {
+pub struct VolumeManager {
     root: PathBuf,
     cluster: Arc<dyn Cluster>,
     allocations: Arc<Allocations>,
@@ -150,7 +148,7 @@ fn used(pod: &Pod) -> HashSet<String> {
     own.chain(added.iter().flat_map(pod::volume_names)).map(str::to_owned).collect()
 }
 
-impl Volumes {
+impl VolumeManager {
     /// Volumes under `root`/pods/UID/volumes.
     #[must_use]
     pub fn new(root: PathBuf, cluster: Arc<dyn Cluster>, allocations: Arc<Allocations>, csi: Csi) -> Self {
@@ -206,11 +204,11 @@ impl Volumes {
         let uid = pod::id(pod).uid;
         let io = |source| VolumeError::Io { volume: volume.name.clone(), source };
         if let Some(source) = &volume.host_path {
-            return host::prepare(source).map(|path| Ready::shared(path, false)).map_err(io);
+            return host_path::prepare(source).map(|path| Ready::shared(path, false)).map_err(io);
         }
         if let Some(empty) = &volume.empty_dir {
             let directory = self.directory(&uid, "empty-dir", &volume.name);
-            scratch::prepare(pod, empty, &directory, self.memory()).map_err(io)?;
+            empty_dir::prepare(pod, empty, &directory, self.memory()).map_err(io)?;
             return Ok(Ready::own(directory, false));
         }
         if let Some((kind, source)) = projected::source(volume) {
@@ -226,9 +224,9 @@ impl Volumes {
             };
             let files = projector.files(&source).await?;
             if kind != "configmap" {
-                scratch::keep_in_memory(pod, &directory, self.memory()).map_err(io)?;
+                empty_dir::keep_in_memory(pod, &directory, self.memory()).map_err(io)?;
             }
-            atomic::write(&directory, files, ownership::group_of(pod).map(|(group, _)| group))
+            atomic::write(&directory, files, fs_group::group_of(pod).map(|(group, _)| group))
                 .and_then(|()| nested::make(pod, &volume.name, &directory))
                 .map_err(io)?;
             return Ok(Ready::own(directory, true));
@@ -245,7 +243,7 @@ impl Volumes {
             return self.disk(pod, &volume.name, &wanted, false, &[]).await;
         }
         if let Some(source) = &volume.csi {
-            let wanted = Wanted::inline(pod, &volume.name, source);
+            let wanted = MountRequest::inline(pod, &volume.name, source);
             let path = self.csi.publish(pod, &wanted, &self.directory(&uid, "csi", &volume.name)).await?;
             return Ok(Ready::persistent(path, wanted.is_read_only));
         }
@@ -351,14 +349,14 @@ impl Volumes {
         let directory = self.pod_directory(uid);
         let io = |source| VolumeError::Io { volume: directory.display().to_string(), source };
         let subpaths = directory.join("volume-subpaths");
-        mounts::unmount_below(&subpaths).map_err(io)?;
+        container_runtime::fs::mounts::unmount_below(&subpaths).map_err(io)?;
         discard(subpaths).await.map_err(io)?;
         let volumes = directory.join("volumes");
         let of_drivers = std::fs::read_dir(volumes.join("kubernetes.io~csi")).into_iter().flatten().flatten();
         for volume in of_drivers.map(|entry| entry.path()).collect::<Vec<_>>() {
             self.csi.unpublish(&volume).await?;
         }
-        mounts::unmount_below(&volumes).map_err(io)?;
+        container_runtime::fs::mounts::unmount_below(&volumes).map_err(io)?;
         self.disks.release(uid).await;
         discard(volumes).await.map_err(io)?;
         discard(directory.join("tokens")).await.map_err(io)
@@ -393,7 +391,9 @@ impl Volumes {
 
 /// Removes a directory, which may be large, off the event loop.
 async fn discard(directory: PathBuf) -> io::Result<()> {
-    tokio::task::spawn_blocking(move || tree::remove(&directory)).await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(move || container_runtime::fs::tree::remove(&directory))
+        .await
+        .map_err(io::Error::other)?
 }
 
 fn unsupported(volume: &str) -> VolumeError {
@@ -405,12 +405,11 @@ fn unsupported(volume: &str) -> VolumeError {
 
 /// Gives a volume to the pod's group, if it has one. People are told if that takes long.
 async fn give(cluster: &dyn Cluster, pod: &Pod, path: &Path, is_read_only: bool) -> io::Result<()> {
-    let Some((group, only_on_mismatch)) = ownership::group_of(pod).filter(|_| !is_read_only) else {
+    let Some((group, only_on_mismatch)) = fs_group::group_of(pod).filter(|_| !is_read_only) else {
         return Ok(());
     };
     let volume = path.to_owned();
-    let giving =
-        tokio::task::spawn_blocking(move || ownership::give(&volume, group, only_on_mismatch, false));
+    let giving = tokio::task::spawn_blocking(move || fs_group::give(&volume, group, only_on_mismatch, false));
     tokio::pin!(giving);
     let given = tokio::select! {
         given = &mut giving => given,
@@ -421,7 +420,7 @@ async fn give(cluster: &dyn Cluster, pod: &Pod, path: &Path, is_read_only: bool)
                 "Setting volume ownership for {below} is taking longer than expected, consider using OnRootMismatch - \
                  https://kubernetes.io/docs/tasks/configure-pod-container/security-context/#configure-volume-permission-and-ownership-change-policy-for-pods"
             );
-            cluster.tell_pod(pod, Happening::warning("VolumePermissionChangeInProgress", message));
+            cluster.tell_pod(pod, EventMessage::warning("VolumePermissionChangeInProgress", message));
             giving.await
         }
     };
@@ -469,6 +468,9 @@ fn sub_path(wanted: &VolumeMount, environment: &[(String, String)]) -> Result<Op
     }
     Ok(Some(path))
 }
+
+#[doc(hidden)]
+pub use crate::released::in_volumes::*;
 
 #[cfg(test)]
 mod tests {

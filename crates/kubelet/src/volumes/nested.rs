@@ -7,8 +7,7 @@ use std::io;
 use std::path::Path;
 
 use api::types::core::v1::{Container, Pod};
-
-use crate::pod;
+use container_runtime::pod;
 
 /// The parts of a path; nothing, if it leads upwards.
 fn parts(path: &str) -> Option<Vec<&str>> {

@@ -1,4 +1,4 @@
-//! Volumes that outlive pods: what a claim leads to, by the kind of its source.
+//! Sets up a PersistentVolume according to its source.
 
 use std::collections::HashMap;
 use std::io;
@@ -6,18 +6,19 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use api::types::core::v1::{LocalVolumeSource, Pod, Volume};
+use container_runtime::fs::mounts;
+use container_runtime::oci::security_modules;
+use container_runtime::pod;
 use nix::mount::{MsFlags, mount};
 
 use super::claims::Claimed;
-use super::csi::plan::Wanted;
+use super::csi::plan::MountRequest;
 use super::{
-    Ready, VolumeError, Volumes, disks, give, host, kernel, local_path, mounts, ownership, unsupported,
+    Ready, VolumeError, VolumeManager, disks, fs_group, give, host_path, kernel, local_path, unsupported,
 };
-use crate::cluster::{self, Happening};
-use crate::pod;
-use crate::runtime::confinement;
+use crate::cluster::{self, EventMessage};
 
-impl Volumes {
+impl VolumeManager {
     /// The volume behind a claim.
     pub(super) async fn persistent(
         &self,
@@ -30,18 +31,18 @@ impl Volumes {
         let is_read_only = claimed.is_read_only;
         let options = spec.mount_options.clone().unwrap_or_default();
         if let Some(source) = &spec.csi {
-            let mut wanted = Wanted::claimed(claimed, source);
+            let mut wanted = MountRequest::claimed(claimed, source);
             let is_for_one_pod = wanted.access_modes == ["ReadWriteOncePod"];
             if is_for_one_pod && self.allocations.node().has_selinux {
                 let unfit = |why| VolumeError::Unfit { volume: name.clone(), why };
-                wanted.label = confinement::mount_label(pod, &volume.name).map_err(unfit)?;
+                wanted.label = security_modules::mount_label(pod, &volume.name).map_err(unfit)?;
             }
             let path = self.csi.publish(pod, &wanted, &self.directory(&uid, "csi", &name)).await?;
             self.csi.expand(pod, claimed, &wanted, &path).await?;
             return Ok(Ready::persistent(path, wanted.is_read_only));
         }
         if let Some(source) = &spec.host_path {
-            let path = host::prepare(source).map_err(io)?;
+            let path = host_path::prepare(source).map_err(io)?;
             if local_path::is_provisioned(&claimed.volume) {
                 local_path::set_permissions(&path, pod).map_err(io)?;
             }
@@ -90,14 +91,14 @@ impl Volumes {
             let kind = source.fs_type.as_deref().unwrap_or_default();
             kernel::device(&path, &target, kind, is_read_only, &options).await?;
         }
-        match ownership::group_of(pod) {
+        match fs_group::group_of(pod) {
             Some((group, _)) if is_shared => {
                 let owner = std::fs::metadata(&target)?.gid();
                 if owner != group {
                     let message = format!(
                         "The requested fsGroup is {group}, but the volume {name} has GID {owner}. The volume may not be shareable."
                     );
-                    self.cluster.tell_pod(pod, Happening::warning("AlreadyMountedVolume", message));
+                    self.cluster.tell_pod(pod, EventMessage::warning("AlreadyMountedVolume", message));
                 }
             }
             _ => give(self.cluster.as_ref(), pod, &target, is_read_only).await?,
@@ -151,8 +152,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::allocation::Allocations;
-    use crate::objects::Objects;
+    use crate::cluster::fake::Objects;
+    use crate::resource_managers::allocation::Allocations;
     use crate::volumes::InUse;
     use crate::volumes::csi::Csi;
     use crate::volumes::csi::drivers::Drivers;
@@ -174,7 +175,7 @@ mod tests {
         );
         let drivers = Drivers::new(Arc::<Objects>::clone(&cluster), "node");
         let csi = Csi::new(root.clone(), "node", Arc::<Objects>::clone(&cluster), drivers);
-        let volumes = Volumes::new(root, cluster, Arc::<Allocations>::default(), csi);
+        let volumes = VolumeManager::new(root, cluster, Arc::<Allocations>::default(), csi);
         let pod = |uid: &str, group: u32| -> Pod {
             serde_json::from_value(json!({"metadata": {"name": uid, "namespace": "n", "uid": uid}, "spec": {
                 "securityContext": {"fsGroup": group},

@@ -8,16 +8,16 @@ use api::types::core::v1::{
     ClusterTrustBundleProjection, DownwardAPIVolumeFile, KeyToPath, Pod, ServiceAccountTokenProjection,
     Volume, VolumeProjection,
 };
+use container_runtime::pod;
+use container_runtime::pod::resources::Amounts;
 use jiff::{SignedDuration, Timestamp};
 use wire::objects::Target;
 
 use super::VolumeError;
 use super::atomic::Payload;
-use super::ownership::group_of;
+use super::fs_group::group_of;
 use crate::cluster::{Cluster, ClusterError, token_request};
-use crate::environment;
-use crate::pod;
-use crate::pod::resources::Amounts;
+use crate::pods::environment;
 
 /// What a volume of API objects is made of.
 #[derive(Clone, Debug)]
@@ -101,7 +101,7 @@ impl Projector<'_> {
     /// The files as the API has them now.
     pub(super) async fn files(&self, source: &Source) -> Result<BTreeMap<String, Payload>, VolumeError> {
         let mut files = BTreeMap::new();
-        let is_due = needs_renewal(self.renewal, crate::time::now());
+        let is_due = needs_renewal(self.renewal, container_runtime::time::now());
         let mut renewals = Vec::new();
         for part in &source.parts {
             for (path, data, mode) in self.objects(part, source.default_mode).await? {
@@ -244,7 +244,7 @@ impl Projector<'_> {
                 "token request for service account {account} was answered without a token"
             )));
         };
-        Ok((token.into_bytes(), renewal_of(crate::time::now(), expires.0)))
+        Ok((token.into_bytes(), renewal_of(container_runtime::time::now(), expires.0)))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Parts of volumes: a path that a container may have made itself, so it is
-//! resolved without ever leaving the volume, and mounted by descriptor.
+//! `subPath` mounts. A container may control the path, so it is resolved inside the volume and mounted
+//! by descriptor.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -17,7 +17,7 @@ use nix::sys::stat::{Mode, mkdirat};
 /// # Errors
 /// When the path leads out of the volume, or the mount fails.
 pub fn bind(base: &Path, sub_path: &str, target: &Path) -> io::Result<()> {
-    if super::mounts::is_mounted(target) {
+    if container_runtime::fs::mounts::is_mounted(target) {
         return Ok(());
     }
     let found = resolve(base, sub_path)?;
@@ -72,7 +72,7 @@ fn resolve(base: &Path, sub_path: &str) -> io::Result<OwnedFd> {
             Err(nix::errno::Errno::ENOENT) => {
                 mkdirat(current.as_fd(), part, Mode::from_bits_truncate(0o755))?;
                 let made = File::from(openat2(root.as_fd(), &walked, how)?);
-                std::fs::set_permissions(super::tree::itself(&made), permissions.clone())?;
+                std::fs::set_permissions(container_runtime::fs::tree::itself(&made), permissions.clone())?;
                 made.into()
             }
             Err(errno) => return Err(errno.into()),

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use container_runtime::runtime::record::State;
 use kubelet::cluster::PodChange;
-use kubelet::runtime::record::State;
-use kubelet::worker::task::Tools;
+use kubelet::pods::worker::task::Dependencies;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
@@ -58,7 +58,7 @@ fn uid(pod: &Value) -> &str {
 }
 
 /// A kubelet that hears of every pod that there is.
-async fn begin(tools: &Arc<Tools>, wanted: &BTreeMap<u64, Value>) -> Kubelet {
+async fn begin(tools: &Arc<Dependencies>, wanted: &BTreeMap<u64, Value>) -> Kubelet {
     let kubelet = Kubelet::start(tools);
     for one in wanted.values() {
         kubelet.send(PodChange::Set(pod(one.clone()))).await;
@@ -68,7 +68,7 @@ async fn begin(tools: &Arc<Tools>, wanted: &BTreeMap<u64, Value>) -> Kubelet {
 }
 
 /// The container of a pod, and its process.
-async fn process_of(tools: &Tools, pod: &Value) -> Option<(String, u32)> {
+async fn process_of(tools: &Dependencies, pod: &Value) -> Option<(String, u32)> {
     let observed = tools.runtime.observe(uid(pod)).await.ok()?;
     let one = observed.latest("c")?;
     match one.state {
@@ -78,7 +78,7 @@ async fn process_of(tools: &Tools, pod: &Value) -> Option<(String, u32)> {
 }
 
 /// Whether a pod runs once, with what it was promised last, and the API server knows.
-async fn is_right(tools: &Tools, cluster: &Fake, wanted: &Value) -> Option<()> {
+async fn is_right(tools: &Dependencies, cluster: &Fake, wanted: &Value) -> Option<()> {
     let observed = tools.runtime.observe(uid(wanted)).await.ok()?;
     let one = observed.latest("c")?;
     let status = cluster.status(wanted["metadata"]["name"].as_str()?)?;
@@ -109,7 +109,7 @@ fn size() -> (usize, usize) {
 struct Churn<'a> {
     machine: &'a mut Machine,
     cluster: Arc<Fake>,
-    tools: Arc<Tools>,
+    tools: Arc<Dependencies>,
     random: StdRng,
     wanted: BTreeMap<u64, Value>,
     next: u64,
@@ -129,7 +129,7 @@ impl Churn<'_> {
                 // The first stays for good.
                 let oldest = self.wanted.keys().nth(1).copied();
                 if let Some(gone) = oldest.and_then(|oldest| self.wanted.remove(&oldest)) {
-                    kubelet.send(PodChange::Gone(kubelet::pod::id(&pod(gone)))).await;
+                    kubelet.send(PodChange::Gone(container_runtime::pod::id(&pod(gone)))).await;
                 }
             }
             6..8 => {
@@ -180,7 +180,7 @@ impl Churn<'_> {
     async fn size_without_others(&mut self, kubelet: &Kubelet) -> (usize, usize) {
         let begun = Instant::now();
         for gone in self.wanted.split_off(&1).into_values() {
-            kubelet.send(PodChange::Gone(kubelet::pod::id(&pod(gone)))).await;
+            kubelet.send(PodChange::Gone(container_runtime::pod::id(&pod(gone)))).await;
         }
         let are_gone = async || (kubelet.pods.list().len() == 1).then_some(());
         let is_over = within(PATIENCE, are_gone).await;
@@ -217,7 +217,7 @@ async fn churn(machine: &mut Machine, seconds: Option<u64>, seed: u64) {
     }
     assert_eq!(process_of(&churn.tools, &stays).await, Some(before), "it was left alone");
 
-    kubelet.send(PodChange::Gone(kubelet::pod::id(&pod(stays)))).await;
+    kubelet.send(PodChange::Gone(container_runtime::pod::id(&pod(stays)))).await;
     until("no pod", async || kubelet.pods.list().is_empty().then_some(())).await;
     let Churn { machine, tools, .. } = churn;
     until("no container", async || tools.runtime.pods().await.ok()?.is_empty().then_some(())).await;

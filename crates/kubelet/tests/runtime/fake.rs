@@ -10,9 +10,9 @@ use api::types::coordination::v1::Lease;
 use api::types::core::v1::{ConfigMap, Node, ObjectReference, Pod, Secret, Service};
 use bytes::Bytes;
 use client::Target;
+use container_runtime::pod::{self, PodId};
 use futures::FutureExt as _;
-use kubelet::cluster::{Answer, Cluster, ClusterError, Happening, PodChange};
-use kubelet::pod::{self, PodId};
+use kubelet::cluster::{Answer, Cluster, ClusterError, EventMessage, PodChange};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -198,7 +198,7 @@ impl Cluster for Fake {
         assert_eq!(target.resource, "nodes");
         some(self.nodes.lock().iter().map(|node| node.to_string().into()).collect())
     }
-    fn tell(&self, about: ObjectReference, happening: Happening) {
+    fn tell(&self, about: ObjectReference, happening: EventMessage) {
         if about.kind.as_deref() == Some("Pod") {
             self.told.lock().push(format!("{} {}", happening.reason, happening.message));
         }

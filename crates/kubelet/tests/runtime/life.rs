@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use container_runtime::pod::PodId;
 use kubelet::cluster::PodChange;
-use kubelet::pod::PodId;
 use serde_json::{Value, json};
 
 use crate::fake::Fake;
@@ -169,7 +169,7 @@ async fn speed(machine: &Machine) {
         println!("{name} running after {:?}", begun.elapsed());
     }
     for number in 0..3 {
-        kubelet.send(PodChange::Gone(kubelet::pod::id(&simple(number)))).await;
+        kubelet.send(PodChange::Gone(container_runtime::pod::id(&simple(number)))).await;
     }
     until("the end of all", async || tools.runtime.pods().await.ok()?.is_empty().then_some(())).await;
     until("no mounts", async || machine.mounts().is_empty().then_some(())).await;

@@ -8,30 +8,31 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use api::types::core::v1::Pod;
+use container_runtime::cgroups::Cgroups;
+use container_runtime::containerd::Containerd;
+use container_runtime::images::archive;
+use container_runtime::images::registry::Registries;
+use container_runtime::images::store::ImageStore;
+use container_runtime::pod::PodId;
+use container_runtime::runtime::etc_files::Dns;
+use container_runtime::runtime::handlers::Handlers;
+use container_runtime::runtime::{Runtime, Settings};
 use daemon::logging::{Format, LoggingFlags};
-use kubelet::allocation::Allocations;
-use kubelet::cgroups::Cgroups;
 use kubelet::cluster::{Cluster, PodChange, Source};
-use kubelet::devices::Devices;
-use kubelet::devices::claims::Claims;
-use kubelet::images::registry::Registries;
-use kubelet::images::store::Store;
-use kubelet::images::{Images, archive};
 use kubelet::metrics::Metrics;
 use kubelet::network::{self, Network};
-use kubelet::node::facts;
-use kubelet::placement::{self, Placement};
-use kubelet::pod::PodId;
-use kubelet::runtime::containerd::Containerd;
-use kubelet::runtime::files::Dns;
-use kubelet::runtime::handlers::Handlers;
-use kubelet::runtime::{Runtime, Settings};
-use kubelet::status::writer::Writer;
-use kubelet::volumes::Volumes;
+use kubelet::node::machine_info;
+use kubelet::pods::images::ImageManager;
+use kubelet::pods::status::manager::StatusManager;
+use kubelet::pods::worker::manager::PodManager;
+use kubelet::pods::worker::task::Dependencies;
+use kubelet::resource_managers::allocation::Allocations;
+use kubelet::resource_managers::devices::DeviceManager;
+use kubelet::resource_managers::devices::dra::DraManager;
+use kubelet::resource_managers::topology_manager::{self, TopologyManager};
+use kubelet::volumes::VolumeManager;
 use kubelet::volumes::csi::Csi;
 use kubelet::volumes::csi::drivers::Drivers;
-use kubelet::worker::pods::Pods;
-use kubelet::worker::task::Tools;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -167,7 +168,7 @@ pub fn busybox_layer() -> Vec<u8> {
 /// What an image of layers with these digests says of itself.
 pub fn image_config(diffs: &[String]) -> Value {
     json!({
-        "architecture": kubelet::images::store::architecture(), "os": "linux",
+        "architecture": container_runtime::images::store::architecture(), "os": "linux",
         "config": {"Env": ["PATH=/bin"], "Cmd": ["sh"]},
         "rootfs": {"type": "layers", "diff_ids": diffs},
     })
@@ -176,7 +177,7 @@ pub fn image_config(diffs: &[String]) -> Value {
 /// `docker save` of an image with nothing but busybox.
 fn image_archive(path: &Path) {
     let layer = busybox_layer();
-    let config = image_config(&[kubelet::images::store::digest(&layer)]).to_string();
+    let config = image_config(&[container_runtime::images::store::digest(&layer)]).to_string();
     let manifest =
         json!([{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]).to_string();
     let mut outer = tar::Builder::new(std::fs::File::create(path).expect("create"));
@@ -217,7 +218,7 @@ pub async fn within<T>(time: Duration, mut check: impl AsyncFnMut() -> Option<T>
 
 impl Machine {
     /// A kubelet's parts, as after its start, with [`IMAGE`] imported.
-    pub async fn tools(&self, cluster: &Arc<Fake>) -> Arc<Tools> {
+    pub async fn tools(&self, cluster: &Arc<Fake>) -> Arc<Dependencies> {
         let tools = self.tools_with(cluster, Registries::default()).await;
         let archive = self.path("busybox.tar");
         image_archive(&archive);
@@ -227,7 +228,7 @@ impl Machine {
     }
 
     /// A kubelet's parts, without an image.
-    pub async fn tools_with(&self, cluster: &Arc<Fake>, registries: Registries) -> Arc<Tools> {
+    pub async fn tools_with(&self, cluster: &Arc<Fake>, registries: Registries) -> Arc<Dependencies> {
         let socket = self.path("c.sock");
         let containerd =
             until("containerd", async || Containerd::connect(&socket, &self.namespace()).await.ok()).await;
@@ -255,23 +256,24 @@ impl Machine {
             images: self.dir.path().to_owned(),
             begun: jiff::Timestamp::UNIX_EPOCH,
         };
-        let facts = facts::machine(&self.cgroups, &settings.root);
+        let facts = machine_info::machine(&self.cgroups, &settings.root);
         let cluster: Arc<dyn Cluster> = Arc::<Fake>::clone(cluster);
         let allocations = Arc::<Allocations>::default();
         let drivers = Drivers::new(Arc::clone(&cluster), "node");
         let csi = Csi::new(settings.root.clone(), "node", Arc::clone(&cluster), drivers);
         let root = settings.root.clone();
         let runtime = Runtime::new(containerd.clone(), settings, facts, network, self.cgroups.clone());
-        Arc::new(Tools {
+        Arc::new(Dependencies {
             metrics: Metrics::new(runtime.operations()),
-            devices: Devices::new(&root),
-            claims: Claims::new(&root, "node", Arc::clone(&cluster)),
-            placement: Placement::new(placement::assign::Machine::default()).expect("nothing is asked of it"),
-            volumes: Volumes::new(root, Arc::clone(&cluster), Arc::clone(&allocations), csi),
+            devices: DeviceManager::new(&root),
+            claims: DraManager::new(&root, "node", Arc::clone(&cluster)),
+            placement: TopologyManager::new(topology_manager::assign::Machine::default())
+                .expect("nothing is asked of it"),
+            volumes: VolumeManager::new(root, Arc::clone(&cluster), Arc::clone(&allocations), csi),
             allocations,
             runtime,
-            images: Images::new(Store::new(containerd), registries),
-            writer: Writer::start(Arc::clone(&cluster)),
+            images: ImageManager::new(ImageStore::new(containerd), registries),
+            writer: StatusManager::start(Arc::clone(&cluster)),
             cluster,
             addresses: vec!["192.0.2.1".parse::<IpAddr>().expect("an address")],
         })
@@ -288,7 +290,7 @@ impl Machine {
     }
 
     /// Nothing of any pod is left.
-    pub async fn assert_clean(&self, tools: &Tools) {
+    pub async fn assert_clean(&self, tools: &Dependencies) {
         assert!(tools.runtime.pods().await.expect("pods").is_empty(), "no container remains");
         until("the end of all tasks", async || {
             // As a kubelet does at its start, and now and then.
@@ -332,17 +334,17 @@ fn files_under(directory: &Path) -> Vec<String> {
 /// The kubelet's heart: pods, and the channel that tells it of them. It has an
 /// event loop of its own, so that nothing of it goes on after its crash.
 pub struct Kubelet {
-    pub pods: Arc<Pods>,
+    pub pods: Arc<PodManager>,
     changes: mpsc::Sender<PodChange>,
     runtime: Option<tokio::runtime::Runtime>,
 }
 
 impl Kubelet {
     /// A kubelet that knows no pods yet.
-    pub fn start(tools: &Arc<Tools>) -> Self {
+    pub fn start(tools: &Arc<Dependencies>) -> Self {
         let runtime = event_loop(2);
         let _inside = runtime.enter();
-        let pods = Pods::new(Arc::clone(tools), "node");
+        let pods = PodManager::new(Arc::clone(tools), "node");
         let (changes, receiver) = mpsc::channel(16);
         runtime.spawn(Arc::clone(&pods).run(receiver));
         Self { pods, changes, runtime: Some(runtime) }
@@ -397,15 +399,16 @@ fn event_loop(threads: usize) -> tokio::runtime::Runtime {
 }
 
 /// What a container of a pod has written, both streams.
-pub async fn log_of(tools: &Tools, id: &PodId, container: &str) -> String {
-    let path = kubelet::logs::path(&tools.runtime.settings().logs, id, container, 0);
+pub async fn log_of(tools: &Dependencies, id: &PodId, container: &str) -> String {
+    let path = container_runtime::logs::path(&tools.runtime.settings().logs, id, container, 0);
     if !path.exists() {
         return String::new();
     }
     let (sender, mut receiver) = mpsc::channel(64);
-    let options = kubelet::logs::read::Options::default();
-    let reading =
-        async move { kubelet::logs::read::stream(&path, &options, std::future::ready(()), &sender).await };
+    let options = container_runtime::logs::read::Options::default();
+    let reading = async move {
+        container_runtime::logs::read::stream(&path, &options, std::future::ready(()), &sender).await
+    };
     let collecting = async {
         let mut bytes = Vec::new();
         while let Some(part) = receiver.recv().await {

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use container_runtime::pod::PodId;
 use kubelet::cluster::PodChange;
-use kubelet::placement::memory::Memory;
-use kubelet::placement::nodes::Policy;
-use kubelet::placement::topology::Topology;
-use kubelet::placement::{self, Placement};
-use kubelet::pod::PodId;
-use kubelet::worker::task::Tools;
+use kubelet::pods::worker::task::Dependencies;
+use kubelet::resource_managers::topology_manager::hints::Policy;
+use kubelet::resource_managers::topology_manager::memory_manager::Memory;
+use kubelet::resource_managers::topology_manager::topology::Topology;
+use kubelet::resource_managers::topology_manager::{self, TopologyManager};
 use serde_json::{Value, json};
 
 use crate::fake::Fake;
@@ -27,7 +27,7 @@ async fn status(cluster: &Fake, name: &str, is_wanted: impl Fn(&Value) -> bool) 
     until(name, async || cluster.status(name).filter(|status| is_wanted(status))).await
 }
 
-async fn gone(machine: &Machine, tools: &Tools, kubelet: Kubelet, names: &[&str]) {
+async fn gone(machine: &Machine, tools: &Dependencies, kubelet: Kubelet, names: &[&str]) {
     for name in names {
         let id = PodId {
             uid: format!("uid-of-{name}"),
@@ -147,17 +147,17 @@ async fn images_and_rules(machine: &Machine) {
 }
 
 /// Two of the machine's processors, of which one can be had alone, and all memory near one node.
-fn placement() -> Placement {
+fn placement() -> TopologyManager {
     let system = Path::new("/sys/devices/system");
     let topology = Topology(Topology::read(system).0.into_iter().take(2).collect());
-    let memory = Memory(placement::topology::memory(system));
-    Placement::new(placement::assign::Machine {
+    let memory = Memory(topology_manager::topology::memory(system));
+    TopologyManager::new(topology_manager::assign::Machine {
         nodes: memory.nodes(),
         reserved: Some([0].into()),
         memory: Some(memory),
         policy: Policy::SingleNumaNode,
         topology,
-        ..placement::assign::Machine::default()
+        ..topology_manager::assign::Machine::default()
     })
     .expect("a machine")
 }
@@ -187,7 +187,7 @@ async fn a_pod_has_a_processor_alone(machine: &Machine) {
     };
     let (tools, kubelet) = started(None).await;
     status(&cluster, "alone", |status| status["phase"] == "Running").await;
-    let cpus = async |tools: &Tools, name: &str| {
+    let cpus = async |tools: &Dependencies, name: &str| {
         let observed = tools.runtime.observe(&format!("uid-of-{name}")).await.ok()?;
         let command = ["busybox", "grep", "_allowed_list", "/proc/1/status"].map(str::to_owned);
         let seen = tools.runtime.exec_to_end(&observed.latest("c")?.id, &command, PATIENCE).await.ok()?;

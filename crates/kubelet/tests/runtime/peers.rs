@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use client::{ClientFiles, Material, Trust};
+use container_runtime::images::credentials::Credentials;
+use container_runtime::images::registry::Registries;
 use daemon::shell::Shell;
-use kubelet::config::Flags;
-use kubelet::images::credentials::Credentials;
-use kubelet::images::peers::Peers;
-use kubelet::images::registry::Registries;
-use kubelet::images::{ImageError, Images, Obtained, PullPolicy, Wish};
-use kubelet::stats::Figures;
+use kubelet::flags::Flags;
+use kubelet::pods::images::peers::Peers;
+use kubelet::pods::images::{ImageError, ImageManager, ImageRequest, Obtained, PullPolicy};
+use kubelet::stats::StatsProvider;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::json;
 
@@ -64,14 +64,14 @@ impl Authority {
 }
 
 async fn get(
-    images: &Images,
+    images: &ImageManager,
     image: &str,
     policy: PullPolicy,
     credentials: &Credentials,
 ) -> Result<Obtained, ImageError> {
     // A pod of its own each time: no back-off of another is in the way.
     let owner = uuid::Uuid::new_v4().to_string();
-    images.ensure(Wish { image, policy, credentials, pod: &owner }, &|| {}).await
+    images.ensure(ImageRequest { image, policy, credentials, pod: &owner }, &|| {}).await
 }
 
 async fn nodes_share_images(machine: &Machine) {
@@ -106,7 +106,7 @@ async fn nodes_share_images(machine: &Machine) {
         &format!("--tls-private-key-file={}", key.display()),
         &format!("--client-ca-file={}", authority.file("ca.crt").display()),
     ]);
-    let figures = Figures::new(Arc::clone(&kubelet.pods));
+    let figures = StatsProvider::new(Arc::clone(&kubelet.pods));
     kubelet::server::serve(&flags, figures, Shell::quiet()).await.expect("serves");
     cluster.nodes.lock().push(json!({"metadata": {"name": "first"}, "status": {
         "conditions": [{"type": "Ready", "status": "True"}],
@@ -118,7 +118,7 @@ async fn nodes_share_images(machine: &Machine) {
     let second = other.tools_with(&cluster, Registries::default()).await;
     let asking = |files: ClientFiles| {
         let peers = Peers::new(Arc::<Fake>::clone(&cluster), "second", files, true);
-        Images::new(second.images.store().clone(), Registries::default()).with_peers(Some(peers))
+        ImageManager::new(second.images.store().clone(), Registries::default()).with_peers(Some(peers))
     };
     let nobody = Credentials::default();
     let by_digest = format!("test.local/busybox@{digest}");
@@ -150,7 +150,8 @@ async fn nodes_share_images(machine: &Machine) {
     let empty = third.tools_with(&cluster, Registries::default()).await;
     let files = authority.client("system:node:third", "system:nodes", "third");
     let peers = Peers::new(Arc::<Fake>::clone(&cluster), "third", files, true);
-    let images = Images::new(empty.images.store().clone(), Registries::default()).with_peers(Some(peers));
+    let images =
+        ImageManager::new(empty.images.store().clone(), Registries::default()).with_peers(Some(peers));
     for credentials in [&nobody, &password] {
         get(&images, &private, PullPolicy::IfNotPresent, credentials).await.expect_err("not open");
     }

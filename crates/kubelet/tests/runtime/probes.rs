@@ -55,7 +55,7 @@ async fn probes_and_hooks(machine: &Machine) {
     .await;
     assert!(waiting["message"].as_str().is_some_and(|text| text.contains("exited with 3")), "{waiting}");
     assert!(cluster.has_told("FailedPostStartHook PostStartHook failed"));
-    kubelet.send(PodChange::Gone(kubelet::pod::id(&pod(a_pod("fails", json!({})))))).await;
+    kubelet.send(PodChange::Gone(container_runtime::pod::id(&pod(a_pod("fails", json!({})))))).await;
 
     // The next kubelet does not take it for unready until it has looked.
     kubelet.crash().await;
@@ -83,7 +83,7 @@ async fn probes_and_hooks(machine: &Machine) {
     let touch = ["touch", "/end"].map(str::to_owned);
     tools.runtime.exec_to_end(id, &touch, crate::machine::PATIENCE).await.expect("exec");
     until("the deletion", async || cluster.deleted.lock().contains(&"serves".to_owned()).then_some(())).await;
-    kubelet.send(PodChange::Gone(kubelet::pod::id(&pod(a_pod("serves", json!({})))))).await;
+    kubelet.send(PodChange::Gone(container_runtime::pod::id(&pod(a_pod("serves", json!({})))))).await;
     until("the end of all", async || kubelet.pods.list().is_empty().then_some(())).await;
     machine.assert_clean(&tools).await;
     kubelet.crash().await;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::types::core::v1::Secret;
+use container_runtime::images::credentials::Credentials;
+use container_runtime::images::registry::Registries;
+use container_runtime::images::store::architecture;
+use container_runtime::pod::PodId;
 use kubelet::cluster::PodChange;
-use kubelet::images::credentials::Credentials;
-use kubelet::images::registry::Registries;
-use kubelet::images::store::architecture;
-use kubelet::images::{ImageError, Obtained, PullPolicy, Wish};
-use kubelet::pod::PodId;
-use kubelet::worker::task::Tools;
+use kubelet::pods::images::{ImageError, ImageRequest, Obtained, PullPolicy};
+use kubelet::pods::worker::task::Dependencies;
 use serde_json::{Value, json};
 
 use crate::fake::Fake;
@@ -37,16 +37,16 @@ pub fn login(registry: &str, login: &str) -> Credentials {
 }
 
 async fn pull_as(
-    tools: &Tools,
+    tools: &Dependencies,
     image: &str,
     policy: PullPolicy,
     credentials: &Credentials,
     owner: &str,
 ) -> Result<Obtained, ImageError> {
-    tools.images.ensure(Wish { image, policy, credentials, pod: owner }, &|| {}).await
+    tools.images.ensure(ImageRequest { image, policy, credentials, pod: owner }, &|| {}).await
 }
 
-async fn pull(tools: &Tools, image: &str) -> Result<Obtained, ImageError> {
+async fn pull(tools: &Dependencies, image: &str) -> Result<Obtained, ImageError> {
     // A pod of its own each time: no back-off of another is in the way.
     let owner = uuid::Uuid::new_v4().to_string();
     pull_as(tools, image, PullPolicy::Always, &Credentials::default(), &owner).await

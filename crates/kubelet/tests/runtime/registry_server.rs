@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use container_runtime::images::store::digest;
 use http::{Request, Response};
 use hyper::body::Incoming;
-use kubelet::images::store::digest;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

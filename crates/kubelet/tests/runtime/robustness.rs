@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use container_runtime::images::credentials::Credentials;
+use container_runtime::pod::PodId;
+use container_runtime::runtime::record::State;
 use kubelet::cluster::PodChange;
-use kubelet::images::credentials::Credentials;
-use kubelet::images::{PullPolicy, Wish};
-use kubelet::pod::PodId;
-use kubelet::runtime::record::State;
-use kubelet::worker::task::Tools;
+use kubelet::pods::images::{ImageRequest, PullPolicy};
+use kubelet::pods::worker::task::Dependencies;
 use serde_json::{Value, json};
 
 use crate::fake::Fake;
@@ -95,7 +95,7 @@ async fn killed_while_starting(machine: &Machine) {
     kubelet.crash().await;
 }
 
-async fn is_running(tools: &Tools, name: &str) -> Option<(String, State)> {
+async fn is_running(tools: &Dependencies, name: &str) -> Option<(String, State)> {
     let observed = tools.runtime.observe(&id(name).uid).await.ok()?;
     observed.latest("c").filter(|record| record.is_running()).map(|one| (one.id.clone(), one.state.clone()))
 }
@@ -214,7 +214,7 @@ async fn ways_of_containers(machine: &Machine) {
     machine.assert_clean(&tools).await;
     kubelet.crash().await;
     let none = Credentials::default();
-    let wish = Wish { image: IMAGE, policy: PullPolicy::Never, credentials: &none, pod: "p" };
+    let wish = ImageRequest { image: IMAGE, policy: PullPolicy::Never, credentials: &none, pod: "p" };
     tools.images.ensure(wish, &|| {}).await.expect("the image stays");
 }
 
@@ -264,7 +264,7 @@ fn a_collected_image_runs_again() {
         machine.ctr(&["images", "remove", "--sync", IMAGE]);
         let is_collected = async || (!machine.ctr(&["snapshots", "list"]).contains("sha256")).then_some(());
         until("the snapshot's removal", is_collected).await;
-        kubelet::images::archive::import(tools.images.store(), &machine.path("busybox.tar"))
+        container_runtime::images::archive::import(tools.images.store(), &machine.path("busybox.tar"))
             .await
             .expect("import");
         let kubelet = Kubelet::start(&tools);

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use api::types::core::v1::Pod;
+use container_runtime::pod;
+use container_runtime::runtime::record::ContainerRecord;
 use kubelet::cluster::Cluster as _;
-use kubelet::pod;
-use kubelet::runtime::record::Record;
-use kubelet::sources::files;
-use kubelet::worker::task::Tools;
+use kubelet::pods::sources::files;
+use kubelet::pods::worker::task::Dependencies;
 use serde_json::json;
 
 use crate::fake::Fake;
@@ -26,7 +26,7 @@ fn manifest(seconds: u32) -> String {
 }
 
 /// The running container of the pod, and the pod's uid.
-async fn running(kubelet: &Kubelet, what: &str) -> (Record, String) {
+async fn running(kubelet: &Kubelet, what: &str) -> (ContainerRecord, String) {
     until(what, async || {
         let (found, shown) = kubelet.pods.find("default", NAME, "")?;
         let record = shown.observed.latest("c").filter(|record| record.is_running())?.clone();
@@ -43,7 +43,7 @@ async fn mirror(cluster: &Fake, what: &str, uid: &str) -> Arc<Pod> {
     .await
 }
 
-fn kubelet_with_files(machine: &Machine, tools: &Arc<Tools>) -> Kubelet {
+fn kubelet_with_files(machine: &Machine, tools: &Arc<Dependencies>) -> Kubelet {
     let kubelet = Kubelet::start(tools);
     kubelet.follow(files::watch(machine.path("manifests"), "node"));
     kubelet

@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
+use container_runtime::pod;
 use kubelet::cluster::PodChange;
-use kubelet::pod;
 use serde_json::{Value, json};
 
 use crate::fake::Fake;

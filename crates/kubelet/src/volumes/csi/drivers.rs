@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use api::types::storage::v1::{CSIDriver, CSINode, CSINodeDriver, VolumeNodeResources};
 use client::verbs::{Patch, target};
+use container_runtime::time::monotonic;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -17,8 +18,7 @@ use wire::csi::node_client::NodeClient;
 
 use super::plan::Capabilities;
 use crate::cluster::{self, Cluster, ClusterError};
-use crate::plugins::{Plugin, Registrar, connect};
-use crate::time::monotonic;
+use crate::node::plugin_manager::{Plugin, Registrar, connect};
 
 /// How long a driver may take for one request (upstream's).
 pub(super) const LIMIT: Duration = Duration::from_secs(120);

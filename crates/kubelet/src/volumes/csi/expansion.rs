@@ -1,14 +1,13 @@
-//! Claims that have grown: how large the file system is to be, and what the claim says after it
-//! was tried. Pure; the controller that grows the volume itself reads the same fields.
+//! Node-side volume expansion: the target size, and the PersistentVolumeClaim's status afterwards.
 
 use api::Quantity;
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition};
+use container_runtime::pod::resources::amounts;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::pod::resources::amounts;
-use crate::status::api_time;
+use crate::pods::status::api_time;
 
 /// Conditions that are over once a volume has grown.
 const OF_GROWTH: [&str; 4] =

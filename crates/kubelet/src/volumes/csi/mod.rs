@@ -2,7 +2,7 @@
 //! for the node, published to each pod, grown, and all of it undone. What is asked of
 //! a driver is computed by [`plan`]; who the drivers are, is known to [`drivers`].
 //!
-//! Each published volume has a note beside it ([`plan::Note`]), so that it can be
+//! Each published volume has a note beside it ([`plan::VolumeRecord`]), so that it can be
 //! taken down by a kubelet that knows nothing else.
 
 pub mod drivers;
@@ -18,17 +18,18 @@ use std::sync::Arc;
 use api::types::core::v1::{PersistentVolumeClaim, Pod};
 use api::types::storage::v1::{CSIDriver, VolumeAttachment, VolumeError as AttachError};
 use client::verbs::{Patch, target};
+use container_runtime::fs::{mounts, tree};
+use container_runtime::pod;
+use drivers::{Driver, Drivers, LIMIT};
+use expansion::growth;
+use plan::{MountRequest, VolumeRecord, staging};
 use serde_json::{Value, json};
 use wire::csi as pb;
 
 use super::claims::Claimed;
-use super::turns::Turns;
-use super::{VolumeError, give, mounts, ownership, tree};
-use crate::cluster::{self, Cluster, ClusterError, Happening, token_request};
-use crate::pod;
-use drivers::{Driver, Drivers, LIMIT};
-use expansion::growth;
-use plan::{Note, Wanted, staging};
+use super::locks::Turns;
+use super::{VolumeError, fs_group, give};
+use crate::cluster::{self, Cluster, ClusterError, EventMessage, token_request};
 
 /// The file with a published volume's note.
 const NOTE: &str = "vol_data.json";
@@ -80,7 +81,7 @@ impl Csi {
     pub(super) async fn publish(
         &self,
         pod: &Pod,
-        wanted: &Wanted,
+        wanted: &MountRequest,
         directory: &Path,
     ) -> Result<PathBuf, VolumeError> {
         let unfit = |why: String| VolumeError::Unfit { volume: wanted.name.clone(), why };
@@ -103,11 +104,11 @@ impl Csi {
             return Ok(target);
         }
         std::fs::create_dir_all(directory).map_err(io)?;
-        let note =
-            serde_json::to_vec(&Note::of(wanted, &self.node)).map_err(|error| unfit(error.to_string()))?;
-        crate::durable::write(&directory.join(NOTE), &note).map_err(io)?;
+        let note = serde_json::to_vec(&VolumeRecord::of(wanted, &self.node))
+            .map_err(|error| unfit(error.to_string()))?;
+        container_runtime::fs::durable::write(&directory.join(NOTE), &note).map_err(io)?;
         let attached = self.attachment(wanted, settings.as_ref()).await?;
-        let group = ownership::group_of(pod);
+        let group = fs_group::group_of(pod);
         let staged = self.stage(wanted, &driver, &attached, group.map(|(group, _)| group)).await?;
         let request = pb::NodePublishVolumeRequest {
             volume_id: wanted.handle.clone(),
@@ -131,7 +132,7 @@ impl Csi {
     /// What the controller that attached the volume has to say about it.
     async fn attachment(
         &self,
-        wanted: &Wanted,
+        wanted: &MountRequest,
         settings: Option<&CSIDriver>,
     ) -> Result<HashMap<String, String>, VolumeError> {
         let needs_none = settings.is_some_and(|settings| settings.spec.attach_required == Some(false));
@@ -165,7 +166,7 @@ impl Csi {
 
     async fn stage(
         &self,
-        wanted: &Wanted,
+        wanted: &MountRequest,
         driver: &Driver,
         attached: &HashMap<String, String>,
         group: Option<u32>,
@@ -178,9 +179,10 @@ impl Csi {
         let path = directory.join("globalmount");
         let io = |source| VolumeError::Io { volume: wanted.name.clone(), source };
         std::fs::create_dir_all(&path).map_err(io)?;
-        let note =
-            serde_json::to_vec(&Note::of(wanted, &self.node)).map_err(std::io::Error::other).map_err(io)?;
-        crate::durable::write(&directory.join(NOTE), &note).map_err(io)?;
+        let note = serde_json::to_vec(&VolumeRecord::of(wanted, &self.node))
+            .map_err(std::io::Error::other)
+            .map_err(io)?;
+        container_runtime::fs::durable::write(&directory.join(NOTE), &note).map_err(io)?;
         let secrets = self.secret(wanted.stage_secret.as_ref()).await;
         let request = pb::NodeStageVolumeRequest {
             volume_id: wanted.handle.clone(),
@@ -263,7 +265,7 @@ impl Csi {
         self.unstage(&note, &driver).await
     }
 
-    async fn unstage(&self, note: &Note, driver: &Driver) -> Result<(), VolumeError> {
+    async fn unstage(&self, note: &VolumeRecord, driver: &Driver) -> Result<(), VolumeError> {
         let _alone = self.staging.take(&note.unique_name()).await;
         let directory = self.staging_directory(&note.driver_name, &note.volume_handle);
         let is_used = self.published().iter().any(|other| other.unique_name() == note.unique_name());
@@ -287,7 +289,7 @@ impl Csi {
     }
 
     /// The notes of all volumes that pods have.
-    fn published(&self) -> Vec<Note> {
+    fn published(&self) -> Vec<VolumeRecord> {
         let list =
             |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
         let pods = list(&self.root.join("pods"));
@@ -307,11 +309,7 @@ impl Csi {
         for note in staged.collect::<Vec<_>>() {
             let Some(driver) = self.drivers.get(&note.driver_name) else { continue };
             if let Err(error) = self.unstage(&note, &driver).await {
-                tracing::warn!(
-                    volume = note.name,
-                    error = crate::images::chain(&error),
-                    "volume not unstaged"
-                );
+                tracing::warn!(volume = note.name, error = api::text::chain(&error), "volume not unstaged");
             }
         }
     }
@@ -343,7 +341,7 @@ impl Csi {
         &self,
         pod: &Pod,
         claimed: &Claimed,
-        wanted: &Wanted,
+        wanted: &MountRequest,
         path: &Path,
     ) -> Result<(), VolumeError> {
         let Some(size) = growth(&claimed.claim, &claimed.volume) else { return Ok(()) };
@@ -371,14 +369,15 @@ impl Csi {
                     wanted.name, self.node
                 );
                 let reason = "FileSystemResizeSuccessful".into();
-                let happening = Happening { is_warning: false, reason, message, field_path: None };
+                let happening = EventMessage { is_warning: false, reason, message, field_path: None };
                 self.cluster.tell(client::events::reference(&claimed.claim), happening.clone());
                 self.cluster.tell_pod(pod, happening);
                 (Some(expansion::grown(&claimed.claim, size)), Ok(()))
             }
             Err(status) => {
                 let why = format!("Expander.NodeExpand failed to expand the volume : {}", told(&status));
-                let failed = expansion::failed(&claimed.claim, status.code(), &why, crate::time::now());
+                let failed =
+                    expansion::failed(&claimed.claim, status.code(), &why, container_runtime::time::now());
                 // A volume that cannot grow while it is in use can be used as it is.
                 let is_usable = status.code() == tonic::Code::FailedPrecondition;
                 let error = VolumeError::Unfit { volume: wanted.name.clone(), why };
@@ -402,8 +401,8 @@ impl Csi {
     }
 }
 
-fn read_note(directory: &Path) -> Option<Note> {
-    let note: Note = serde_json::from_slice(&std::fs::read(directory.join(NOTE)).ok()?).ok()?;
+fn read_note(directory: &Path) -> Option<VolumeRecord> {
+    let note: VolumeRecord = serde_json::from_slice(&std::fs::read(directory.join(NOTE)).ok()?).ok()?;
     (!note.driver_name.is_empty()).then_some(note)
 }
 

@@ -1,16 +1,16 @@
-//! What is asked of a CSI driver, as values: pure, after upstream's CSI plugin.
+//! Builds the requests to a CSI driver.
 
 use std::collections::{BTreeMap, HashMap};
 
 use api::types::core::v1::{CSIPersistentVolumeSource, CSIVolumeSource, Pod};
 use api::types::storage::v1::CSIDriver;
+use container_runtime::pod::{self, hex};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use wire::csi as pb;
 use wire::csi::volume_capability::access_mode::Mode;
 use wire::csi::volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume};
 
-use crate::pod::{self, hex};
 use crate::volumes::claims::Claimed;
 
 /// What a driver's node service can do.
@@ -51,7 +51,7 @@ impl Capabilities {
 
 /// A volume of a driver, whether a claim or the pod itself names it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Wanted {
+pub struct MountRequest {
     /// The driver.
     pub driver: String,
     /// The driver's name for the volume.
@@ -82,7 +82,7 @@ pub struct Wanted {
     pub label: Option<String>,
 }
 
-impl Wanted {
+impl MountRequest {
     /// The volume behind a claim.
     #[must_use]
     pub fn claimed(claimed: &Claimed, source: &CSIPersistentVolumeSource) -> Self {
@@ -248,7 +248,7 @@ impl Wanted {
 /// the file and its fields are upstream's, so that a node can change hands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Note {
+pub struct VolumeRecord {
     /// The driver.
     pub driver_name: String,
     /// Its name for the volume.
@@ -265,10 +265,10 @@ pub struct Note {
     pub volume_lifecycle_mode: String,
 }
 
-impl Note {
+impl VolumeRecord {
     /// What to remember of a volume.
     #[must_use]
-    pub fn of(wanted: &Wanted, node: &str) -> Self {
+    pub fn of(wanted: &MountRequest, node: &str) -> Self {
         Self {
             driver_name: wanted.driver.clone(),
             volume_handle: wanted.handle.clone(),
@@ -292,13 +292,16 @@ pub fn staging(driver: &str, handle: &str) -> String {
     format!("kubernetes.io/csi/{driver}/{}", hex(&Sha256::digest(handle.as_bytes())))
 }
 
+#[doc(hidden)]
+pub use crate::released::in_volumes_csi_plan::*;
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
 
     use super::*;
 
-    fn wanted(change: Value) -> Wanted {
+    fn wanted(change: Value) -> MountRequest {
         let mut volume = json!({"spec": {"accessModes": ["ReadWriteOnce"], "csi":
             {"driver": "d", "volumeHandle": "h", "fsType": "ext4", "volumeAttributes": {"a": "1"}}}});
         volume["metadata"] = json!({"name": "pv"});
@@ -309,7 +312,7 @@ mod tests {
         let volume: api::types::core::v1::PersistentVolume =
             serde_json::from_value(volume).expect("a volume");
         let source = volume.spec.as_ref().and_then(|spec| spec.csi.clone()).expect("csi");
-        Wanted::claimed(&Claimed { claim: Default::default(), volume, is_read_only: false }, &source)
+        MountRequest::claimed(&Claimed { claim: Default::default(), volume, is_read_only: false }, &source)
     }
 
     fn driver(spec: Value) -> CSIDriver {
@@ -338,8 +341,10 @@ mod tests {
 
     #[test]
     fn drivers_that_can_label_whole_volumes_do() {
-        let one =
-            Wanted { label: Some("u:r:t:s0:c1,c2".to_owned()), ..wanted(json!({"mountOptions": ["ro"]})) };
+        let one = MountRequest {
+            label: Some("u:r:t:s0:c1,c2".to_owned()),
+            ..wanted(json!({"mountOptions": ["ro"]}))
+        };
         let options = |spec: Value| one.labelled(Some(&driver(spec))).options;
         assert_eq!(options(json!({"seLinuxMount": true})), ["ro", "context=\"u:r:t:s0:c1,c2\""]);
         assert_eq!(options(json!({})), ["ro"]);
@@ -370,8 +375,11 @@ mod tests {
         assert!(alone(json!({"accessModes": ["ReadWriteOncePod"]})));
         assert!(alone(json!({"accessModes": ["ReadOnlyMany", "ReadWriteOnce"]})));
         assert!(!alone(json!({"accessModes": ["ReadWriteMany"]})) && !alone(json!({"accessModes": null})));
-        let inline =
-            Wanted::inline(&pod, "v", &serde_json::from_value(json!({"driver": "d"})).expect("a source"));
+        let inline = MountRequest::inline(
+            &pod,
+            "v",
+            &serde_json::from_value(json!({"driver": "d"})).expect("a source"),
+        );
         let modes = |modes: Value| driver(json!({"volumeLifecycleModes": modes}));
         for (volume, driver, expected) in [
             (&one, None, Ok(())),
@@ -396,11 +404,11 @@ mod tests {
 
     #[test]
     fn notes_are_upstreams() {
-        let note = Note::of(&wanted(json!({})), "node");
+        let note = VolumeRecord::of(&wanted(json!({})), "node");
         let text = serde_json::to_value(&note).expect("json");
         assert_eq!((text["specVolID"].as_str(), text["volumeHandle"].as_str()), (Some("pv"), Some("h")));
         assert!(text["attachmentID"].as_str().is_some_and(|id| id.starts_with("csi-") && id.len() == 68));
-        assert_eq!(serde_json::from_value::<Note>(text).ok(), Some(note));
-        assert_eq!(serde_json::from_str::<Note>("{}").ok(), Some(Note::default()));
+        assert_eq!(serde_json::from_value::<VolumeRecord>(text).ok(), Some(note));
+        assert_eq!(serde_json::from_str::<VolumeRecord>("{}").ok(), Some(VolumeRecord::default()));
     }
 }

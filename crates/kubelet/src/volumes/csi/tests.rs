@@ -14,10 +14,10 @@ use wire::csi::node_server::{Node, NodeServer};
 
 use super::Csi;
 use super::drivers::Drivers;
-use crate::allocation::Allocations;
-use crate::objects::Objects;
-use crate::plugins::{Plugin, Registrar as _};
-use crate::volumes::Volumes;
+use crate::cluster::fake::Objects;
+use crate::node::plugin_manager::{Plugin, Registrar as _};
+use crate::resource_managers::allocation::Allocations;
+use crate::volumes::VolumeManager;
 
 /// A driver whose volumes are directories.
 #[derive(Clone, Default)]
@@ -136,7 +136,7 @@ struct World {
     dir: tempfile::TempDir,
     cluster: Arc<Objects>,
     driver: Noting,
-    volumes: Volumes,
+    volumes: VolumeManager,
 }
 
 impl World {
@@ -158,7 +158,7 @@ impl World {
             .await
             .expect("registers");
         let csi = Csi::new(dir.path().to_owned(), "node", Arc::<Objects>::clone(&cluster), drivers);
-        let volumes = Volumes::new(
+        let volumes = VolumeManager::new(
             dir.path().to_owned(),
             Arc::<Objects>::clone(&cluster),
             Arc::<Allocations>::default(),
@@ -184,7 +184,7 @@ impl World {
     }
 
     fn attach(&self, status: Value) {
-        let name = super::plan::Note {
+        let name = super::plan::VolumeRecord {
             volume_handle: "h".to_owned(),
             driver_name: "d".to_owned(),
             ..Default::default()
@@ -193,7 +193,7 @@ impl World {
             sha2::Sha256::default(),
             format!("{}{}node", name.volume_handle, name.driver_name),
         ));
-        let name = format!("csi-{}", crate::pod::hex(&digest));
+        let name = format!("csi-{}", container_runtime::pod::hex(&digest));
         self.cluster.put(
             "volumeattachments",
             json!({

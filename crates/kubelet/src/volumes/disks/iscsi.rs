@@ -335,7 +335,7 @@ fn settings_of(shown: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Waits until there is something, but not for ever.
 async fn until<T>(limit: Duration, find: impl Fn() -> Option<T>) -> Option<T> {
-    let begun = crate::time::monotonic();
+    let begun = container_runtime::time::monotonic();
     loop {
         if let Some(found) = find() {
             return Some(found);

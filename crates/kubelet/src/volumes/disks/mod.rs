@@ -17,10 +17,10 @@ use std::path::{Path, PathBuf};
 use api::types::core::v1::{
     FCVolumeSource, ISCSIPersistentVolumeSource, PersistentVolumeSpec, SecretReference, Volume,
 };
+use scsi::Devices;
 use serde::{Deserialize, Serialize};
 
-use super::turns::Turns;
-use scsi::Devices;
+use super::locks::Turns;
 
 /// A disk, as a volume names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,0 +1,108 @@
+//! The mount table: finds and removes mounts, whichever process created them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use nix::mount::{MntFlags, umount2};
+
+/// Mount points, as the kernel lists them.
+fn mount_points() -> Vec<PathBuf> {
+    parse(&std::fs::read("/proc/self/mountinfo").unwrap_or_default())
+}
+
+/// The fifth field of each line, with its escapes undone.
+fn parse(table: &[u8]) -> Vec<PathBuf> {
+    use std::os::unix::ffi::OsStringExt as _;
+    let point = |line: &[u8]| line.split(|byte| *byte == b' ').nth(4).map(unescape);
+    table
+        .split(|byte| *byte == b'\n')
+        .filter_map(point)
+        .map(|path| PathBuf::from(std::ffi::OsString::from_vec(path)))
+        .collect()
+}
+
+/// Undoes `\040`: the kernel writes spaces, tabs, line ends and backslashes so.
+fn unescape(field: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(field.len());
+    let mut rest = field;
+    while let Some((byte, tail)) = rest.split_first() {
+        let escaped = tail
+            .get(..3)
+            .filter(|digits| *byte == b'\\' && digits.iter().all(|digit| (b'0'..b'8').contains(digit)));
+        match escaped {
+            Some(digits) => {
+                plain.push(
+                    digits.iter().fold(0_u8, |value, digit| value.wrapping_mul(8).wrapping_add(digit - b'0')),
+                );
+                rest = &tail[3..];
+            }
+            None => {
+                plain.push(*byte);
+                rest = tail;
+            }
+        }
+    }
+    plain
+}
+
+/// Whether something is mounted there.
+pub fn is_mounted(path: &Path) -> bool {
+    mount_points().iter().any(|point| point == path)
+}
+
+/// Unmounts everything at and below a directory, the latest first.
+pub fn unmount_below(directory: &Path) -> io::Result<()> {
+    let points = mount_points().into_iter().filter(|point| point.starts_with(directory));
+    for point in points.collect::<Vec<_>>().into_iter().rev() {
+        match umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+            // Somebody else was quicker.
+            Ok(()) | Err(nix::errno::Errno::EINVAL | nix::errno::Errno::ENOENT) => {}
+            Err(errno) => return Err(io::Error::other(format!("unmount {}: {errno}", point.display()))),
+        }
+    }
+    Ok(())
+}
+
+/// Removes a directory if nothing is in it: what is left of a volume that is still
+/// mounted must not be emptied.
+pub fn remove_empty(directory: &Path) -> io::Result<()> {
+    match std::fs::remove_dir(directory) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::mount::{MsFlags, mount};
+
+    use super::*;
+
+    fn bind(source: &Path, target: &Path) -> nix::Result<()> {
+        mount(Some(source), target, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+    }
+
+    #[test]
+    fn strange_names_are_found() {
+        let table = b"22 1 0:5 / /var/a\\040b rw - tmpfs x rw\n23 1 0:5 / /c\\134d\\011 rw - tmpfs x rw\n24 1 0:5 / /e\\9 rw\n\nbroken\n";
+        let points = parse(table);
+        assert_eq!(points, ["/var/a b", "/c\\d\t", "/e\\9"].map(PathBuf::from));
+    }
+
+    #[test]
+    fn what_is_mounted_below_goes() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (source, target) = (dir.path().join("with space"), dir.path().join("pod/x\ny"));
+        std::fs::create_dir_all(&source).expect("mkdir");
+        std::fs::create_dir_all(&target).expect("mkdir");
+        std::fs::write(source.join("kept"), "data").expect("write");
+        bind(&source, &target).expect("bind (needs root)");
+        bind(&source, &target).expect("twice");
+        assert!(is_mounted(&target) && target.join("kept").exists());
+        assert!(remove_empty(&target).is_err(), "a mounted directory is not removed");
+        unmount_below(&dir.path().join("pod")).expect("unmount");
+        assert!(!is_mounted(&target));
+        remove_empty(&target).expect("empty now");
+        assert!(source.join("kept").exists());
+    }
+}

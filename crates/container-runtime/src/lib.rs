@@ -1,0 +1,15 @@
+//! The container runtime: does the work of containerd's CRI plugin through containerd's native API.
+//!
+//! Start reading in [`runtime`], which manages sandboxes and containers. [`oci`] builds their OCI
+//! specs, [`images`] pulls and stores images, [`cgroups`] manages Pod cgroups and [`logs`] reads
+//! container logs. The crate knows nothing of the API server, volume plugins or CNI.
+
+pub mod cgroups;
+pub mod containerd;
+pub mod fs;
+pub mod images;
+pub mod logs;
+pub mod oci;
+pub mod pod;
+pub mod runtime;
+pub mod time;

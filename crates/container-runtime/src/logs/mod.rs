@@ -1,0 +1,48 @@
+//! Container logs: their paths, and the reader ([`read`]). [`kubelet_logger`] writes them.
+
+pub mod read;
+
+use std::path::{Path, PathBuf};
+
+use crate::pod::{self, PodId};
+
+/// The file of one attempt of a container, where upstream has it.
+#[must_use]
+pub fn path(root: &Path, id: &PodId, container: &str, attempt: u32) -> PathBuf {
+    root.join(pod::log_directory(id)).join(container).join(format!("{attempt}.log"))
+}
+
+/// How many attempts of a container left a log: what is known of them when containerd has
+/// lost its records.
+#[must_use]
+pub fn attempts(root: &Path, id: &PodId, container: &str) -> u32 {
+    let directory = root.join(pod::log_directory(id)).join(container);
+    let attempt = |entry: std::fs::DirEntry| {
+        let name = entry.file_name().into_string().ok()?;
+        let (number, rest) = name.split_once('.')?;
+        // Rotated ones have more after it.
+        rest.starts_with("log").then(|| number.parse::<u32>().ok())?
+    };
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(attempt).max().map_or(0, |last| last.saturating_add(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_tell_how_often_a_container_was_started() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let id = PodId { namespace: "n".to_owned(), name: "p".to_owned(), uid: "u".to_owned() };
+        assert_eq!(attempts(root.path(), &id, "c"), 0);
+        let directory = root.path().join("n_p_u/c");
+        std::fs::create_dir_all(&directory).expect("mkdir");
+        for (name, expected) in
+            [("0.log", 1), ("10.log.1", 11), ("2.log", 11), ("20.txt", 11), ("x.log", 11), ("note", 11)]
+        {
+            std::fs::write(directory.join(name), "").expect("write");
+            assert_eq!(attempts(root.path(), &id, "c"), expected, "with {name}");
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Bind mounts from the host into a container.
+
+use std::path::PathBuf;
+
+/// A mount from the host into a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostMount {
+    /// Path in the container.
+    pub target: String,
+    /// Path on the host.
+    pub source: PathBuf,
+    /// Whether it can be written to.
+    pub access: Access,
+    /// Kernel's word for propagation: `rprivate`, `rslave`, `rshared`.
+    pub propagation: &'static str,
+    /// Its files get the container's label, where SELinux is on.
+    pub takes_label: bool,
+}
+
+/// Whether a mount can be written to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// It can.
+    ReadWrite,
+    /// It cannot; what is mounted below it may be.
+    ReadOnly,
+    /// Neither it nor anything below it can.
+    RecursiveReadOnly,
+}
+
+impl Access {
+    pub(super) const fn option(self) -> &'static str {
+        match self {
+            Self::ReadWrite => "rw",
+            Self::ReadOnly => "ro",
+            Self::RecursiveReadOnly => "rro",
+        }
+    }
+}

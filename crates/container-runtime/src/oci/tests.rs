@@ -1,0 +1,158 @@
+//! Tables for specifications.
+
+use super::*;
+use crate::cgroups::limits::Memory;
+use crate::oci::host_mount::Access;
+
+#[test]
+fn expansion() {
+    let lookup = |name: &str| match name {
+        "A" => Some("value".to_owned()),
+        "REFERENCE" => Some("$(A)".to_owned()),
+        "EMPTY" => Some(String::new()),
+        _ => None,
+    };
+    for (text, expected) in [
+        ("plain", "plain"),
+        ("$(A)", "value"),
+        ("x$(A)y$(B)", "xvaluey$(B)"),
+        ("$$(A)", "$(A)"),
+        ("$$$(A)", "$value"),
+        ("$A $(A", "$A $(A"),
+        ("end$", "end$"),
+        ("a\\$(A)b", "a\\valueb"),
+        ("$(A$(A))", "$(A$(A))"),
+        ("$(A$(A)", "$(A$(A)"),
+        ("%$(REFERENCE)--$(REFERENCE)%", "%$(A)--$(A)%"),
+        ("a$(EMPTY)b", "ab"),
+        ("$?_$!_${A}", "$?_$!_${A}"),
+        ("$$$$$$(NONE)", "$$$(NONE)"),
+        ("$$$$$$$(NONE)", "$$$$(NONE)"),
+        ("$$$$$$$(A)", "$$$value"),
+        ("--$($($($($--", "--$($($($($--"),
+        ("$(a$$b)", "$(a$$b)"),
+        ("$€-$中文", "$€-$中文"),
+    ] {
+        assert_eq!(expand(text, lookup), expected, "{text}");
+    }
+}
+
+#[test]
+fn capability_rules() {
+    let of = |add: &[&str], drop: &[&str], privileged| {
+        let list = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect());
+        let asked = Capabilities { add: list(add), drop: list(drop) };
+        capabilities(Some(&asked), privileged, &ALL_CAPABILITIES)
+    };
+    assert_eq!(of(&[], &[], false).len(), DEFAULT_CAPABILITIES.len());
+    assert!(of(&["NET_ADMIN"], &[], false).contains(&"CAP_NET_ADMIN"));
+    assert_eq!(of(&["NET_BIND_SERVICE"], &["ALL"], false), ["CAP_NET_BIND_SERVICE"]);
+    assert!(!of(&[], &["chown"], false).contains(&"CAP_CHOWN"));
+    assert_eq!(of(&["ALL"], &[], false).len(), ALL_CAPABILITIES.len());
+    assert!(!of(&["ALL"], &["SYS_ADMIN"], false).contains(&"CAP_SYS_ADMIN"));
+    assert_eq!(of(&[], &["ALL"], true).len(), ALL_CAPABILITIES.len());
+}
+
+fn blueprint_of(container: Value, check: impl FnOnce(&Value)) {
+    let pod: Pod = serde_json::from_value(json!({
+        "metadata": {"name": "p", "uid": "u"}, "spec": {"containers": [container]}
+    }))
+    .expect("a pod");
+    let machine = HostInfo {
+        cgroups: Version::V2,
+        page_sizes: vec![2 << 20, 1 << 30],
+        memory: Memory { whole: 1 << 30, swap: Some(0) },
+        capabilities: ALL_CAPABILITIES.to_vec(),
+        lowest_oom_score_adj: 0,
+        seccomp_profiles: PathBuf::new(),
+        hostname: "node".to_owned(),
+        confinement: SecurityModules::default(),
+    };
+    let image = ImageConfig {
+        environment: vec!["A=image".to_owned(), "B=image".to_owned()],
+        entrypoint: vec!["/entry".to_owned()],
+        command: vec!["arg".to_owned()],
+        ..ImageConfig::default()
+    };
+    let spec = oci_spec(&SpecInputs {
+        pod: &pod,
+        container: &pod::spec(&pod).containers[0],
+        image: &image,
+        user: &User::default(),
+        environment: &[("A".to_owned(), "pod".to_owned())],
+        mounts: &[HostMount {
+            target: "/data".to_owned(),
+            source: "/host".into(),
+            access: Access::ReadOnly,
+            propagation: "rprivate",
+            takes_label: false,
+        }],
+        namespaces: &Namespaces::default(),
+        sandbox_id: "s",
+        shim: "s",
+        cgroup: "/kubepods/podu/c".to_owned(),
+        extras: &ContainerEdits {
+            devices: vec![Device {
+                source: "/dev/null".into(),
+                target: "/dev/x".to_owned(),
+                permissions: "r".to_owned(),
+            }],
+            cpus: "1".to_owned(),
+            ..ContainerEdits::default()
+        },
+        machine: &machine,
+    })
+    .expect("a specification");
+    check(&spec);
+}
+
+#[test]
+fn commands_and_environment() {
+    let cases = [
+        (json!({"name": "c"}), json!(["/entry", "arg"])),
+        (json!({"name": "c", "args": ["x$(A)"]}), json!(["/entry", "xpod"])),
+        (json!({"name": "c", "command": ["/own"]}), json!(["/own"])),
+        (json!({"name": "c", "command": ["/own"], "args": ["1"]}), json!(["/own", "1"])),
+    ];
+    for (container, expected) in cases {
+        blueprint_of(container, |spec| {
+            assert_eq!(spec["process"]["args"], expected);
+            let environment = spec["process"]["env"].as_array().expect("a list");
+            assert!(environment.contains(&json!("A=pod")) && environment.contains(&json!("B=image")));
+        });
+    }
+}
+
+#[test]
+fn huge_pages_are_for_those_who_ask() {
+    let asks = json!({"name": "c", "resources": {"limits": {"hugepages-2Mi": "4Mi"}}});
+    for (container, small) in [(json!({"name": "c"}), 0), (asks, 4 << 20)] {
+        blueprint_of(container, |spec| {
+            let expected = json!([{"pageSize": "2MB", "limit": small}, {"pageSize": "1GB", "limit": 0}]);
+            assert_eq!(spec["linux"]["resources"]["hugepageLimits"], expected);
+        });
+    }
+}
+
+#[test]
+fn security() {
+    blueprint_of(json!({"name": "c"}), |spec| {
+        assert_eq!(spec["linux"]["devices"][0]["path"], "/dev/x");
+        let rule = json!({"allow": true, "type": "c", "major": 1, "minor": 3, "access": "r"});
+        assert_eq!(spec["linux"]["resources"]["devices"][1], rule);
+        assert_eq!(spec["linux"]["resources"]["cpu"]["cpus"], "1");
+    });
+    blueprint_of(json!({"name": "c", "securityContext": {"privileged": true}}), |spec| {
+        assert_eq!(spec["linux"]["maskedPaths"], Value::Null);
+        assert_eq!(spec["linux"]["resources"]["devices"][0]["allow"], true);
+    });
+    let restricted = json!({"name": "c", "securityContext": {
+        "readOnlyRootFilesystem": true, "allowPrivilegeEscalation": false,
+        "seccompProfile": {"type": "RuntimeDefault"}}});
+    blueprint_of(restricted, |spec| {
+        assert_eq!(spec["root"]["readonly"], true);
+        assert_eq!(spec["process"]["noNewPrivileges"], true);
+        assert!(spec["linux"]["seccomp"]["syscalls"].is_array());
+        assert_eq!(spec["linux"]["maskedPaths"][0], "/proc/acpi");
+    });
+}

@@ -1,0 +1,102 @@
+//! Images as volumes: a read-only view of an image's layers, mounted into the pod's
+//! directory.
+
+use std::path::Path;
+
+use containerd_client::services::v1::snapshots as snaps;
+use containerd_client::types::Mount;
+use nix::mount::{MsFlags, mount};
+
+use super::Runtime;
+use crate::containerd::{RuntimeError, failed};
+use crate::fs::mounts::is_mounted;
+use crate::images::store::{Image, SNAPSHOTTER};
+use crate::pod;
+
+/// The label that says which pod a view is for.
+const VIEW_OF: &str = "corten.dev/view-of";
+
+impl Runtime {
+    /// Mounts an image's files; done already is fine.
+    ///
+    /// # Errors
+    /// When containerd or the kernel refuses.
+    pub async fn mount_image(
+        &self,
+        uid: &str,
+        volume: &str,
+        image: &Image,
+        target: &Path,
+    ) -> Result<(), RuntimeError> {
+        if is_mounted(target) {
+            return Ok(());
+        }
+        std::fs::create_dir_all(target).map_err(RuntimeError::io(format!("make {}", target.display())))?;
+        let key = format!("{}-volume-{volume}", pod::id_prefix(uid));
+        let request = snaps::ViewSnapshotRequest {
+            snapshotter: SNAPSHOTTER.to_owned(),
+            key: key.clone(),
+            parent: image.chain.clone(),
+            labels: [
+                ("containerd.io/gc.root".to_owned(), crate::time::now().to_string()),
+                (VIEW_OF.to_owned(), uid.to_owned()),
+            ]
+            .into(),
+        };
+        let made = self.containerd.snapshots().view(self.containerd.request(request)).await;
+        let mounts = match made.map_err(failed(format!("view image {}", image.name))) {
+            Ok(answer) => answer.into_inner().mounts,
+            Err(error) if error.already_exists() => {
+                let request = snaps::MountsRequest { snapshotter: SNAPSHOTTER.to_owned(), key };
+                let found = self.containerd.snapshots().mounts(self.containerd.request(request)).await;
+                found.map_err(failed(format!("view image {}", image.name)))?.into_inner().mounts
+            }
+            Err(error) => return Err(error),
+        };
+        let target = target.to_owned();
+        super::sandbox::blocking(move || mounts.iter().try_for_each(|one| mount_read_only(one, &target)))
+            .await
+    }
+
+    /// Removes the views of a pod's images, after they were unmounted.
+    ///
+    /// # Errors
+    /// When containerd fails.
+    pub async fn remove_image_views(&self, uid: &str) -> Result<(), RuntimeError> {
+        let request = snaps::ListSnapshotsRequest {
+            snapshotter: SNAPSHOTTER.to_owned(),
+            filters: vec![format!("labels.\"{VIEW_OF}\"=={uid:?}")],
+        };
+        let listed = self.containerd.snapshots().list(self.containerd.request(request)).await;
+        let mut parts = listed.map_err(failed("list image views"))?.into_inner();
+        while let Some(part) = parts.message().await.map_err(failed("list image views"))? {
+            for info in part.info {
+                self.remove_snapshot(&info.name).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Mounts what containerd describes, so that nothing can be written or run.
+fn mount_read_only(from: &Mount, target: &Path) -> Result<(), RuntimeError> {
+    let what = || RuntimeError::errno(format!("mount {}", target.display()));
+    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOEXEC | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    if from.r#type == "bind" {
+        let bind = MsFlags::MS_BIND | MsFlags::MS_REC;
+        mount(Some(from.source.as_str()), target, None::<&str>, bind, None::<&str>).map_err(what())?;
+        // The flags of a bind mount are set by a second call.
+        return mount(
+            None::<&str>,
+            target,
+            None::<&str>,
+            MsFlags::MS_BIND | MsFlags::MS_REMOUNT | flags,
+            None::<&str>,
+        )
+        .map_err(what());
+    }
+    let is_data = |option: &&String| !matches!(option.as_str(), "ro" | "rw");
+    let data = from.options.iter().filter(is_data).cloned().collect::<Vec<_>>().join(",");
+    mount(Some(from.source.as_str()), target, Some(from.r#type.as_str()), flags, Some(data.as_str()))
+        .map_err(what())
+}

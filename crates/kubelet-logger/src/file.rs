@@ -1,0 +1,130 @@
+//! The file that lines are written to, in the CRI format (`TIME STREAM TAG TEXT`; the tag is
+//! `F` for a whole line or its end, `P` for a part), and rotated by size.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+
+use super::LoggerConfig;
+
+/// A container's log.
+pub(super) struct Log {
+    plan: LoggerConfig,
+    file: File,
+    /// What is in the file, in bytes.
+    size: u64,
+    /// What is still to be written.
+    waiting: Vec<u8>,
+    /// It ends with a whole line.
+    is_whole: bool,
+}
+
+impl Log {
+    /// The directory is the kubelet's to make: a logger that comes up late, after
+    /// its pod is gone, leaves nothing.
+    pub(super) fn open(plan: LoggerConfig) -> io::Result<Self> {
+        let file = OpenOptions::new().create(true).append(true).open(&plan.file)?;
+        let size = file.metadata()?.len();
+        Ok(Self { plan, file, size, waiting: Vec::new(), is_whole: true })
+    }
+
+    /// Adds a line, or a part of one, to what the next [`Log::flush`] writes.
+    pub(super) fn write(&mut self, stream: &str, is_complete: bool, text: &[u8]) {
+        let tag = if is_complete { "F" } else { "P" };
+        let start = format!("{} {stream} {tag} ", stamp(jiff::Timestamp::now()));
+        self.waiting.extend(start.as_bytes());
+        self.waiting.extend(text);
+        self.waiting.push(b'\n');
+        self.is_whole = is_complete;
+    }
+
+    /// Writes what waits. What cannot be written is lost: a container must not stand still,
+    /// or end, because the disk is full.
+    pub(super) fn flush(&mut self) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        match self.file.write_all(&self.waiting) {
+            Ok(()) => self.size += self.waiting.len() as u64,
+            // Half a line would spoil the next one. If this fails, too, there is no file to spoil.
+            Err(_) => drop(self.file.set_len(self.size)),
+        }
+        self.waiting.clear();
+        if self.is_whole && self.plan.max_size > 0 && self.size >= self.plan.max_size {
+            // Without a new file the old one goes on.
+            drop(self.rotate());
+        }
+    }
+
+    /// `0.log` becomes `0.log.1`, that `0.log.2`, and so on.
+    fn rotate(&mut self) -> io::Result<()> {
+        let numbered = |number: u32| {
+            let mut name = self.plan.file.clone().into_os_string();
+            name.push(format!(".{number}"));
+            PathBuf::from(name)
+        };
+        let keep = self.plan.max_files.max(2) - 1;
+        for number in (1..keep).rev() {
+            if numbered(number).exists() {
+                std::fs::rename(numbered(number), numbered(number + 1))?;
+            }
+        }
+        std::fs::rename(&self.plan.file, numbered(1))?;
+        self.file = OpenOptions::new().create(true).append(true).open(&self.plan.file)?;
+        self.size = 0;
+        Ok(())
+    }
+}
+
+/// The time as the CRI format has it: always nine digits of a second.
+fn stamp(time: jiff::Timestamp) -> String {
+    let whole = jiff::Timestamp::from_second(time.as_second()).unwrap_or(time).to_string();
+    format!("{}.{:09}Z", whole.trim_end_matches('Z'), time.subsec_nanosecond())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan(file: PathBuf) -> LoggerConfig {
+        LoggerConfig { file, max_size: 100, max_files: 3, hold: None, pipes: None }
+    }
+
+    #[test]
+    fn rotation_keeps_as_many_files_as_asked() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let plan = plan(dir.path().join("c/0.log"));
+        assert!(Log::open(plan.clone()).is_err(), "its directory is not its own to make");
+        std::fs::create_dir(dir.path().join("c")).expect("mkdir");
+        let mut log = Log::open(plan).expect("open");
+        for number in 0..10 {
+            // A line is never torn apart by a rotation.
+            log.write("stdout", false, "x".repeat(80).as_bytes());
+            log.flush();
+            log.write("stdout", true, format!("line {number}").as_bytes());
+            log.flush();
+        }
+        let mut names: Vec<String> = std::fs::read_dir(dir.path().join("c"))
+            .expect("list")
+            .map(|entry| entry.expect("entry").file_name().to_string_lossy().into_owned())
+            .collect();
+        names.sort();
+        assert_eq!(names, ["0.log", "0.log.1", "0.log.2"]);
+        let last = std::fs::read_to_string(dir.path().join("c/0.log.1")).expect("read");
+        assert!(last.contains(" stdout P x") && last.contains(" stdout F line 9\n"), "{last}");
+    }
+
+    #[test]
+    fn a_full_disk_costs_lines_and_nothing_else() {
+        let mut log = Log::open(plan("/dev/full".into())).expect("open");
+        log.write("stdout", true, b"lost");
+        log.flush();
+        assert!(log.waiting.is_empty() && log.size == 0);
+    }
+
+    #[test]
+    fn stamps() {
+        let time = jiff::Timestamp::new(0, 5_000_000).expect("a time");
+        assert_eq!(stamp(time), "1970-01-01T00:00:00.005000000Z");
+    }
+}

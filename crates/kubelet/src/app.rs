@@ -1,0 +1,522 @@
+//! Wires the kubelet's components together and runs them.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use container_runtime::cgroups::Cgroups;
+use container_runtime::cgroups::driver::is_systemd_running;
+use container_runtime::containerd::Containerd;
+use container_runtime::images::archive;
+use container_runtime::images::registry::Registries;
+use container_runtime::images::store::{ImageStore, SNAPSHOTTER};
+use container_runtime::oci::security_modules::SecurityModules;
+use container_runtime::pod::resources::Amounts;
+use container_runtime::runtime::etc_files::Dns;
+use container_runtime::runtime::handlers::Handlers;
+use container_runtime::runtime::{self, Runtime};
+use daemon::shell::Shell;
+
+use crate::cluster::api_server::ApiServer;
+use crate::cluster::standalone::Standalone;
+use crate::cluster::{Cluster, PodChange, Source};
+use crate::flags::{Flags, SwapBehavior};
+use crate::metrics::Metrics;
+use crate::network::{self, Network};
+use crate::node::capacity::{Machine, Reserved, capacity};
+use crate::node::eviction::thresholds::Threshold;
+use crate::node::eviction::{self, EvictionManager};
+use crate::node::plugin_manager::{self, Registrar, Registrars};
+use crate::node::{self, machine_info, shutdown};
+use crate::pods::images::ImageManager;
+use crate::pods::images::credential_providers::CredentialProviders;
+use crate::pods::images::gc::{self, ImageGc};
+use crate::pods::images::peers::Peers;
+use crate::pods::sources;
+use crate::pods::status::manager::StatusManager;
+use crate::pods::worker::manager::PodManager;
+use crate::pods::worker::task::Dependencies;
+use crate::resource_managers::allocation::Allocations;
+use crate::resource_managers::allocation::admission::NodeFacts;
+use crate::resource_managers::devices::DeviceManager;
+use crate::resource_managers::devices::dra::{DraManager, RETURN};
+use crate::resource_managers::topology_manager::assign::Scope;
+use crate::resource_managers::topology_manager::hints::Policy;
+use crate::resource_managers::topology_manager::memory_manager::Memory;
+use crate::resource_managers::topology_manager::options::TopologyOptions;
+use crate::resource_managers::topology_manager::topology::{Cpus, Distances, Topology};
+use crate::resource_managers::topology_manager::{self, TopologyManager};
+use crate::server;
+use crate::stats::StatsProvider;
+use crate::volumes::VolumeManager;
+use crate::volumes::csi::Csi;
+use crate::volumes::csi::drivers::Drivers;
+
+/// Time between tries to reach containerd.
+const CONTAINERD_RETRY: Duration = Duration::from_millis(100);
+/// How often volumes are looked for that no pod has any more.
+const SWEEP: Duration = Duration::from_secs(100);
+
+/// Runs a kubelet until shutdown. Containers go on without it.
+///
+/// # Errors
+/// When something that it cannot work without is missing.
+pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
+    if flags.tune_kernel {
+        crate::node::kernel::tune();
+    }
+    let name = flags.node_name();
+    let addresses = if flags.node_ip.is_empty() { machine_info::addresses() } else { flags.node_ip.clone() };
+    let cluster = cluster(&flags, &name)?;
+
+    let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
+    let cgroups = cgroups(&flags)?;
+    directories(&flags.root_dir)?;
+    let images = containerd.image_directory(SNAPSHOTTER).await.unwrap_or_else(|| flags.root_dir.clone());
+    let thresholds = thresholds(&flags, &images)?;
+    let version = containerd.version().await?;
+    let identity = node::Identity::of(&flags, &name, &addresses, version, thresholds.clone())?;
+    let allocations = promises(&flags, &name, &identity, &cgroups)?;
+
+    let network = network(&flags);
+    let settings = runtime_settings(&flags, images.clone())?;
+    let machine = machine(&flags, &cgroups);
+    let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups);
+    let store = ImageStore::new(containerd);
+    if let Some(directory) = &flags.image_archives {
+        archive::import_directory(&store, directory).await;
+    }
+    let collector =
+        ImageGc::new(store.clone(), collection(&flags)?, images.clone(), &name, Arc::clone(&cluster));
+    let plugged = Plugged::new(&flags, &name, &cluster);
+
+    let tools = Arc::new(Dependencies {
+        metrics: Metrics::new(runtime.operations()),
+        runtime,
+        images: obtain(&flags, store, peers(&flags, &name, &cluster)?)?,
+        volumes: plugged.volumes(&flags.root_dir, &cluster, &allocations),
+        cluster: Arc::clone(&cluster),
+        writer: StatusManager::start(Arc::clone(&cluster)),
+        allocations,
+        devices: Arc::clone(&plugged.devices),
+        claims: Arc::clone(&plugged.claims),
+        placement: placement(&flags, &identity)?,
+        addresses,
+    });
+    let pods = PodManager::new(tools, &name);
+    show(&shell, &pods);
+    let figures = StatsProvider::new(Arc::clone(&pods));
+    let evicted = evicted(&flags, &name, thresholds, images);
+    let evictor = EvictionManager::new(evicted, Arc::clone(&figures), Arc::clone(&collector));
+
+    let shutdown = tokio::sync::watch::Sender::new(false);
+    let signs = node::NodeSignals {
+        pressure: evictor.conditions(),
+        devices: plugged.devices.counts(),
+        shutdown: shutdown.subscribe(),
+    };
+    let mut tasks = vec![
+        daemon::tasks::spawn("pods", Arc::clone(&pods).run(sources(&flags, &name, cluster.as_ref()))),
+        daemon::tasks::spawn("plugins", plugged.follow(&flags.root_dir)),
+        daemon::tasks::spawn("volumes", sweep(pods.tools().volumes.clone())),
+        daemon::tasks::spawn("assignments", tell_assignments(Arc::clone(&pods), flags.root_dir.clone())),
+        daemon::tasks::spawn("eviction", evictor.run()),
+        daemon::tasks::spawn("images", collector.run()),
+        daemon::tasks::spawn("shares", Arc::clone(&pods).share_processors()),
+        daemon::tasks::spawn("figures", Arc::clone(&figures).follow()),
+        daemon::tasks::spawn("shutdown", shutdown::follow(Arc::clone(&pods), periods(&flags), shutdown)),
+        daemon::tasks::spawn("oom", node::oom::follow(name, cluster)),
+    ];
+    if flags.kubeconfig.is_some() {
+        let node = node::Reporter::new(identity, network, Arc::clone(&pods), signs);
+        tasks.push(daemon::tasks::spawn("node", node.run()));
+    } else {
+        let network = network.with_uplink(&pods.tools().addresses);
+        network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
+    }
+    let served = server::serve(&flags, figures, shell.clone()).await?;
+    shell.ready();
+    shell.shutdown.begun().await;
+    for task in tasks {
+        task.abort();
+    }
+    match served {
+        Some(served) => served.await.context("server"),
+        None => Ok(()),
+    }
+}
+
+/// Selects the cgroup driver and creates the cgroups of the QoS classes.
+fn cgroups(flags: &Flags) -> anyhow::Result<Cgroups> {
+    let cgroups = Cgroups::detect("/sys/fs/cgroup".as_ref(), &flags.cgroup_root)
+        .with_pod_pids(Some(flags.pod_max_pids).filter(|most| *most > 0))
+        .with_driver(flags.cgroup_driver, is_systemd_running())?;
+    tracing::info!(driver = cgroups.driver_name(), version = ?cgroups.version(), "using cgroups");
+    cgroups.ensure_tree().context("create the cgroups of pods")?;
+    Ok(cgroups)
+}
+
+/// Drivers of volumes and devices.
+struct Plugged {
+    csi: Csi,
+    devices: Arc<DeviceManager>,
+    claims: Arc<DraManager>,
+}
+
+impl Plugged {
+    fn new(flags: &Flags, name: &str, cluster: &Arc<dyn Cluster>) -> Self {
+        let drivers = Drivers::new(Arc::clone(cluster), name);
+        Self {
+            csi: Csi::new(flags.root_dir.clone(), name, Arc::clone(cluster), drivers),
+            devices: DeviceManager::new(&flags.root_dir),
+            claims: DraManager::new(&flags.root_dir, name, Arc::clone(cluster)),
+        }
+    }
+
+    fn volumes(
+        &self,
+        root: &Path,
+        cluster: &Arc<dyn Cluster>,
+        allocations: &Arc<Allocations>,
+    ) -> VolumeManager {
+        VolumeManager::new(root.to_owned(), Arc::clone(cluster), Arc::clone(allocations), self.csi.clone())
+    }
+
+    /// Lets them register, for ever.
+    fn follow(self, root: &Path) -> impl Future<Output = ()> + use<> {
+        let registrars: Registrars = [
+            ("CSIPlugin", Arc::clone(self.csi.drivers()) as Arc<dyn Registrar>),
+            ("DevicePlugin", Arc::clone(&self.devices) as Arc<dyn Registrar>),
+            ("DRAPlugin", Arc::clone(&self.claims) as Arc<dyn Registrar>),
+        ]
+        .into();
+        let registry = plugin_manager::follow(root.join("plugins_registry"), registrars);
+        let counting = Arc::clone(self.csi.drivers()).keep_counting();
+        let tidying = self.claims.withdraw_absent(RETURN);
+        async move { tokio::join!(registry, counting, serve_devices(self.devices), tidying).0 }
+    }
+}
+
+/// Takes down, now and then, what no pod has any more.
+async fn sweep(volumes: VolumeManager) {
+    let mut ticks = tokio::time::interval(SWEEP);
+    loop {
+        ticks.tick().await;
+        volumes.sweep().await;
+    }
+}
+
+/// When unused images go.
+fn collection(flags: &Flags) -> anyhow::Result<gc::Limits> {
+    let limits = gc::Limits {
+        high: flags.image_gc_high_threshold,
+        low: flags.image_gc_low_threshold,
+        least_age: flags.minimum_image_ttl_duration,
+        greatest_age: Some(flags.image_maximum_gc_age).filter(|age| !age.is_zero()),
+    };
+    limits.checked().map_err(anyhow::Error::msg)
+}
+
+/// Files and programs that know passwords of registries.
+fn providers(flags: &Flags) -> anyhow::Result<CredentialProviders> {
+    let providers = match (&flags.image_credential_provider_config, &flags.image_credential_provider_bin_dir)
+    {
+        (Some(file), Some(directory)) => CredentialProviders::read(file, directory)?,
+        _ => CredentialProviders::default(),
+    };
+    let home = std::env::var_os("HOME").map_or_else(|| PathBuf::from("/root"), PathBuf::from);
+    Ok(providers.with_files(&flags.root_dir, &home))
+}
+
+/// Images, and all that they come from.
+fn obtain(flags: &Flags, store: ImageStore, peers: Option<Peers>) -> anyhow::Result<ImageManager> {
+    Ok(ImageManager::new(store, registries(flags)?).with_providers(providers(flags)?).with_peers(peers))
+}
+
+/// Other nodes that are asked for images.
+fn peers(flags: &Flags, name: &str, cluster: &Arc<dyn Cluster>) -> anyhow::Result<Option<Peers>> {
+    let Some(kubeconfig) = flags.kubeconfig.as_ref().filter(|_| flags.share_images != "none") else {
+        return Ok(None);
+    };
+    let session = client::kubeconfig::Session::from_file(kubeconfig)?;
+    anyhow::ensure!(session.trust.authority().is_some(), "--share-images needs a CA in the kubeconfig");
+    let files = client::ClientFiles { server_name: None, ..session.files() };
+    Ok(Some(Peers::new(Arc::clone(cluster), name, files, flags.share_images == "by-name")))
+}
+
+/// Makes the directories that drivers mount into their pods, and expect to be there. They hold tokens
+/// and Secrets, so other local users are kept out, also where an older kubelet made them.
+fn directories(root: &Path) -> anyhow::Result<()> {
+    for name in ["pods", "plugins"] {
+        let path = root.join(name);
+        std::fs::create_dir_all(&path)
+            .and_then(|()| std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o750)))
+            .with_context(|| format!("make {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// When the node is short of something.
+fn thresholds(flags: &Flags, images: &Path) -> anyhow::Result<Vec<Threshold>> {
+    let has_image_disk = eviction::are_apart([images, &flags.root_dir]);
+    eviction::thresholds::thresholds(
+        &flags.eviction_hard,
+        &flags.eviction_soft,
+        &flags.eviction_soft_grace_period,
+        &flags.eviction_minimum_reclaim,
+        has_image_disk,
+    )
+    .map_err(anyhow::Error::msg)
+}
+
+/// What the node can promise to pods; they are held to it together.
+fn promises(
+    flags: &Flags,
+    name: &str,
+    identity: &node::Identity,
+    cgroups: &Cgroups,
+) -> anyhow::Result<Arc<Allocations>> {
+    let machine = identity.machine(&flags.root_dir, Vec::new());
+    let allocatable = identity.allocatable(&machine);
+    let cpu = allocatable.get("cpu").copied().unwrap_or_default();
+    // Without a reservation the eviction of pods is the limit, and not the kernel.
+    let is_reserved =
+        [&flags.kube_reserved, &flags.system_reserved].iter().any(|one| one.0.contains_key("memory"));
+    let memory = identity.unreserved(&machine).get("memory").copied().filter(|_| is_reserved);
+    cgroups.enforce(cpu, memory).context("hold pods to what the node has for them")?;
+    let (labels, taints) = identity.marks();
+    let confinement = SecurityModules::detect();
+    let allocations = Arc::new(Allocations::default());
+    allocations.set_node(NodeFacts {
+        name: name.to_owned(),
+        labels,
+        taints,
+        allocatable,
+        unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
+        pinned: pinned(flags),
+        has_apparmor: confinement.apparmor,
+        has_selinux: confinement.selinux,
+        ..NodeFacts::default()
+    });
+    Ok(allocations)
+}
+
+/// What containers can have alone of the machine.
+fn placement(flags: &Flags, identity: &node::Identity) -> anyhow::Result<TopologyManager> {
+    let system = Path::new("/sys/devices/system");
+    let (topology, memory) = (Topology::read(system), topology_manager::topology::memory(system));
+    let reserved =
+        (flags.cpu_manager_policy == "static").then(|| reserved_processors(flags, &topology)).transpose()?;
+    let nodes = memory.keys().copied().chain(topology.0.values().map(|place| place.node)).collect();
+    let for_pods = || {
+        // Huge pages are not for pods' memory either, but they are no reservation.
+        let machine = Machine { huge_pages: Vec::new(), ..identity.machine(&flags.root_dir, Vec::new()) };
+        let of = |amounts: &Amounts| amounts.get("memory").copied().unwrap_or_default();
+        let kept = of(&capacity(&machine)) - of(&identity.allocatable(&machine));
+        Memory::new(memory, &flags.reserved_memory, u64::try_from(kept.units()).unwrap_or(0))
+    };
+    let memory = (flags.memory_manager_policy == "Static").then(for_pods).transpose();
+    let policy = match flags.topology_manager_policy.as_str() {
+        "best-effort" => Policy::BestEffort,
+        "restricted" => Policy::Restricted,
+        "single-numa-node" => Policy::SingleNumaNode,
+        _ => Policy::None,
+    };
+    let scope = if flags.topology_manager_scope == "pod" { Scope::Pod } else { Scope::Container };
+    let memory = memory.map_err(anyhow::Error::msg)?;
+    let options = &flags.topology_manager_policy_options;
+    let options: TopologyOptions = options.parse().map_err(anyhow::Error::msg)?;
+    let machine = topology_manager::assign::Machine {
+        nodes,
+        topology,
+        reserved,
+        memory,
+        policy,
+        scope,
+        cpu_options: flags.cpu_manager_policy_options.parse().map_err(anyhow::Error::msg)?,
+        topology_options: options,
+        distances: if options.prefers_closest { Distances::read(system) } else { Distances::default() },
+    };
+    TopologyManager::new(machine).map_err(anyhow::Error::msg)
+}
+
+/// Processors that nobody gets alone.
+fn reserved_processors(flags: &Flags, topology: &Topology) -> anyhow::Result<Cpus> {
+    let reserved = topology_manager::topology::parse(&flags.reserved_cpus)
+        .with_context(|| format!("reserved CPUs {:?}", flags.reserved_cpus))?;
+    if !reserved.is_empty() {
+        return Ok(reserved);
+    }
+    let of = |one: &Reserved| one.0.get("cpu").copied().unwrap_or_default();
+    let count = (of(&flags.kube_reserved) + of(&flags.system_reserved)).units();
+    // Whole cores, as pods get them: what is left is then whole, too.
+    let count = usize::try_from(count).unwrap_or(0);
+    Ok(topology_manager::cpu_manager::choose(topology, &topology.all(), count, false).unwrap_or_default())
+}
+
+/// Resources that guaranteed pods keep as much of as they were given, and why.
+fn pinned(flags: &Flags) -> Vec<(String, String)> {
+    let policies = [
+        ("cpu", "CPU", &flags.cpu_manager_policy, "static"),
+        ("memory", "Memory", &flags.memory_manager_policy, "Static"),
+    ];
+    let pinning = policies.into_iter().filter(|(_, _, policy, pinning)| policy == pinning);
+    pinning
+        .map(|(name, title, policy, _)| (name.to_owned(), format!("{title} Manager policy {policy:?}")))
+        .collect()
+}
+
+/// Serves device plugins. Without them a node still runs pods.
+async fn serve_devices(devices: Arc<DeviceManager>) {
+    if let Err(error) = devices.serve().await {
+        tracing::error!(%error, "device plugins cannot register");
+    }
+}
+
+/// Shows how the kubelet is, and how long it takes for what.
+fn show(shell: &Shell, pods: &Arc<PodManager>) {
+    shell.health.metrics(|registry| pods.tools().metrics.register(registry));
+    let pods = Arc::clone(pods);
+    let check = move || if pods.are_known() { Ok(()) } else { Err("not all pods are known yet".to_owned()) };
+    shell.health.ready("pods", check);
+}
+
+/// Tells monitoring who has which devices. Without that a node still runs pods.
+async fn tell_assignments(pods: Arc<PodManager>, root: PathBuf) {
+    if let Err(error) = crate::resource_managers::devices::pod_resources::serve(pods, &root).await {
+        tracing::error!(%error, "nobody is told who has which devices");
+    }
+}
+
+/// The API server, or its absence.
+fn cluster(flags: &Flags, name: &str) -> anyhow::Result<Arc<dyn Cluster>> {
+    let Some(kubeconfig) = &flags.kubeconfig else { return Ok(Arc::new(Standalone)) };
+    let session = client::kubeconfig::Session::from_file(kubeconfig)
+        .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
+    let client =
+        client::Client::new(&session, "kubelet").map_err(|status| anyhow::anyhow!(status.message))?;
+    if let Some(file) = session.servers_file {
+        let client = client.clone();
+        let keeping = async move { client::servers::keep(&client, &file).await };
+        daemon::tasks::spawn("api-servers", keeping);
+    }
+    Ok(Arc::new(ApiServer::new(client, name)))
+}
+
+/// Where pods come from.
+fn sources(flags: &Flags, name: &str, cluster: &dyn Cluster) -> tokio::sync::mpsc::Receiver<PodChange> {
+    let files = match &flags.pod_manifest_path {
+        Some(path) => sources::files::watch(path.clone(), name),
+        None => sources::empty(Source::Files),
+    };
+    sources::merge(vec![files, cluster.watch_pods()])
+}
+
+/// Waits until containerd answers: it may start after us, or again while we
+/// start. `None` if we are told to stop first.
+async fn connect(flags: &Flags, shell: &Shell) -> Option<Containerd> {
+    let socket = flags.containerd_socket();
+    let mut said = false;
+    loop {
+        let connected = async {
+            let containerd = Containerd::connect(&socket, &flags.containerd_namespace).await?;
+            containerd.ensure_namespace().await?;
+            Ok::<_, container_runtime::containerd::RuntimeError>(containerd)
+        };
+        match connected.await {
+            Ok(containerd) => return Some(containerd),
+            Err(error) if said => tracing::debug!(%error, "containerd does not answer yet"),
+            Err(error) => {
+                tracing::warn!(error = api::text::chain(&error), "waiting for containerd");
+                said = true;
+            }
+        }
+        tokio::select! {
+            () = shell.shutdown.begun() => return None,
+            () = tokio::time::sleep(CONTAINERD_RETRY) => {}
+        }
+    }
+}
+
+fn network(flags: &Flags) -> Network {
+    Network::new(network::Settings {
+        bin_dirs: flags.cni_bin_dir.clone(),
+        conf_dir: flags.cni_conf_dir.clone(),
+        cache_dir: flags.cni_cache_dir.clone(),
+        bridge: flags.cni_bridge.clone(),
+        mtu: flags.network_plugin_mtu,
+    })
+}
+
+fn machine(flags: &Flags, cgroups: &Cgroups) -> container_runtime::oci::HostInfo {
+    let mut machine = machine_info::machine(cgroups, &flags.root_dir);
+    if flags.memory_swap_behavior == SwapBehavior::LimitedSwap {
+        if machine.memory.swap.is_none() {
+            tracing::warn!("pods get no swap: that takes control groups of the second version");
+        }
+        machine.memory.swap = machine.memory.swap.map(|_| machine_info::swap());
+    }
+    if let Err(error) = machine.confinement.load_default_profile() {
+        tracing::warn!(%error, "default AppArmor profile not loaded");
+    }
+    machine
+}
+
+/// When pods are evicted, and for which disks.
+fn evicted(flags: &Flags, name: &str, thresholds: Vec<Threshold>, images: PathBuf) -> eviction::Settings {
+    eviction::Settings {
+        node: name.to_owned(),
+        thresholds,
+        transition: flags.eviction_pressure_transition_period,
+        longest_grace: flags.eviction_max_pod_grace_period,
+        disks: [flags.root_dir.clone(), images],
+    }
+}
+
+const fn periods(flags: &Flags) -> shutdown::Periods {
+    shutdown::Periods {
+        all: flags.shutdown_grace_period,
+        critical: flags.shutdown_grace_period_critical_pods,
+    }
+}
+
+fn runtime_settings(flags: &Flags, images: PathBuf) -> anyhow::Result<runtime::Settings> {
+    let program = std::env::current_exe().context("find our own executable")?;
+    let logger = program.with_file_name(kubelet_logger::PROGRAM);
+    anyhow::ensure!(logger.exists(), "{} is missing: it belongs beside the kubelet", logger.display());
+    Ok(runtime::Settings {
+        root: flags.root_dir.clone(),
+        state: flags.state_dir.clone(),
+        logs: flags.pod_logs_dir.clone(),
+        program,
+        logger,
+        max_back_off: u32::try_from(flags.max_container_restart_period.as_secs()).unwrap_or(u32::MAX),
+        log_max_size: flags.container_log_max_size,
+        log_max_files: flags.container_log_max_files,
+        dns: Dns {
+            servers: flags.cluster_dns.iter().map(ToString::to_string).collect(),
+            domain: flags.cluster_domain.clone(),
+            host: std::fs::read_to_string(&flags.resolv_conf).unwrap_or_default(),
+        },
+        handlers: Handlers::read(&flags.containerd_config, &flags.oci_runtime)?,
+        images,
+        begun: container_runtime::time::now(),
+    })
+}
+
+fn registries(flags: &Flags) -> anyhow::Result<Registries> {
+    let mut registries = Registries {
+        plain_http: flags.insecure_registry.clone(),
+        config: Some(flags.registry_config_dir.clone()),
+        ..Registries::default()
+    };
+    for entry in &flags.registry_mirror {
+        let (registry, mirror) = entry
+            .split_once('=')
+            .with_context(|| format!("registry mirror {entry:?} is not REGISTRY=MIRROR"))?;
+        registries.mirrors.entry(registry.to_owned()).or_default().push(mirror.to_owned());
+    }
+    Ok(registries)
+}

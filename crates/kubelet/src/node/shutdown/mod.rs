@@ -1,0 +1,188 @@
+//! Graceful node shutdown.
+//!
+//! systemd-logind is asked to wait (`systemd-inhibit`), and says when a shutdown begins
+//! (`busctl monitor`): both are tools of every host that has it. Where there is none, a
+//! shutdown is as sudden as ever. Who is stopped when is decided by [`turns`].
+
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::types::core::v1::Pod;
+use container_runtime::pod;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+
+use crate::pods::worker::manager::PodManager;
+use crate::pods::worker::stage::Verdict;
+
+/// Where logind's longest delay is raised.
+const LOGIND: &str = "/etc/systemd/logind.conf.d/99-kubelet.conf";
+/// How soon a lost connection to logind is made again.
+const RETRY: Duration = Duration::from_secs(10);
+/// How often it is looked whether all pods of a turn have ended.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// How long pods get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Periods {
+    /// All of them together.
+    pub all: Duration,
+    /// Of that, those that the node cannot do without, after the others.
+    pub critical: Duration,
+}
+
+/// The turns in which pods are stopped, and how long each lasts.
+#[must_use]
+pub fn turns(pods: &[Arc<Pod>], periods: Periods) -> [(Vec<Arc<Pod>>, Duration); 2] {
+    let (critical, others) = pods.iter().cloned().partition(|pod| pod::priority(pod) >= pod::SYSTEM_CRITICAL);
+    [(others, periods.all.saturating_sub(periods.critical)), (critical, periods.critical)]
+}
+
+/// Whether a line of `busctl monitor` says that a shutdown begins, or that it does not
+/// after all.
+fn begins(line: &str) -> Option<bool> {
+    let message: serde_json::Value = serde_json::from_str(line).ok()?;
+    (message["member"] == "PrepareForShutdown").then(|| message["payload"]["data"][0].as_bool())?
+}
+
+/// Waits for the machine's end, for ever.
+pub async fn follow(pods: Arc<PodManager>, periods: Periods, is_ending: watch::Sender<bool>) {
+    if periods.all.is_zero() || !Path::new("/run/systemd/system").exists() {
+        return;
+    }
+    if let Err(error) = raise_limit(periods.all).await {
+        tracing::warn!(%error, "logind may wait less for pods than they get");
+    }
+    loop {
+        if let Err(error) = wait(&pods, periods, &is_ending).await {
+            tracing::warn!(%error, "logind not followed");
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// Lets logind wait as long as pods may take.
+async fn raise_limit(time: Duration) -> std::io::Result<()> {
+    let text = format!("[Login]\nInhibitDelayMaxSec={}\n", time.as_secs());
+    if std::fs::read_to_string(LOGIND).is_ok_and(|old| old == text) {
+        return Ok(());
+    }
+    if let Some(directory) = Path::new(LOGIND).parent() {
+        std::fs::create_dir_all(directory)?;
+    }
+    std::fs::write(LOGIND, text)?;
+    let status =
+        Command::new("systemctl").args(["kill", "--signal=HUP", "systemd-logind.service"]).status().await?;
+    if status.success() { Ok(()) } else { Err(std::io::Error::other(format!("systemctl kill: {status}"))) }
+}
+
+fn inhibit() -> std::io::Result<Child> {
+    Command::new("systemd-inhibit")
+        .args([
+            "--what=shutdown",
+            "--mode=delay",
+            "--who=kubelet",
+            "--why=Pods are being stopped",
+            "sleep",
+            "infinity",
+        ])
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+}
+
+async fn wait(
+    pods: &Arc<PodManager>,
+    periods: Periods,
+    is_ending: &watch::Sender<bool>,
+) -> std::io::Result<()> {
+    let mut monitor = Command::new("busctl")
+        .args(["--system", "--json=short", "monitor", "org.freedesktop.login1"])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let Some(output) = monitor.stdout.take() else { return Ok(()) };
+    let mut lock = Some(inhibit()?);
+    let mut lines = BufReader::new(output).lines();
+    while let Some(line) = lines.next_line().await? {
+        match begins(&line) {
+            Some(true) => {
+                tracing::warn!("the machine is shutting down");
+                set(pods, is_ending, true);
+                stop(pods, periods).await;
+                // Given back, it lets the machine go on.
+                if let Some(mut lock) = lock.take() {
+                    lock.kill().await?;
+                }
+            }
+            Some(false) => {
+                tracing::info!("the machine stays up");
+                set(pods, is_ending, false);
+                lock = Some(inhibit()?);
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+fn set(pods: &PodManager, is_ending: &watch::Sender<bool>, value: bool) {
+    pods.tools().allocations.change_node(|node| node.is_shutting_down = value);
+    is_ending.send_replace(value);
+}
+
+/// Stops all pods, turn by turn.
+async fn stop(pods: &PodManager, periods: Periods) {
+    let running = || pods.list().into_iter().filter(|(_, shown)| shown.observed.running().next().is_some());
+    let all: Vec<Arc<Pod>> = running().map(|(pod, _)| pod).collect();
+    for (turn, time) in turns(&all, periods) {
+        let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+        let ids: Vec<String> = turn.iter().map(|pod| pod::id(pod).uid).collect();
+        ids.iter().for_each(|uid| pods.evict(uid, Verdict::shutdown(seconds)));
+        let ended = async {
+            while running().any(|(pod, _)| ids.contains(&pod::id(&pod).uid)) {
+                tokio::time::sleep(LOOK).await;
+            }
+        };
+        if tokio::time::timeout(time, ended).await.is_err() {
+            tracing::warn!("not all pods have stopped in their time");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn critical_pods_stop_last() {
+        let pod = |name: &str, priority: i32| -> Arc<Pod> {
+            let pod = json!({"metadata": {"name": name, "uid": name}, "spec": {"priority": priority}});
+            Arc::new(serde_json::from_value(pod).expect("a pod"))
+        };
+        let pods = [pod("dns", 2_000_000_000), pod("web", 0), pod("db", 1000)];
+        let periods = Periods { all: Duration::from_secs(30), critical: Duration::from_secs(10) };
+        let turns = turns(&pods, periods).map(|(pods, time)| {
+            (pods.iter().map(|pod| pod::id(pod).name).collect::<Vec<_>>().join(" "), time.as_secs())
+        });
+        assert_eq!(turns, [("web db".to_owned(), 20), ("dns".to_owned(), 10)]);
+    }
+
+    #[test]
+    fn what_logind_says() {
+        let line = |member: &str, value: bool| {
+            json!({"type": "signal", "member": member, "payload": {"type": "b", "data": [value]}}).to_string()
+        };
+        assert_eq!(begins(&line("PrepareForShutdown", true)), Some(true));
+        assert_eq!(begins(&line("PrepareForShutdown", false)), Some(false));
+        assert_eq!(begins(&line("PrepareForSleep", true)), None);
+        assert_eq!(begins("Monitoring bus message stream."), None);
+    }
+}

@@ -1,0 +1,8 @@
+//! The Pod lifecycle: [`sources`] deliver Pods, a [`worker`] runs each, and [`status`] reports them.
+
+pub mod environment;
+pub mod images;
+pub mod probes;
+pub mod sources;
+pub mod status;
+pub mod worker;

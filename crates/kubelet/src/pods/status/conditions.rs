@@ -1,0 +1,224 @@
+//! The pod conditions that the kubelet owns; all others are kept as they are.
+
+use api::types::core::v1::{Container, ContainerStatus, PodCondition, PodStatus};
+use container_runtime::pod::resources::ContainerResources;
+use container_runtime::pod::{self, Role};
+use jiff::Timestamp;
+
+use super::{Inputs, api_time};
+use crate::pods::worker::plan::asks_for_all;
+use crate::pods::worker::stage::Stage;
+
+struct Finding {
+    is_true: bool,
+    reason: Option<&'static str>,
+    message: Option<String>,
+}
+
+impl Finding {
+    const TRUE: Self = Self { is_true: true, reason: None, message: None };
+
+    const fn no(reason: &'static str, message: Option<String>) -> Self {
+        Self { is_true: false, reason: Some(reason), message }
+    }
+}
+
+/// All conditions, ours anew and the others unchanged.
+pub(super) fn conditions(inputs: &Inputs<'_>, status: &PodStatus, now: Timestamp) -> Vec<PodCondition> {
+    let old: Vec<PodCondition> =
+        inputs.pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
+    let phase = status.phase.as_deref().unwrap_or_default();
+    let containers_ready = containers_ready(inputs, status, phase);
+    let ready = ready(inputs, &containers_ready, &old, phase);
+    let own = [
+        (
+            "PodReadyToStartContainers",
+            Finding { is_true: inputs.observed.sandbox().is_some(), reason: None, message: None },
+        ),
+        ("Initialized", initialized(inputs, status, phase)),
+        ("Ready", ready),
+        ("ContainersReady", containers_ready),
+        ("PodScheduled", Finding::TRUE),
+    ];
+    let restarting = restarting(inputs, phase).map(|finding| (RESTARTING, finding));
+    let own = own.into_iter().chain(restarting).chain(resizing(inputs)).chain(disruption(inputs));
+    let mut all: Vec<PodCondition> =
+        own.map(|(name, finding)| condition(inputs, name, finding, &old, now)).collect();
+    let is_foreign = |condition: &&PodCondition| {
+        !OURS.contains(&condition.type_.as_str()) && !all.iter().any(|own| own.type_ == condition.type_)
+    };
+    let foreign: Vec<PodCondition> = old.iter().filter(is_foreign).cloned().collect();
+    all.extend(foreign);
+    all
+}
+
+/// The conditions that nobody else sets: ours to take away, too.
+pub(crate) const OURS: [&str; 8] = [
+    "PodReadyToStartContainers",
+    "Initialized",
+    "Ready",
+    "ContainersReady",
+    "PodScheduled",
+    RESTARTING,
+    PENDING,
+    IN_PROGRESS,
+];
+const RESTARTING: &str = "AllContainersRestarting";
+const PENDING: &str = "PodResizePending";
+/// The condition of a pod whose containers are being given their new resources.
+pub(crate) const IN_PROGRESS: &str = "PodResizeInProgress";
+
+/// Whether the pod begins anew, if one of its containers can ask for that.
+fn restarting(inputs: &Inputs<'_>, phase: &str) -> Option<Finding> {
+    let mut rules =
+        pod::containers(inputs.pod).flat_map(|(_, one)| one.restart_policy_rules.iter().flatten());
+    rules.find(|rule| rule.action == pod::RESTART_ALL)?;
+    Some(match phase {
+        "Succeeded" => Finding::no("PodCompleted", None),
+        "Failed" => Finding::no("PodFailed", None),
+        _ if asks_for_all(inputs.pod, inputs.observed).is_some() => Finding {
+            is_true: true,
+            reason: Some("RestartAllContainersStarted"),
+            message: Some("container exited with restart policy rule".to_owned()),
+        },
+        _ => Finding { is_true: false, reason: None, message: None },
+    })
+}
+
+/// What is to be said of a change of resources; nothing, when there is none.
+fn resizing(inputs: &Inputs<'_>) -> Vec<(&'static str, Finding)> {
+    if !matches!(inputs.stage, Stage::Syncing) {
+        return Vec::new();
+    }
+    let mut findings = Vec::new();
+    if let Some(pending) = inputs.pending {
+        let message = Some(pending.message.clone());
+        findings.push((PENDING, Finding { is_true: true, reason: Some(pending.reason), message }));
+    }
+    let differs = pod::containers(inputs.pod).any(|(_, container)| {
+        let running = inputs.observed.latest(&container.name).filter(|record| record.is_running());
+        let share = running.and_then(|record| record.share);
+        share.is_some_and(|share| share != ContainerResources::of(inputs.pod, container))
+    });
+    if differs {
+        let message = inputs.resize_error.map(str::to_owned);
+        let reason = message.as_ref().map(|_| "Error");
+        findings.push((IN_PROGRESS, Finding { is_true: true, reason, message }));
+    }
+    findings
+}
+
+/// What is to be said of a pod that the node ends for others' sake.
+fn disruption(inputs: &Inputs<'_>) -> Option<(&'static str, Finding)> {
+    let message = inputs.stage.verdict()?.disruption.clone()?;
+    Some((
+        "DisruptionTarget",
+        Finding { is_true: true, reason: Some("TerminationByKubelet"), message: Some(message) },
+    ))
+}
+
+fn condition(
+    inputs: &Inputs<'_>,
+    name: &str,
+    finding: Finding,
+    old: &[PodCondition],
+    now: Timestamp,
+) -> PodCondition {
+    let status = if finding.is_true { "True" } else { "False" };
+    let before = old.iter().find(|condition| condition.type_ == name);
+    let since = before
+        .filter(|condition| condition.status == status)
+        // A change of resources that waits for another reason waits anew.
+        .filter(|told| !matches!(name, PENDING | IN_PROGRESS) || told.reason.as_deref() == finding.reason)
+        .and_then(|condition| condition.last_transition_time.clone());
+    PodCondition {
+        type_: name.to_owned(),
+        status: status.to_owned(),
+        reason: finding.reason.map(str::to_owned),
+        message: finding.message,
+        last_transition_time: since.or_else(|| Some(api_time(now))),
+        observed_generation: inputs.pod.metadata.generation,
+        ..PodCondition::default()
+    }
+}
+
+fn initialized(inputs: &Inputs<'_>, status: &PodStatus, phase: &str) -> Finding {
+    if phase == "Succeeded" {
+        return Finding { is_true: true, reason: Some("PodCompleted"), message: None };
+    }
+    let statuses = status.init_container_statuses.iter().flatten();
+    let is_done = |container: &Container, status: &ContainerStatus| match pod::init_role(container) {
+        Role::Sidecar => status.started == Some(true),
+        _ => status.ready,
+    };
+    let incomplete: Vec<&str> = pod::init_containers(inputs.pod)
+        .iter()
+        .zip(statuses)
+        .filter(|(container, status)| !is_done(container, status))
+        .map(|(container, _)| container.name.as_str())
+        .collect();
+    // A sidecar that restarts does not undo what was reached, nor does a pod that begins anew.
+    let has_begun = || status.container_statuses.iter().flatten().any(|status| status.container_id.is_some());
+    let told = inputs.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let was_reached = || told.into_iter().any(|told| told.type_ == "Initialized" && told.status == "True");
+    if incomplete.is_empty() || has_begun() || was_reached() {
+        return Finding::TRUE;
+    }
+    Finding::no(
+        "ContainersNotInitialized",
+        Some(format!("containers with incomplete status: [{}]", incomplete.join(" "))),
+    )
+}
+
+fn containers_ready(inputs: &Inputs<'_>, status: &PodStatus, phase: &str) -> Finding {
+    match phase {
+        "Succeeded" => return Finding::no("PodCompleted", None),
+        "Failed" => return Finding::no("PodFailed", None),
+        _ => {}
+    }
+    let statuses = || {
+        let main = status.container_statuses.iter().flatten();
+        main.chain(status.init_container_statuses.iter().flatten())
+    };
+    let is_ready = |name: &str| statuses().any(|status| status.name == name && status.ready);
+    let unready: Vec<&str> = pod::containers(inputs.pod)
+        .filter(|(role, container)| *role != Role::Init && !is_ready(&container.name))
+        .map(|(_, container)| container.name.as_str())
+        .collect();
+    if unready.is_empty() {
+        Finding::TRUE
+    } else {
+        Finding::no(
+            "ContainersNotReady",
+            Some(format!("containers with unready status: [{}]", unready.join(" "))),
+        )
+    }
+}
+
+fn ready(inputs: &Inputs<'_>, containers: &Finding, old: &[PodCondition], phase: &str) -> Finding {
+    if !containers.is_true {
+        return Finding { is_true: false, reason: containers.reason, message: containers.message.clone() };
+    }
+    debug_assert!(!matches!(phase, "Succeeded" | "Failed"), "containers of a pod that is over are not ready");
+    let missing: Vec<String> = pod::spec(inputs.pod)
+        .readiness_gates
+        .iter()
+        .flatten()
+        .filter_map(|gate| match old.iter().find(|condition| condition.type_ == gate.condition_type) {
+            None => Some(format!(
+                "corresponding condition of pod readiness gate \"{}\" does not exist.",
+                gate.condition_type
+            )),
+            Some(condition) if condition.status != "True" => Some(format!(
+                "the status of pod readiness gate \"{}\" is not \"True\", but {}",
+                gate.condition_type, condition.status
+            )),
+            Some(_) => None,
+        })
+        .collect();
+    if missing.is_empty() {
+        Finding::TRUE
+    } else {
+        Finding::no("ReadinessGatesNotReady", Some(missing.join(", ")))
+    }
+}

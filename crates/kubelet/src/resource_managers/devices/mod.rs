@@ -1,0 +1,386 @@
+//! The device manager: tracks device plugins and prepares their devices for containers. The topology
+//! manager selects the devices; [`dra`] handles ResourceClaims.
+//!
+//! A plugin registers by the kubelet's own socket for device plugins, or by the registry
+//! of all plugins.
+
+pub mod cdi;
+pub mod dra;
+mod health;
+pub mod pod_resources;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::types::core::v1::{ResourceHealth, ResourceStatus};
+use container_runtime::oci::host_mount::{Access, HostMount};
+use container_runtime::oci::{ContainerEdits, Device};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tonic::transport::Channel;
+use wire::plugins::devices as pb;
+use wire::plugins::devices::device_plugin_client::DevicePluginClient;
+use wire::plugins::devices::registration_server::{Registration, RegistrationServer};
+
+use crate::node::capacity::Devices as Count;
+use crate::node::plugin_manager::{Plugin, Registrar, connect};
+use crate::resource_managers::topology_manager::Choices;
+use crate::resource_managers::topology_manager::devices::{
+    Device as Known, Devices as All, Given, Inventory,
+};
+
+/// How long a plugin may take for one request.
+const LIMIT: Duration = Duration::from_secs(30);
+
+struct Resource {
+    channel: Channel,
+    options: pb::DevicePluginOptions,
+    devices: All,
+    /// Follows the plugin's list.
+    task: tokio::task::AbortHandle,
+}
+
+type Resources = BTreeMap<String, Resource>;
+
+/// The file with the names of all resources that plugins have ever had here.
+const KNOWN: &str = "resources.json";
+
+/// The devices of this node.
+pub struct DeviceManager {
+    directory: PathBuf,
+    resources: Arc<Mutex<Resources>>,
+    /// Resources that plugins had before the kubelet was started. Until they come back there is
+    /// nothing of these; who asks for them must not run without.
+    known: Arc<BTreeSet<String>>,
+    counts: watch::Sender<Vec<(String, Count)>>,
+}
+
+fn count(resources: &Resources, known: &BTreeSet<String>) -> Vec<(String, Count)> {
+    let of = |resource: &Resource| Count {
+        all: resource.devices.len(),
+        healthy: resource.devices.values().filter(|device| device.works).count(),
+    };
+    let mut all: BTreeMap<&String, Count> = known.iter().map(|name| (name, Count::default())).collect();
+    all.extend(resources.iter().map(|(name, resource)| (name, of(resource))));
+    all.into_iter().map(|(name, count)| (name.clone(), count)).collect()
+}
+
+impl DeviceManager {
+    /// No devices yet; `root` is the kubelet's directory.
+    #[must_use]
+    pub fn new(root: &Path) -> Arc<Self> {
+        let directory = root.join("device-plugins");
+        let known = std::fs::read(directory.join(KNOWN)).unwrap_or_default();
+        let known: BTreeSet<String> = serde_json::from_slice(&known).unwrap_or_default();
+        let counts = watch::Sender::new(count(&Resources::new(), &known));
+        Arc::new(Self { directory, resources: Arc::default(), known: Arc::new(known), counts })
+    }
+
+    /// Writes down that there is such a resource, for the next kubelet.
+    fn remember(&self, name: &str) -> std::io::Result<()> {
+        let file = self.directory.join(KNOWN);
+        let before = std::fs::read(&file).unwrap_or_default();
+        let mut all: BTreeSet<String> = serde_json::from_slice(&before).unwrap_or_default();
+        if !all.insert(name.to_owned()) {
+            return Ok(());
+        }
+        std::fs::create_dir_all(&self.directory)?;
+        std::fs::write(file, serde_json::to_vec(&all)?)
+    }
+
+    /// How many devices there are, by resource.
+    #[must_use]
+    pub fn counts(&self) -> watch::Receiver<Vec<(String, Count)>> {
+        self.counts.subscribe()
+    }
+
+    /// Serves the socket at which plugins register. Sockets of plugins that knew an earlier
+    /// kubelet go: that tells them to register anew.
+    ///
+    /// # Errors
+    /// When the socket cannot be made.
+    pub async fn serve(self: Arc<Self>) -> std::io::Result<()> {
+        std::fs::create_dir_all(&self.directory)?;
+        for entry in std::fs::read_dir(&self.directory)?.flatten() {
+            use std::os::unix::fs::FileTypeExt as _;
+            if entry.file_type().is_ok_and(|kind| kind.is_socket()) {
+                std::fs::remove_file(entry.path())?;
+            }
+        }
+        let socket = self.directory.join("kubelet.sock");
+        crate::node::plugin_manager::serve(&socket, RegistrationServer::new(Front(self))).await
+    }
+
+    async fn take(&self, name: &str, endpoint: &Path, versions: &[String]) -> Result<(), String> {
+        if !versions.iter().any(|version| version == "v1beta1") {
+            return Err(format!(
+                "requested API version {versions:?} is not supported by kubelet. Supported version is \"v1beta1\""
+            ));
+        }
+        if !name.contains('/') || name.starts_with("kubernetes.io/") {
+            return Err(format!("the ResourceName {name:?} is invalid"));
+        }
+        let channel = connect(endpoint).await?;
+        let mut client = DevicePluginClient::new(channel.clone());
+        let mut ask = tonic::Request::new(pb::Empty {});
+        ask.set_timeout(LIMIT);
+        let options = client.get_device_plugin_options(ask).await;
+        let options = options.map_err(|status| status.message().to_owned())?.into_inner();
+        let list = client.list_and_watch(pb::Empty {}).await.map_err(|status| status.message().to_owned())?;
+        let following = daemon::tasks::spawn(
+            "devices",
+            follow(
+                name.to_owned(),
+                list.into_inner(),
+                (Arc::clone(&self.resources), Arc::clone(&self.known)),
+                self.counts.clone(),
+            ),
+        );
+        let resource = Resource { channel, options, devices: All::new(), task: following.abort_handle() };
+        if let Some(old) = self.resources.lock().insert(name.to_owned(), resource) {
+            old.task.abort();
+        }
+        if let Err(error) = self.remember(name) {
+            tracing::warn!(resource = name, %error, "resource of a device plugin not written down");
+        }
+        tracing::info!(resource = name, "device plugin registered");
+        Ok(())
+    }
+
+    /// All devices.
+    #[must_use]
+    pub fn inventory(&self) -> Inventory {
+        let mut all: Inventory = self.known.iter().map(|name| (name.clone(), All::new())).collect();
+        let resources = self.resources.lock();
+        all.extend(resources.iter().map(|(name, resource)| (name.clone(), resource.devices.clone())));
+        all
+    }
+
+    /// How a container's devices are, as its status tells it.
+    #[must_use]
+    pub fn health(&self, given: &Given) -> Vec<ResourceStatus> {
+        let resources = self.resources.lock();
+        let health = |name: &str, id: &String| {
+            // What nobody says anything about is taken to work.
+            let works =
+                resources.get(name).and_then(|one| one.devices.get(id)).is_none_or(|device| device.works);
+            let health = if works { "Healthy" } else { "Unhealthy" };
+            ResourceHealth {
+                resource_id: id.clone(),
+                health: Some(health.to_owned()),
+                ..ResourceHealth::default()
+            }
+        };
+        let status = |(name, ids): (&String, &BTreeSet<String>)| ResourceStatus {
+            name: name.clone(),
+            resources: Some(ids.iter().map(|id| health(name, id)).collect()),
+        };
+        given.iter().map(status).collect()
+    }
+
+    /// What plugins would choose, if they care.
+    pub async fn preferred(&self, choices: Choices) -> BTreeMap<String, Vec<String>> {
+        let mut preferred = BTreeMap::new();
+        for (name, (count, available)) in choices {
+            let channel = {
+                let resources = self.resources.lock();
+                let cares = |one: &&Resource| one.options.get_preferred_allocation_available;
+                resources.get(&name).filter(cares).map(|resource| resource.channel.clone())
+            };
+            let Some(channel) = channel else { continue };
+            let wish = pb::ContainerPreferredAllocationRequest {
+                available_device_i_ds: available,
+                must_include_device_i_ds: Vec::new(),
+                allocation_size: i32::try_from(count).unwrap_or(i32::MAX),
+            };
+            let mut request =
+                tonic::Request::new(pb::PreferredAllocationRequest { container_requests: vec![wish] });
+            request.set_timeout(LIMIT);
+            match DevicePluginClient::new(channel).get_preferred_allocation(request).await {
+                Ok(answer) => {
+                    let answers = answer.into_inner().container_responses.into_iter();
+                    preferred.insert(name, answers.flat_map(|one| one.device_i_ds).collect());
+                }
+                Err(status) => {
+                    tracing::warn!(resource = name, error = status.message(), "plugin has no preference");
+                }
+            }
+        }
+        preferred
+    }
+
+    /// Has plugins prepare the devices that a container was given, and collects what it
+    /// needs for them.
+    ///
+    /// # Errors
+    /// When a plugin refuses, or has left.
+    pub async fn prepare(&self, given: &Given, extras: &mut ContainerEdits) -> Result<(), String> {
+        for (name, ids) in given {
+            self.prepare_one(name, ids, extras).await?;
+        }
+        Ok(())
+    }
+
+    async fn prepare_one(
+        &self,
+        name: &str,
+        ids: &BTreeSet<String>,
+        extras: &mut ContainerEdits,
+    ) -> Result<(), String> {
+        let (channel, options) = {
+            let resources = self.resources.lock();
+            let resource = resources.get(name).ok_or_else(|| format!("no plugin for {name} any more"))?;
+            (resource.channel.clone(), resource.options)
+        };
+        let mut client = DevicePluginClient::new(channel);
+        let ids: Vec<String> = ids.iter().cloned().collect();
+        let one = pb::ContainerAllocateRequest { devices_ids: ids.clone() };
+        let mut request = tonic::Request::new(pb::AllocateRequest { container_requests: vec![one] });
+        request.set_timeout(LIMIT);
+        let refused = |status: tonic::Status| format!("device plugin of {name}: {}", status.message());
+        let answer = client.allocate(request).await.map_err(refused)?.into_inner();
+        for one in answer.container_responses {
+            let names: Vec<String> = one.cdi_devices.iter().map(|device| device.name.clone()).collect();
+            add(extras, one);
+            cdi::inject(&cdi::DIRECTORIES.map(Path::new), &names, extras)?;
+        }
+        if options.pre_start_required {
+            let mut request = tonic::Request::new(pb::PreStartContainerRequest { devices_ids: ids });
+            request.set_timeout(LIMIT);
+            client.pre_start_container(request).await.map_err(refused)?;
+        }
+        Ok(())
+    }
+}
+
+fn add(extras: &mut ContainerEdits, answer: pb::ContainerAllocateResponse) {
+    extras.environment.extend(answer.envs);
+    extras.devices.extend(answer.devices.into_iter().map(|device| Device {
+        source: device.host_path.into(),
+        target: device.container_path,
+        permissions: device.permissions,
+    }));
+    extras.mounts.extend(answer.mounts.into_iter().map(|mount| HostMount {
+        target: mount.container_path,
+        source: mount.host_path.into(),
+        access: if mount.read_only { Access::ReadOnly } else { Access::ReadWrite },
+        propagation: "rprivate",
+        takes_label: false,
+    }));
+}
+
+/// Takes over a plugin's list of devices until it leaves; then none of them works.
+async fn follow(
+    name: String,
+    mut list: tonic::Streaming<pb::ListAndWatchResponse>,
+    (resources, known): (Arc<Mutex<Resources>>, Arc<BTreeSet<String>>),
+    counts: watch::Sender<Vec<(String, Count)>>,
+) {
+    loop {
+        let next = list.message().await;
+        let mut resources = resources.lock();
+        let Some(resource) = resources.get_mut(&name) else { return };
+        match &next {
+            Ok(Some(answer)) => {
+                let known = answer.devices.iter().map(|device| {
+                    let places = device.topology.iter().flat_map(|place| &place.nodes);
+                    let nodes = places.filter_map(|node| u32::try_from(node.id).ok()).collect();
+                    (device.id.clone(), Known { works: device.health == "Healthy", nodes })
+                });
+                resource.devices = known.collect();
+            }
+            _ => resource.devices.values_mut().for_each(|device| device.works = false),
+        }
+        counts.send_replace(count(&resources, &known));
+        if !matches!(next, Ok(Some(_))) {
+            tracing::warn!(resource = name, "device plugin left");
+            return;
+        }
+    }
+}
+
+impl Registrar for DeviceManager {
+    fn register(&self, plugin: Plugin) -> BoxFuture<'_, Result<(), String>> {
+        async move { self.take(&plugin.name, &plugin.endpoint, &plugin.versions).await }.boxed()
+    }
+
+    fn deregister(&self, _: String) -> BoxFuture<'_, ()> {
+        // Its list ends by itself; its containers keep their devices.
+        async {}.boxed()
+    }
+}
+
+/// The socket at which plugins register.
+struct Front(Arc<DeviceManager>);
+
+#[tonic::async_trait]
+impl Registration for Front {
+    async fn register(
+        &self,
+        request: tonic::Request<pb::RegisterRequest>,
+    ) -> Result<tonic::Response<pb::Empty>, tonic::Status> {
+        let request = request.into_inner();
+        // A name beside ours, and nothing else.
+        if request.endpoint.is_empty() || request.endpoint.contains('/') {
+            return Err(tonic::Status::invalid_argument(
+                "the endpoint must be a name in the kubelet's directory",
+            ));
+        }
+        let devices = Arc::clone(&self.0);
+        // The plugin answers our questions only once its own was answered.
+        daemon::tasks::spawn("register-devices", async move {
+            let endpoint = devices.directory.join(&request.endpoint);
+            if let Err(why) = devices.take(&request.resource_name, &endpoint, &[request.version]).await {
+                tracing::warn!(resource = request.resource_name, error = why, "device plugin not registered");
+            }
+        });
+        Ok(tonic::Response::new(pb::Empty {}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_device_that_fails_is_told() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let devices = DeviceManager::new(root.path());
+        let known = |works| Known { works, nodes: std::iter::empty().collect() };
+        let resource = Resource {
+            channel: tonic::transport::Endpoint::from_static("http://x").connect_lazy(),
+            options: pb::DevicePluginOptions::default(),
+            devices: [("0".to_owned(), known(true)), ("1".to_owned(), known(false))].into(),
+            task: daemon::tasks::spawn("nothing", async {}).abort_handle(),
+        };
+        devices.resources.lock().insert("a.com/x".to_owned(), resource);
+        let given = |name: &str, ids: &[&str]| {
+            Given::from([(name.to_owned(), ids.iter().map(|id| (*id).to_owned()).collect())])
+        };
+        let told = |given: &Given| serde_json::to_value(devices.health(given)).expect("a status");
+        assert_eq!(
+            told(&given("a.com/x", &["0", "1"])),
+            serde_json::json!([{"name": "a.com/x", "resources": [
+                {"resourceID": "0", "health": "Healthy"}, {"resourceID": "1", "health": "Unhealthy"}]}])
+        );
+        assert_eq!(told(&given("a.com/gone", &["7"]))[0]["resources"][0]["health"], "Healthy");
+    }
+
+    #[test]
+    fn plugins_that_are_away_are_not_forgotten() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let first = DeviceManager::new(root.path());
+        assert!(first.inventory().is_empty() && first.counts().borrow().is_empty());
+        for name in ["a.com/x", "a.com/y", "a.com/x"] {
+            first.remember(name).expect("written");
+        }
+        let second = DeviceManager::new(root.path());
+        let none = ["a.com/x", "a.com/y"].map(|name| (name.to_owned(), Count::default()));
+        assert_eq!(*second.counts().borrow(), none);
+        assert_eq!(second.inventory(), none.map(|(name, _)| (name, All::new())).into());
+    }
+}
