@@ -1,26 +1,12 @@
 //! Walks a tree to its value, and counts what that costs.
 
-use std::cell::RefCell;
-use std::cmp::Ordering;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::regexp::{self, RegexpError};
-use regex::Regex;
-
 use super::ast::{Comprehension, Expr, Gives, Node};
+use super::run::{Outcome, Run, failed, no_overload};
 use super::value::{Key, Value};
-use super::{Budget, Error, MAX_NESTING, Variables, check, library};
-
-/// Compiled size, in bytes, above which a regular expression costs [`LARGE_REGEX_COST`].
-const SMALL_REGEX_SIZE: usize = 256 << 10;
-/// Bounds the time and memory that one evaluation spends on large regular expressions.
-const LARGE_REGEX_COST: u64 = 100_000;
-/// Compiled regular expressions that an evaluation keeps.
-const REGEXES: usize = 32;
-
-/// What an evaluation gives.
-pub(super) type Outcome = Result<Value, Error>;
+use super::{Error, MAX_NESTING, check, library};
 
 /// Names bound by macros, innermost first.
 #[derive(Clone, Copy)]
@@ -42,63 +28,7 @@ impl Scope<'_> {
     }
 }
 
-/// One evaluation.
-pub(super) struct Run<'r> {
-    variables: &'r dyn Variables,
-    budget: &'r Budget,
-    regexes: RefCell<HashMap<String, Regex>>,
-}
-
-/// An error in the expression's own terms.
-pub(super) fn failed<T>(why: impl Into<String>) -> Result<T, Error> {
-    Err(Error::Failed(why.into()))
-}
-
-fn no_overload<T>() -> Result<T, Error> {
-    failed("no such overload")
-}
-
-impl<'r> Run<'r> {
-    pub(super) fn new(variables: &'r dyn Variables, budget: &'r Budget) -> Self {
-        Self { variables, budget, regexes: RefCell::default() }
-    }
-
-    /// Spends some of the budget.
-    pub(super) fn charge(&self, units: u64) -> Result<(), Error> {
-        self.budget.charge(units)
-    }
-
-    /// Spends what it takes to look at all of a value.
-    pub(super) fn charge_for(&self, value: &Value) -> Result<(), Error> {
-        let limit = self.budget.call.get().min(self.budget.left.get()).saturating_add(1);
-        self.charge(value.size(limit))
-    }
-
-    /// Spends what it takes to go through, or to make, a text.
-    pub(super) fn charge_text(&self, bytes: usize) -> Result<(), Error> {
-        self.charge(1 + bytes as u64 / 10)
-    }
-
-    /// A regular expression, compiled once.
-    pub(super) fn regex(&self, pattern: &str) -> Result<Regex, Error> {
-        if let Some(known) = self.regexes.borrow().get(pattern) {
-            return Ok(known.clone());
-        }
-        self.charge(10 + pattern.len() as u64)?;
-        let mut made = regexp::compile_stored(pattern, SMALL_REGEX_SIZE);
-        if matches!(made, Err(RegexpError::TooLarge)) {
-            self.charge(LARGE_REGEX_COST)?;
-            made = regexp::compile_stored(pattern, regexp::SIZE_LIMIT);
-        }
-        let made = made.map_err(|error| Error::Failed(error.to_string()))?;
-        self.charge(100)?;
-        let mut known = self.regexes.borrow_mut();
-        if known.len() < REGEXES {
-            known.insert(pattern.to_owned(), made.clone());
-        }
-        Ok(made)
-    }
-
+impl Run<'_> {
     /// The value of a node.
     pub(super) fn value(&self, node: &Node, scope: Scope<'_>) -> Outcome {
         self.charge(1)?;
@@ -412,9 +342,4 @@ fn at_index(of: &Value, index: &Value, is_optional: bool) -> Outcome {
         (Ok(found), false) => Ok(found.clone()),
         (Err(why), false) => failed(why),
     }
-}
-
-/// Whether `one` comes before or after `other`; types without an order have none.
-pub(super) fn ordered(one: &Value, other: &Value) -> Result<Ordering, Error> {
-    one.order(other).map_or_else(no_overload, Ok)
 }

@@ -17,9 +17,11 @@ mod eval;
 mod lexer;
 mod library;
 mod parser;
+mod run;
 mod schema;
 mod signatures;
 mod types;
+mod url;
 mod value;
 
 use std::cell::Cell;
@@ -219,7 +221,7 @@ impl Program {
         if budget.nesting.get() == 0 {
             budget.call.set(CALL_LIMIT);
         }
-        let found = eval::Run::new(variables, budget).value(&self.node, eval::Scope::Root)?;
+        let found = run::Run::new(variables, budget).value(&self.node, eval::Scope::Root)?;
         // A variable's value may become a part of another's: what nests without end
         // could not even be dropped. To look is cheap, but not free.
         let mut parts = CALL_LIMIT;

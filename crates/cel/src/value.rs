@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use semver::Version;
 use serde_json::Value as Json;
 
-use super::library::net::Url;
+use super::url::Url;
 
 /// A value. Copies share what they hold.
 #[derive(Clone, Debug)]

@@ -126,7 +126,7 @@ impl Descriptor {
     /// Whether the one who deletes an object is shown it, rather than told that it is gone.
     #[must_use]
     pub fn shows_deleted(&self) -> bool {
-        let shown = crate::kinds::shown_when_deleted(&self.group);
+        let shown = shown_when_deleted(&self.group);
         self.strategy.document().is_none() && shown.contains(&self.resource.as_str())
     }
 
@@ -156,4 +156,31 @@ impl std::fmt::Debug for Descriptor {
 pub fn cel_type(kind: &Descriptor) -> cel::Type {
     let (schema, root) = &**kind.shape;
     cel::type_of_struct(schema, *root)
+}
+
+/// The resources of a group whose objects are shown to the one who deletes them.
+fn shown_when_deleted(group: &str) -> &'static [&'static str] {
+    match group {
+        "" => &[
+            "namespaces",
+            "persistentvolumeclaims",
+            "persistentvolumes",
+            "pods",
+            "podtemplates",
+            "resourcequotas",
+            "serviceaccounts",
+            "services",
+        ],
+        "resource.k8s.io" => &[
+            "deviceclasses",
+            "devicetaintrules",
+            "resourceclaims",
+            "resourceclaimtemplates",
+            "resourceslices",
+        ],
+        "storage.k8s.io" => {
+            &["csidrivers", "csinodes", "storageclasses", "volumeattachments", "volumeattributesclasses"]
+        }
+        _ => &[],
+    }
 }

@@ -9,6 +9,7 @@
 //! This crate knows nothing of HTTP, gRPC or storage, and reads no clock. Start
 //! reading in [`descriptor`], then [`strategy`], then any file in `kinds/`.
 
+mod age;
 pub mod catalogue;
 pub mod custom;
 mod descriptions;

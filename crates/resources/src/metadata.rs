@@ -3,11 +3,13 @@
 
 use api::schema::{Schema, StructId};
 use api::{ErrorList, FieldError, Object, Path};
-use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::Descriptor;
+pub use crate::age::age;
+pub(crate) use crate::age::since;
 use crate::fields::same;
-use crate::{Descriptor, Part};
+pub use crate::strategy::keep_other_parts;
 use api::json::Fields;
 use api::names;
 
@@ -222,28 +224,6 @@ fn go_strings(texts: &[&str]) -> String {
     format!("[]string{{{}}}", quoted.join(", "))
 }
 
-/// Keeps from the old object what a write to `part` may not change: the status
-/// on a write to the main resource; everything but the status and the metadata
-/// on a write to it (the metadata has its own rules, see [`validate_update`]).
-pub fn keep_other_parts(part: Part<'_>, new: &mut Object, old: &Object) {
-    match part {
-        Part::Main => match old.get("status") {
-            Some(status) => new.set("status", status.clone()),
-            None => {
-                new.remove("status");
-            }
-        },
-        Part::Status | Part::Other(_) => {
-            new.as_map_mut().retain(|name, _| matches!(name.as_str(), "metadata" | "status"));
-            for (name, value) in old.as_map() {
-                if !matches!(name.as_str(), "metadata" | "status") {
-                    new.set(name, value.clone());
-                }
-            }
-        }
-    }
-}
-
 /// Keeps metadata fields of the old object.
 pub(crate) fn keep_metadata(names: &[&str], new: &mut Object, old: &Object) {
     for name in names {
@@ -279,21 +259,6 @@ pub(crate) fn raise_generation(new: &mut Object, old: &Object) {
     let raised = generation.saturating_add(changed.into());
     if raised > 0 {
         new.set_at(&["metadata", "generation"], raised);
-    }
-}
-
-/// The object's age as tables show it.
-#[must_use]
-pub fn age(object: &Object, now: Timestamp) -> String {
-    since(object.text(&["metadata", "creationTimestamp"]), now)
-}
-
-/// How long ago a time was, as tables show it.
-#[must_use]
-pub(crate) fn since(time: &str, now: Timestamp) -> String {
-    match api::time::parse(time) {
-        Some(time) => api::time::human_duration(now.as_second() - time.as_second()),
-        None => "<unknown>".to_owned(),
     }
 }
 

@@ -55,7 +55,7 @@ pub trait Strategy: Send + Sync + 'static {
     /// Keeps what the written part may not change from the old object: a write
     /// to the main resource keeps the status, one to the status all the rest.
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
-        crate::metadata::keep_other_parts(part, new, old);
+        keep_other_parts(part, new, old);
     }
 
     /// Rules for the object by itself.
@@ -143,7 +143,7 @@ pub trait Strategy: Send + Sync + 'static {
 
     /// The cells of the object's row, one per column of the descriptor.
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
-        vec![object.name().into(), crate::metadata::age(object, now).into()]
+        vec![object.name().into(), crate::age::age(object, now).into()]
     }
 
     /// Turns the stored form into this version's form, where several versions
@@ -167,5 +167,27 @@ pub trait Strategy: Send + Sync + 'static {
     /// The OpenAPI schema of the kind, in JSON, where it does not follow from its shape.
     fn document(&self) -> Option<&str> {
         None
+    }
+}
+
+/// Keeps from the old object what a write to `part` may not change: the status
+/// on a write to the main resource; everything but the status and the metadata
+/// on a write to it.
+pub fn keep_other_parts(part: Part<'_>, new: &mut Object, old: &Object) {
+    match part {
+        Part::Main => match old.get("status") {
+            Some(status) => new.set("status", status.clone()),
+            None => {
+                new.remove("status");
+            }
+        },
+        Part::Status | Part::Other(_) => {
+            new.as_map_mut().retain(|name, _| matches!(name.as_str(), "metadata" | "status"));
+            for (name, value) in old.as_map() {
+                if !matches!(name.as_str(), "metadata" | "status") {
+                    new.set(name, value.clone());
+                }
+            }
+        }
     }
 }

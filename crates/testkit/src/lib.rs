@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use apiserver::config::Flags;
+use apiserver::flags::Flags;
 use client::kubeconfig::Impersonation;
 use client::{Client, Material, Route, Session, Trust};
 use daemon::{Clock as _, Shell, SystemClock};

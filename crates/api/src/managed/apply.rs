@@ -1,16 +1,17 @@
 //! Server-side apply: a configuration says what its owner wants, and nothing else.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
-use super::atom::{Nameless, Place};
+use super::atom::Place;
 use super::compare::fields_of;
 use super::entry::{self, Entry, Identity, Operation};
+use super::error::{ApplyError, Conflict};
 use super::merge::merge;
 use super::ownership::{Ownership, SYSTEM_FIELDS};
 use super::remove::{remove, with_named_fields};
-use super::{FieldSet, Typed};
+use super::{FieldSet, Typed, last_applied};
 use crate::Object;
 use crate::schema::Shape;
 
@@ -19,52 +20,6 @@ use crate::schema::Shape;
 pub struct Applied {
     /// The object, with its owners. It is not yet defaulted.
     pub object: Object,
-}
-
-/// A field that somebody else owns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Conflict {
-    /// The field's path.
-    pub field: String,
-    /// Its owner, as messages name it.
-    pub owner: String,
-}
-
-/// Why a configuration is not applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ApplyError {
-    /// Others own fields that it would change.
-    #[error("{}", conflict_message(.0))]
-    Conflicts(Vec<Conflict>),
-    /// A list in it, or in the live object, has elements that cannot be told apart.
-    #[error("{0}")]
-    Ambiguous(String),
-    /// The live object's owners cannot be read.
-    #[error("cannot read {0} of the live object")]
-    Unreadable(String),
-}
-
-impl From<Nameless> for ApplyError {
-    fn from(why: Nameless) -> Self {
-        Self::Ambiguous(why.0)
-    }
-}
-
-/// The message that upstream gives.
-fn conflict_message(conflicts: &[Conflict]) -> String {
-    if let [only] = conflicts {
-        return format!("Apply failed with 1 conflict: conflict with {}: {}", only.owner, only.field);
-    }
-    let mut owners: Vec<&String> = conflicts.iter().map(|one| &one.owner).collect();
-    owners.sort();
-    owners.dedup();
-    let mut lines = Vec::new();
-    for owner in owners {
-        lines.push(format!("conflicts with {owner}:"));
-        let of_owner = conflicts.iter().filter(|one| one.owner == *owner);
-        lines.extend(of_owner.map(|one| format!("- {}", one.field)));
-    }
-    format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
 }
 
 fn owner_text(entry: &Entry) -> String {
@@ -98,9 +53,9 @@ impl Ownership<'_> {
         self.fit(&mut entries, config.api_version());
         let mut bare = live.clone();
         bare.remove_at(&["metadata", "managedFields"]);
-        let config = Value::Object(config.as_map().clone());
-        let merged = merge(schema, place, &Value::Object(bare.as_map().clone()), &config)?;
-        let wanted = fields_of(schema, place, &config)?.without_trees(&self.reset);
+        let desired = Value::Object(config.as_map().clone());
+        let merged = merge(schema, place, &Value::Object(bare.as_map().clone()), &desired)?;
+        let wanted = fields_of(schema, place, &desired)?.without_trees(&self.reset);
         let last = entries.iter().position(|entry| entry.identity.is_same(identity));
         let last = last.map(|at| entries.remove(at));
         let mut mine = Entry { identity: identity.clone(), time: Some(self.now), fields: wanted };
@@ -108,7 +63,12 @@ impl Ownership<'_> {
         if let Some(last) = &last {
             object = self.prune(object, last, &mine, &entries)?;
         }
-        let conflicts = self.settle(&bare, &object, &mut entries)?;
+        let mut conflicts = self.settle(&bare, &object, &mut entries)?;
+        let is_kubectl = identity.manager == last_applied::MANAGER;
+        if is_kubectl && let Some(migrated) = last_applied::unchanged_fields(schema, of, &bare) {
+            let migrated: HashSet<String> = migrated.paths().into_iter().collect();
+            conflicts.retain(|conflict| !migrated.contains(&conflict.field));
+        }
         if !force && !conflicts.is_empty() {
             return Err(ApplyError::Conflicts(conflicts));
         }
@@ -118,6 +78,9 @@ impl Ownership<'_> {
         }
         if !mine.fields.is_empty() {
             entries.push(mine);
+        }
+        if is_kubectl {
+            last_applied::update(&mut object, config);
         }
         entry::write(&mut object, entries);
         Ok(Applied { object })

@@ -8,6 +8,8 @@ mod apply;
 mod atom;
 mod compare;
 mod entry;
+mod error;
+mod last_applied;
 mod merge;
 mod overlay;
 mod ownership;
@@ -16,8 +18,9 @@ mod set;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applied, ApplyError, Conflict};
+pub use apply::Applied;
 pub use entry::{Entry, Identity, Operation};
+pub use error::{ApplyError, Conflict};
 pub use overlay::{OverlayError, overlay};
 pub use ownership::{Ownership, Typed};
 pub use set::FieldSet;

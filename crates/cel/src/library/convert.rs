@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::time;
-use crate::eval::{Outcome, Run, failed};
+use crate::run::{Outcome, Run, failed};
 use crate::value::Value;
 
 pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{convert, time};
 use crate::Error;
-use crate::eval::{Outcome, Run, failed};
+use crate::run::{Outcome, Run, failed};
 use crate::value::Value;
 
 /// The most digits after the point.

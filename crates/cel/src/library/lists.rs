@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::Error;
-use crate::eval::{Outcome, Run, failed, ordered};
+use crate::run::{Outcome, Run, failed, ordered};
 use crate::value::Value;
 
 pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {

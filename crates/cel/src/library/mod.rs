@@ -13,7 +13,7 @@ mod strings;
 pub(super) mod time;
 mod versions;
 
-use super::eval::{Outcome, Run, failed, ordered};
+use super::run::{Outcome, Run, failed, ordered};
 use super::value::{Key, Value};
 
 /// Calls an operator or a function.

@@ -1,6 +1,6 @@
 //! Named formats of texts: `format.dns1123Label().validate(text)`.
 
-use crate::eval::{Outcome, Run};
+use crate::run::{Outcome, Run};
 use crate::value::Value;
 use api::names;
 use api::schema::format::fits as has_format;

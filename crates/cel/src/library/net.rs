@@ -6,107 +6,10 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use crate::eval::{Outcome, failed};
+use crate::run::{Outcome, failed};
+use crate::url::Url;
 use crate::value::{Key, Value};
 use api::names;
-
-/// The parts of a URL, as Go's `url.ParseRequestURI` divides it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Url {
-    pub(crate) text: Arc<str>,
-    scheme: String,
-    host: String,
-    path: String,
-    query: String,
-}
-
-impl Url {
-    /// An absolute URL, or an absolute path.
-    fn parse(text: &str) -> Result<Self, String> {
-        let bad = |why: &str| format!("URL parse error during conversion from string: parse {text:?}: {why}");
-        if text.is_empty() {
-            return Err(bad("empty url"));
-        }
-        if text.chars().any(|c| c.is_ascii_control()) {
-            return Err(bad("net/url: invalid control character in URL"));
-        }
-        let (before, query) = text.split_once('?').unwrap_or((text, ""));
-        let scheme_end = before.find(':').filter(|_| !before.starts_with('/'));
-        let (scheme, rest) = match scheme_end {
-            Some(at) if is_scheme(&before[..at]) => (before[..at].to_ascii_lowercase(), &before[at + 1..]),
-            _ if before.starts_with('/') => (String::new(), before),
-            _ => return Err(bad("invalid URI for request")),
-        };
-        let (host, path) = match rest.strip_prefix("//").filter(|_| !scheme.is_empty()) {
-            Some(rest) => rest.split_at(rest.find('/').unwrap_or(rest.len())),
-            None => ("", rest),
-        };
-        let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-        if host.contains([' ', '<', '>', '"']) {
-            return Err(bad("invalid character in host name"));
-        }
-        let after_brackets = host.rsplit_once(']').map_or(host, |(_, rest)| rest);
-        let port = after_brackets.rsplit_once(':').map_or("", |(_, port)| port);
-        if !port.chars().all(|c| c.is_ascii_digit()) {
-            return Err(bad(&format!("invalid port \":{port}\" after host")));
-        }
-        Ok(Self {
-            text: text.into(),
-            scheme,
-            host: host.to_owned(),
-            path: path.to_owned(),
-            query: query.to_owned(),
-        })
-    }
-
-    fn host_and_port(&self) -> (&str, &str) {
-        if let Some(rest) = self.host.strip_prefix('[')
-            && let Some((host, after)) = rest.split_once(']')
-        {
-            return (host, after.strip_prefix(':').unwrap_or_default());
-        }
-        self.host.split_once(':').unwrap_or((&self.host, ""))
-    }
-
-    fn queries(&self) -> Value {
-        let mut found: BTreeMap<Key, Vec<Value>> = BTreeMap::new();
-        for part in self.query.split('&').filter(|part| !part.is_empty()) {
-            let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let key = Key::Text(unescape(name).as_str().into());
-            found.entry(key).or_default().push(Value::text(&unescape(value)));
-        }
-        Value::Map(Arc::new(found.into_iter().map(|(key, values)| (key, Value::list(values))).collect()))
-    }
-}
-
-fn is_scheme(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphabetic())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
-}
-
-fn unescape(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut made = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let code = bytes.get(at + 1..at + 3).and_then(|digits| std::str::from_utf8(digits).ok());
-        match (bytes[at], code.and_then(|digits| u8::from_str_radix(digits, 16).ok())) {
-            (b'%', Some(byte)) => {
-                made.push(byte);
-                at += 3;
-            }
-            (b'+', _) => {
-                made.push(b' ');
-                at += 1;
-            }
-            (byte, _) => {
-                made.push(byte);
-                at += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&made).into_owned()
-}
 
 /// An address in its strict form: no leading zeros, no zone, not IPv4 in IPv6.
 fn parse_ip(text: &str) -> Option<IpAddr> {
@@ -171,7 +74,7 @@ fn of_url(name: &str, url: &Url) -> Option<Outcome> {
         "getHostname" => Value::text(host),
         "getPort" => Value::text(port),
         "getEscapedPath" => Value::text(&url.path),
-        "getQuery" => url.queries(),
+        "getQuery" => query_of(url),
         _ => return None,
     }))
 }
@@ -216,4 +119,12 @@ fn contains(name: &str, cidr: &IpNet, other: &Value) -> Option<Outcome> {
         },
         _ => return None,
     })
+}
+
+fn query_of(url: &Url) -> Value {
+    let mut found: BTreeMap<Key, Vec<Value>> = BTreeMap::new();
+    for (name, value) in form_urlencoded::parse(url.query.as_bytes()) {
+        found.entry(Key::Text(name.into())).or_default().push(Value::text(&value));
+    }
+    Value::Map(Arc::new(found.into_iter().map(|(key, values)| (key, Value::list(values))).collect()))
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use api::Quantity;
 
-use crate::eval::{Outcome, failed};
+use crate::run::{Outcome, failed};
 use crate::value::Value;
 
 pub(super) fn call(name: &str, args: &[Value]) -> Option<Outcome> {

@@ -1,7 +1,7 @@
 //! Functions of texts. Places are counted in characters.
 
 use crate::Error;
-use crate::eval::{Outcome, Run, failed};
+use crate::run::{Outcome, Run, failed};
 use crate::value::Value;
 
 pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {

@@ -3,7 +3,7 @@
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::eval::{Outcome, failed};
+use crate::run::{Outcome, failed};
 use crate::value::Value;
 
 /// A duration in seconds, as CEL writes it.

@@ -172,15 +172,11 @@ fn claim(volume: &PersistentVolume) -> Vec<String> {
 }
 
 fn tracking_job(pod: &Pod) -> Vec<String> {
-    crate::workloads::job::tracking_job(pod).map(|key| key.to_string()).into_iter().collect()
+    crate::objects::job_tracking::tracking_job(pod).map(|key| key.to_string()).into_iter().collect()
 }
 
 fn service(slice: &EndpointSlice) -> Vec<String> {
-    let name = slice
-        .metadata
-        .labels
-        .as_ref()
-        .and_then(|labels| labels.get(crate::network::endpointslice::SERVICE_NAME));
+    let name = slice.metadata.labels.as_ref().and_then(|labels| labels.get(crate::objects::SERVICE_NAME));
     let namespace = slice.metadata.namespace.as_deref().unwrap_or_default();
     name.map(|name| format!("{namespace}/{name}")).into_iter().collect()
 }

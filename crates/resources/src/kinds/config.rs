@@ -5,7 +5,7 @@ use base64::Engine as _;
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use super::advice;
+use super::warnings;
 use crate::fields::{default_text, objects_in, same};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
@@ -203,7 +203,7 @@ impl Strategy for ServiceAccount {
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        advice::on_account(new, old)
+        warnings::on_account(new, old)
     }
 
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {

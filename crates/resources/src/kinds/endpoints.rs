@@ -7,7 +7,7 @@ use api::{ErrorList, FieldError, Object, Path};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{advice, cells};
+use super::{cells, warnings};
 use crate::fields::{default_text, default_to, objects_in};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
@@ -164,7 +164,7 @@ impl Strategy for EndpointSlice {
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        advice::on_slice(new, old)
+        warnings::on_slice(new, old)
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

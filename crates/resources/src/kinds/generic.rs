@@ -5,9 +5,9 @@ use api::{ErrorList, Object};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::advice::{self, Advice};
 use super::cells::{self, Cells};
 use super::rules::{self, Changed, Rules};
+use super::warnings::{self, Advice};
 use super::{api_services, claims, defaults, persistent_volumes};
 use crate::{Part, Strategy, metadata, tables};
 use api::names;
@@ -184,7 +184,7 @@ pub(super) fn built_in(group: &str, resource: &str, shape: StructId) -> Generic 
     kind.validate = rules::by_itself(group, resource);
     kind.validate_create = rules::when_new(group, resource);
     kind.validate_update = rules::when_changed(group, resource);
-    kind.advice = advice::of(group, resource);
+    kind.advice = warnings::of(group, resource);
     kind.deprecation =
         (resource == "componentstatuses").then_some("v1 ComponentStatus is deprecated in v1.19+");
     kind.orphans = (group, resource) == ("", "replicationcontrollers");

@@ -5,7 +5,6 @@
 
 mod addresses;
 mod admission;
-mod advice;
 mod api_services;
 mod autoscaler;
 mod cells;
@@ -36,6 +35,7 @@ mod scaling;
 pub mod service;
 mod storage;
 mod volume_sources;
+mod warnings;
 mod webhook_client;
 mod workload;
 
@@ -44,33 +44,6 @@ use std::sync::Arc;
 use api::schema::StructId;
 
 use crate::Strategy;
-
-/// The resources of a group whose objects are shown to the one who deletes them.
-pub(crate) fn shown_when_deleted(group: &str) -> &'static [&'static str] {
-    match group {
-        "" => &[
-            "namespaces",
-            "persistentvolumeclaims",
-            "persistentvolumes",
-            "pods",
-            "podtemplates",
-            "resourcequotas",
-            "serviceaccounts",
-            "services",
-        ],
-        "resource.k8s.io" => &[
-            "deviceclasses",
-            "devicetaintrules",
-            "resourceclaims",
-            "resourceclaimtemplates",
-            "resourceslices",
-        ],
-        "storage.k8s.io" => {
-            &["csidrivers", "csinodes", "storageclasses", "volumeattachments", "volumeattributesclasses"]
-        }
-        _ => &[],
-    }
-}
 
 /// The behaviour of a built-in resource.
 pub(crate) fn strategy(group: &str, version: &str, resource: &str, shape: StructId) -> Arc<dyn Strategy> {

@@ -6,9 +6,9 @@ use api::{ErrorList, FieldError, Object, Path};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::advice;
 use super::cells::{or, or_none};
 use super::pod::{scheduling, value};
+use super::warnings;
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
@@ -45,7 +45,7 @@ impl Strategy for Node {
     }
 
     fn warnings(&self, new: &Object, _old: Option<&Object>) -> Vec<String> {
-        advice::on_node(new)
+        warnings::on_node(new)
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::persistent_volumes;
 use super::pod::resources::quantity;
 use super::pod::scheduling::label_selector;
+use super::volume_sources::driver_name;
 use crate::fields::same;
 use crate::report::Report;
 use crate::{Part, metadata};
@@ -89,18 +90,6 @@ pub(super) fn driver_update(_part: Part<'_>, new: &Object, old: &Object) -> Erro
         metadata::immutable(new, old, &path.child(shown), &mut errors);
     }
     errors
-}
-
-/// Rules for the name of a driver in another object (`ValidateCSIDriverName`).
-pub(super) fn driver_name(name: &str, path: &Path<'_>, errors: &mut ErrorList) {
-    if name.is_empty() {
-        errors.required(path, "");
-        return;
-    }
-    if name.len() > 63 {
-        errors.add(FieldError::too_long(path, 63));
-    }
-    errors.invalid_all(path, name, names::subdomain(&name.to_lowercase()));
 }
 
 /// Rules for what a node's drivers can (`ValidateCSINode`).

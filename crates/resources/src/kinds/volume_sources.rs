@@ -4,7 +4,6 @@
 use api::{ErrorList, FieldError, Path};
 use serde_json::{Map, Value};
 
-use super::storage::driver_name;
 use crate::fields::{default_text, default_to, object_in};
 use crate::report::Report;
 use api::json::Fields;
@@ -225,6 +224,18 @@ pub(super) fn iscsi(of: &Value, volume: Option<&str>, path: &Path<'_>, errors: &
     if of.has("initiatorName") {
         named(of.text("initiatorName"), kinds, "initiatorname", errors);
     }
+}
+
+/// Rules for the name of a driver in another object (`ValidateCSIDriverName`).
+pub(super) fn driver_name(name: &str, path: &Path<'_>, errors: &mut ErrorList) {
+    if name.is_empty() {
+        errors.required(path, "");
+        return;
+    }
+    if name.len() > 63 {
+        errors.add(FieldError::too_long(path, 63));
+    }
+    errors.invalid_all(path, name, names::subdomain(&name.to_lowercase()));
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ use crate::cache::resources::is_extended;
 use crate::cache::snapshot::{NodeInfo, Snapshot};
 use crate::config::Configuration;
 use crate::config::file;
+pub use crate::framework::profile::EXTENDER_NAME as NAME;
 use crate::framework::profile::Profile;
 use crate::framework::rejection::{Reason, Refusal, Rejection};
 use crate::framework::schedule::{self, Fitting};
@@ -30,8 +31,6 @@ use crate::framework::search::Search;
 use crate::plugins::MAX_SCORE;
 use crate::preemption::candidate::Candidate;
 
-/// The name under which extenders refuse nodes.
-pub const NAME: &str = "Extender";
 /// How long the cache of whole pods may be behind the other.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The best score of an extender.

@@ -14,6 +14,8 @@ use crate::queue::cluster_events::{Event, Kinds};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PluginSet(u64);
 
+/// The plugin name under which extenders reject Nodes.
+pub const EXTENDER_NAME: &str = "Extender";
 /// The place of extenders, which are no plugins but refuse nodes like one.
 const EXTENDERS: usize = 63;
 
@@ -158,7 +160,7 @@ impl Profile {
     /// The place of a plugin by name.
     #[must_use]
     pub fn place_of(&self, plugin: &str) -> Option<usize> {
-        if plugin == crate::extender::NAME {
+        if plugin == EXTENDER_NAME {
             return Some(EXTENDERS);
         }
         self.hints.iter().position(|(name, _)| *name == plugin)

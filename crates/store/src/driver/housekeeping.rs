@@ -4,7 +4,7 @@ use super::Driver;
 use crate::StoreError;
 use crate::apply::Proposal;
 use crate::command::Command;
-use crate::transport::Letter;
+use crate::transport::PeerMessage;
 use raft::ProgressState;
 use raft::SnapshotStatus;
 use std::time::{Duration, Instant};
@@ -73,7 +73,7 @@ impl Driver {
         let known = self.members.list.iter().map(|member| member.id);
         let told = self.parts.config.peers.iter().map(|peer| peer.id);
         for id in known.chain(told).filter(|id| *id != self.parts.config.member) {
-            self.parts.transport.send(id, Letter::Hello.encode());
+            self.parts.transport.send(id, PeerMessage::Hello.encode());
         }
     }
 

@@ -1,7 +1,7 @@
 //! Who leads: noticing it, giving it up, and the time that elections take.
 
 use super::Driver;
-use crate::transport::Letter;
+use crate::transport::PeerMessage;
 use crate::{MemberId, StoreError};
 use raft::StateRole;
 use std::time::Instant;
@@ -44,7 +44,7 @@ impl Driver {
         let term = self.raw.raft.term;
         self.raw.raft.become_follower(term, 0);
         for id in voters.into_iter().filter(|id| *id != self.parts.config.member) {
-            self.parts.transport.send(id, Letter::Resigned.encode());
+            self.parts.transport.send(id, PeerMessage::Resigned.encode());
         }
     }
 
@@ -166,7 +166,7 @@ impl Driver {
         if self.full.is_some() {
             let own = self.parts.config.member;
             for member in self.members.list.iter().filter(|member| member.id != own) {
-                self.parts.transport.send(member.id, Letter::Full.encode());
+                self.parts.transport.send(member.id, PeerMessage::Full.encode());
             }
         }
     }

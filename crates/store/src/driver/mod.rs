@@ -23,28 +23,29 @@
 
 mod commit;
 mod housekeeping;
+mod input;
 mod leadership;
 mod membership;
 mod pace;
 mod proposals;
 mod questions;
 
-use crate::apply::{Applier, Proposal, ReplyTo, Shared, Work};
+use crate::apply::{Applier, Shared, Work};
 use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::lease::LeaseTable;
 use crate::log::Log;
-use crate::members::{MemberChange, Members};
+use crate::members::Members;
 use crate::metrics::Metrics;
 use crate::snapshot::{self, Descriptor, SnapshotMaker};
 use crate::status::Status;
-use crate::transport::{Letter, Transport};
+use crate::transport::{PeerMessage, Transport};
 use crate::{Config, MemberId, StoreError};
+pub(crate) use input::{Input, LeaderQuery};
 use membership::Changes;
 use pace::Pace;
 use parking_lot::Mutex;
 pub(crate) use proposals::Proposals;
-pub(crate) use questions::Asked;
 use questions::Questions;
 use raft::eraftpb::{ConfChangeV2, Entry, Message, MessageType, Snapshot};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
@@ -56,33 +57,6 @@ use std::time::{Duration, Instant};
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(100);
 /// A sync or a pause of the loop that takes this long is logged.
 const STALL: Duration = Duration::from_secs(1);
-
-/// What the driver is asked or told.
-#[derive(Debug)]
-pub(crate) enum Input {
-    /// Change something.
-    Propose(Proposal),
-    /// Ask the leader, whoever it is.
-    Ask(Asked),
-    /// Change the members.
-    Change { change: MemberChange, reply: ReplyTo<()> },
-    /// Let this member lead.
-    MoveLeader { to: MemberId, reply: ReplyTo<()> },
-    /// Let another member lead, whichever is best.
-    Yield,
-    /// Another member's message.
-    Letter { from: MemberId, letter: Letter, weight: usize },
-    /// The snapshot that this message of raft's offered is on disk.
-    Fetched(Box<Message>),
-    /// A member wants a snapshot that is not here any more.
-    SnapshotLost(MemberId),
-    /// A member cannot be reached.
-    Unreachable(MemberId),
-    /// A member's connection broke: its process may have died.
-    Lost(MemberId),
-    /// Finish what was submitted, hand leadership over, stop.
-    Close,
-}
 
 /// The raft thread's own.
 pub(crate) struct Driver {
@@ -301,7 +275,7 @@ impl Driver {
                 // Whoever asked may have stopped waiting.
                 let _ = reply.send(result);
             }
-            Input::Letter { from, letter, weight } => {
+            Input::PeerMessage { from, letter, weight } => {
                 self.parts.inbox.finished(weight);
                 self.open(from, letter, weight, now);
             }
@@ -319,23 +293,23 @@ impl Driver {
         Ok(())
     }
 
-    fn open(&mut self, from: MemberId, letter: Letter, weight: usize, now: Instant) {
+    fn open(&mut self, from: MemberId, letter: PeerMessage, weight: usize, now: Instant) {
         self.heard.insert(from, self.ticks);
         let message = match letter {
-            Letter::Raft(message) => message,
-            Letter::Full => {
+            PeerMessage::Raft(message) => message,
+            PeerMessage::Full => {
                 if from == self.raw.raft.leader_id {
                     self.full = Some(now);
                 }
                 return;
             }
-            Letter::Resigned => return self.doubt_leader(from),
+            PeerMessage::Resigned => return self.doubt_leader(from),
             letter => {
-                if let Letter::Ask { .. } = letter {
+                if let PeerMessage::Ask { .. } = letter {
                     self.receivers.insert(from, now);
                 }
                 // A closed saver has failed; its own error is what is reported.
-                let _ = self.parts.saver.push(crate::apply::saver::Save::Letter { from, letter }, 0);
+                let _ = self.parts.saver.push(crate::apply::saver::Save::PeerMessage { from, letter }, 0);
                 return;
             }
         };
@@ -481,7 +455,7 @@ impl Driver {
                 _ => {}
             }
             let to = message.to;
-            self.parts.transport.send(to, Letter::Raft(Box::new(message)).encode());
+            self.parts.transport.send(to, PeerMessage::Raft(Box::new(message)).encode());
         }
     }
 

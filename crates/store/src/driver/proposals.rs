@@ -246,7 +246,7 @@ impl Driver {
         let now = self.now();
         for input in inputs.drain(..) {
             match input {
-                super::Input::Letter { weight, .. } => self.parts.inbox.finished(weight),
+                super::Input::PeerMessage { weight, .. } => self.parts.inbox.finished(weight),
                 super::Input::Ask(asked) => self.questions.add(asked, now),
                 super::Input::Propose(proposal) => {
                     self.parts.inbox.finished(proposal.size);

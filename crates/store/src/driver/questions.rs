@@ -6,9 +6,10 @@
 //! majority confirms the leader after it has renewed a lease, no later leader ends it too early.
 
 use super::Driver;
-use crate::apply::{Question, ReplyTo, Work};
+use super::LeaderQuery;
+use crate::apply::{Question, Work};
 use crate::codec::{Reader, Write};
-use crate::{LeaseId, LeaseStatus, StoreError};
+use crate::{LeaseId, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Message;
 use std::time::{Duration, Instant};
@@ -22,28 +23,9 @@ const ASKS: usize = 9;
 /// What the leader says of a lease that is not there, or that ends just now.
 const GONE: u64 = u64::MAX;
 
-/// What the leader is asked.
-#[derive(Debug)]
-pub(crate) enum Asked {
-    /// The newest revision.
-    Revision(ReplyTo<u64>),
-    /// What remains of a lease, perhaps after its renewal.
-    Lease { lease: LeaseId, renews: bool, reply: ReplyTo<LeaseStatus> },
-}
-
-impl Asked {
-    pub(crate) fn fail(self, reason: StoreError) {
-        // Whoever asked may have stopped waiting.
-        match self {
-            Self::Revision(reply) => drop(reply.send(Err(reason))),
-            Self::Lease { reply, .. } => drop(reply.send(Err(reason))),
-        }
-    }
-}
-
 #[derive(Debug)]
 struct Waiting {
-    asked: Asked,
+    asked: LeaderQuery,
     since: Instant,
 }
 
@@ -69,7 +51,7 @@ impl Questions {
         Self { life, next: 1, waiting: Vec::new(), underway: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, asked: Asked, since: Instant) {
+    pub(super) fn add(&mut self, asked: LeaderQuery, since: Instant) {
         self.waiting.push(Waiting { asked, since });
     }
 
@@ -90,7 +72,7 @@ impl Questions {
         context.u64(self.life);
         context.u64(self.next);
         for waiting in &waiting {
-            if let Asked::Lease { lease, renews, .. } = waiting.asked {
+            if let LeaderQuery::Lease { lease, renews, .. } = waiting.asked {
                 context.u8(u8::from(renews));
                 context.u64(lease);
             }
@@ -111,14 +93,15 @@ impl Questions {
         let mut questions = Vec::new();
         for round in self.underway.iter_mut().filter(|round| round.number <= number) {
             let asked = std::mem::take(&mut round.waiting);
-            let leases = asked.iter().filter(|waiting| matches!(waiting.asked, Asked::Lease { .. })).count();
+            let leases =
+                asked.iter().filter(|waiting| matches!(waiting.asked, LeaderQuery::Lease { .. })).count();
             let mut answers = (round.number == number).then(|| {
                 Reader::new(Bytes::copy_from_slice(&context[(HEADER + leases * ASKS).min(context.len())..]))
             });
             for waiting in asked {
                 match (waiting.asked, &mut answers) {
-                    (Asked::Revision(reply), _) => questions.push(Question::Revision(reply)),
-                    (Asked::Lease { lease, reply, .. }, Some(answers)) => {
+                    (LeaderQuery::Revision(reply), _) => questions.push(Question::Revision(reply)),
+                    (LeaderQuery::Lease { lease, reply, .. }, Some(answers)) => {
                         let remaining = answers.u64().filter(|remaining| *remaining != GONE);
                         let remaining = remaining.map(Duration::from_millis);
                         questions.push(Question::Lease { lease, remaining, reply });
@@ -231,12 +214,12 @@ mod tests {
         let mut questions = Questions::new(7);
         let (read, _first) = oneshot::channel();
         let (renewal, _second) = oneshot::channel();
-        questions.add(Asked::Revision(read), now());
-        questions.add(Asked::Lease { lease: 5, renews: true, reply: renewal }, now());
+        questions.add(LeaderQuery::Revision(read), now());
+        questions.add(LeaderQuery::Lease { lease: 5, renews: true, reply: renewal }, now());
         let first = questions.begin(now()).unwrap();
         assert_eq!(leases(&first).collect::<Vec<_>>(), [(true, 5)]);
         let (read, _third) = oneshot::channel();
-        questions.add(Asked::Revision(read), now());
+        questions.add(LeaderQuery::Revision(read), now());
         let second = questions.begin(now()).unwrap();
         assert_eq!(questions.answered(&second).len(), 2, "both reads");
         let mut answer = first;

@@ -13,7 +13,7 @@ mod simulated;
 use crate::apply::saver::{self, Save, Saver};
 use crate::apply::{Applier, ApplyLoop, Machine, Outcome, Proposal, Shared, Work};
 use crate::command::Command;
-use crate::driver::{self, Asked, Driver, Input};
+use crate::driver::{self, Driver, Input, LeaderQuery};
 use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
@@ -302,7 +302,7 @@ impl Embedded {
             return Ok(self.shared()?.mvcc.revision());
         }
         let (reply, answer) = oneshot::channel();
-        self.inbox.push(Input::Ask(Asked::Revision(reply)), 0).map_err(|_| self.stopped())?;
+        self.inbox.push(Input::Ask(LeaderQuery::Revision(reply)), 0).map_err(|_| self.stopped())?;
         self.patiently(answer).await?.ok_or(StoreError::NoLeader)
     }
 
@@ -315,7 +315,7 @@ impl Embedded {
             return if renews { leases.renew(lease, now) } else { leases.status(lease, now) };
         }
         let (reply, answer) = oneshot::channel();
-        let asked = Asked::Lease { lease, renews, reply };
+        let asked = LeaderQuery::Lease { lease, renews, reply };
         self.inbox.push(Input::Ask(asked), 0).map_err(|_| self.stopped())?;
         self.patiently(answer).await?.ok_or(StoreError::NoLeader)
     }

@@ -1,4 +1,4 @@
-//! The raft log and hard state: the durable truth of a member.
+//! The write-ahead Raft log and hard state: the durable truth of a member.
 //!
 //! Everything that one turn of the raft loop has to persist is one [`frame`] with one checksum,
 //! one write and one `fdatasync`, in a [`segment`] file. Nothing is acknowledged before. The log

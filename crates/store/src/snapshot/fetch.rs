@@ -5,7 +5,7 @@
 
 use super::{Descriptor, incoming, publish, remove};
 use crate::disk::{CheckedReader, Disk, DiskFile};
-use crate::transport::Letter;
+use crate::transport::PeerMessage;
 use crate::{MemberId, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Message;
@@ -98,14 +98,14 @@ impl Fetch {
     }
 
     /// What to ask for now.
-    pub(crate) fn asks(&mut self, now: Instant) -> Vec<Letter> {
+    pub(crate) fn asks(&mut self, now: Instant) -> Vec<PeerMessage> {
         if now.saturating_duration_since(self.last_asked) >= ASK_AGAIN {
             self.asked = self.gathered;
         }
         let until = self.descriptor.size.min(self.gathered + AHEAD * PART as u64);
         let mut asks = Vec::new();
         while self.asked < until {
-            asks.push(Letter::Ask { snapshot: self.descriptor.id, offset: self.asked });
+            asks.push(PeerMessage::Ask { snapshot: self.descriptor.id, offset: self.asked });
             self.asked += PART as u64;
             self.last_asked = now;
         }

@@ -4,16 +4,16 @@
 //! fails. [`GrpcTransport`] is the real thing, [`Network`] connects members in one process.
 
 mod grpc;
-mod letter;
 mod network;
+mod peer_message;
 
 use crate::driver::Input;
 use crate::inbox::Inbox;
 use crate::{MemberId, Peer};
 use bytes::Bytes;
 pub use grpc::{Connect, ConnectError, GrpcTransport, RaftService, connect_plain};
-pub(crate) use letter::Letter;
 pub use network::Network;
+pub(crate) use peer_message::PeerMessage;
 use std::sync::{Arc, OnceLock};
 
 /// Sends messages to other members.
@@ -64,9 +64,9 @@ impl Inbound {
     /// Delivers a message; false if it is none, is for another member, or the store is closed.
     pub fn deliver(&self, from: MemberId, message: Bytes) -> bool {
         let weight = message.len();
-        match Letter::decode(message) {
-            Some(Letter::Raft(message)) if message.to != self.member => false,
-            Some(letter) => self.inbox.push(Input::Letter { from, letter, weight }, weight).is_ok(),
+        match PeerMessage::decode(message) {
+            Some(PeerMessage::Raft(message)) if message.to != self.member => false,
+            Some(letter) => self.inbox.push(Input::PeerMessage { from, letter, weight }, weight).is_ok(),
             None => false,
         }
     }

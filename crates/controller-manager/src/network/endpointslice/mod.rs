@@ -19,10 +19,8 @@ use crate::context::Context;
 use crate::informers::shared::TIED_TO;
 use crate::informers::trimmed_pod::Pod;
 use crate::network::service_pods;
+pub use crate::objects::SERVICE_NAME;
 use crate::objects::{nodes, pods};
-
-/// The label that ties a slice to its service.
-pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The loop's caches.
 pub struct EndpointSlices {

@@ -16,7 +16,12 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers"
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// The default ports of the API server and the kubelet.
 const RESERVED_PORTS: [i32; 2] = [6443, 10_250];
-const DNS_PORT: i32 = 53;
+/// The port of kube-dns on every node.
+const NODE_DNS_PORT: i32 = 10_053;
+/// The default UDP port of the VXLAN overlay.
+const VXLAN_PORT: i32 = 8472;
+/// The default UDP port of the WireGuard overlay, which a Node with this annotation uses.
+const WIREGUARD: (i32, &str) = (51_820, "corten.dev/wireguard-public-key");
 
 /// Whether a service is to have addresses from us.
 pub(super) fn is_ours(service: &Service) -> bool {
@@ -50,29 +55,48 @@ fn ports(service: &Service) -> BTreeSet<(String, i32)> {
     ports.map(|port| (protocol(&port.protocol), port.port)).collect()
 }
 
-/// Whether a node is a control plane, where cluster DNS listens.
+/// Whether a node is a control plane.
 pub(super) fn is_control_plane(node: &Node) -> bool {
     node.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(CONTROL_PLANE))
 }
 
-/// The port that the API servers listen on: the target of the Service `kubernetes`.
-fn api_server_port(observed: &Observed) -> Option<i32> {
-    let mut services = observed.others.iter().map(|service| &**service);
-    let api =
-        services.find(|one| (owners::namespace(*one), owners::name(*one)) == ("default", "kubernetes"))?;
-    match api.spec.as_ref()?.ports.as_ref()?.first()?.target_port {
-        Some(IntOrString::Int(port)) => Some(port),
-        _ => None,
+/// The ports that the API server and cluster DNS listen on: the targets of their Services.
+#[derive(Clone, Copy)]
+struct ControlPlanePorts {
+    api_server: Option<i32>,
+    dns: Option<i32>,
+}
+
+fn control_plane_ports(observed: &Observed) -> ControlPlanePorts {
+    let target = |key: (&str, &str)| {
+        let mut services = observed.others.iter().map(|service| &**service);
+        let service =
+            services.find(|service| (owners::namespace(*service), owners::name(*service)) == key)?;
+        // With a selector, the Service is served by Pods.
+        let spec = service.spec.as_ref().filter(|spec| spec.selector.is_none())?;
+        match spec.ports.as_ref()?.first()?.target_port {
+            Some(IntOrString::Int(port)) => Some(port),
+            _ => None,
+        }
+    };
+    ControlPlanePorts {
+        api_server: target(("default", "kubernetes")),
+        dns: target(("kube-system", "kube-dns")),
     }
 }
 
 /// A port of the Service that the cluster itself needs on this node.
-fn reserved_port(service: &Service, node: &Node, api_server: Option<i32>) -> Option<i32> {
+fn reserved_port(service: &Service, node: &Node, reserved: ControlPlanePorts) -> Option<i32> {
     let endpoints = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref());
     let kubelet = endpoints.and_then(|endpoints| Some(endpoints.kubelet_endpoint.as_ref()?.port));
     let is_reserved = |(protocol, port): &(String, i32)| match protocol.as_str() {
-        "TCP" | "UDP" if *port == DNS_PORT => is_control_plane(node),
-        "TCP" if Some(*port) == api_server && is_control_plane(node) => true,
+        "TCP" | "UDP" if *port == NODE_DNS_PORT => true,
+        "TCP" | "UDP" if Some(*port) == reserved.dns => is_control_plane(node),
+        "UDP" if *port == WIREGUARD.0 => {
+            node.metadata.annotations.iter().any(|all| all.contains_key(WIREGUARD.1))
+        }
+        "UDP" => *port == VXLAN_PORT,
+        "TCP" if Some(*port) == reserved.api_server && is_control_plane(node) => true,
         "TCP" => RESERVED_PORTS.contains(port) || Some(*port) == kubelet,
         _ => false,
     };
@@ -81,8 +105,8 @@ fn reserved_port(service: &Service, node: &Node, api_server: Option<i32>) -> Opt
 
 /// A reserved port, if such ports leave no node for the Service.
 fn blocking_port(service: &Service, observed: &Observed) -> Option<i32> {
-    let api_server = api_server_port(observed);
-    let by_node = observed.nodes.iter().map(|node| reserved_port(service, node, api_server));
+    let reserved = control_plane_ports(observed);
+    let by_node = observed.nodes.iter().map(|node| reserved_port(service, node, reserved));
     by_node.collect::<Option<Vec<i32>>>()?.pop()
 }
 
@@ -107,10 +131,10 @@ fn addresses(observed: &Observed) -> BTreeSet<String> {
     let service = &*observed.service;
     let local =
         service.spec.as_ref().and_then(|spec| spec.external_traffic_policy.as_deref()) == Some("Local");
-    let api_server = api_server_port(observed);
+    let reserved = control_plane_ports(observed);
     let forwards = |node: &&std::sync::Arc<Node>| {
         concern(node).0
-            && reserved_port(service, node, api_server).is_none()
+            && reserved_port(service, node, reserved).is_none()
             && (!local || observed.serving.contains(owners::name(&***node)))
     };
     let all: Vec<(String, String)> =

@@ -124,16 +124,25 @@ fn the_ports_of_the_cluster_are_never_taken() {
     let nodes = [at("a", "10.0.0.1", role), at("b", "10.0.0.2", json!({}))];
     let spec = json!({"type": "ClusterIP", "ports": [{"port": 443, "targetPort": 8443}]});
     let api = service("kubernetes", json!({"metadata": {"namespace": "default"}, "spec": spec}));
+    let dns = |port: i32| {
+        let spec =
+            json!({"type": "ClusterIP", "selector": null, "ports": [{"port": 53, "targetPort": port}]});
+        service("kube-dns", json!({"metadata": {"namespace": "kube-system"}, "spec": spec}))
+    };
+    let resolver = service("s", json!({"spec": {"ports": [{"port": 53, "protocol": "UDP"}]}}));
+    assert_eq!(told(&plan_of(resolver, vec![dns(10_053)], nodes.to_vec())).unwrap_or_default().len(), 2);
     for (protocol, port, node_count, expected) in [
         ("TCP", 6443, 2, &[][..]),
         ("TCP", 10_250, 2, &[]),
+        ("UDP", 10_053, 2, &[]),
+        ("UDP", 8472, 2, &[]),
         ("UDP", 53, 1, &[]),
         ("UDP", 53, 2, &["10.0.0.2"]),
         ("TCP", 8443, 2, &["10.0.0.2"]),
         ("UDP", 6443, 2, &["10.0.0.1", "10.0.0.2"]),
     ] {
         let wanted = service("s", json!({"spec": {"ports": [{"port": port, "protocol": protocol}]}}));
-        let plan = plan_of(wanted, vec![api.clone()], nodes[..node_count].to_vec());
+        let plan = plan_of(wanted, vec![api.clone(), dns(53)], nodes[..node_count].to_vec());
         assert_eq!(told(&plan).unwrap_or_default(), expected, "{protocol} {port}");
         assert_eq!(format!("{plan:?}").contains("PortConflict"), expected.is_empty());
     }

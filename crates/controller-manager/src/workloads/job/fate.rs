@@ -2,14 +2,10 @@
 
 use api::types::batch::v1::Job;
 
-use super::TRACKING;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
 
-/// Whether the pod waits to be counted.
-pub(super) fn is_tracked(pod: &Pod) -> bool {
-    pod.metadata.finalizers.iter().flatten().any(|one| one == TRACKING)
-}
+pub(super) use crate::objects::job_tracking::is_tracked;
 
 /// Whether each completion has an index.
 pub(super) fn is_indexed(job: &Job) -> bool {

@@ -29,10 +29,9 @@ use reconcile::{Loop, Moment, Plan, Reconciler};
 use crate::context::Context;
 use crate::informers::shared::{NAMESPACE, TRACKED, adopters, claimable};
 use crate::informers::trimmed_pod::Pod;
+pub use crate::objects::job_tracking::TRACKING;
+use crate::objects::job_tracking::tracking_job;
 use crate::objects::owners;
-
-/// The finalizer that keeps a pod until it is counted.
-pub const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 
 /// How a job has ended: `Complete` or `Failed`.
 #[must_use]
@@ -75,22 +74,6 @@ pub fn start(context: &Context) -> Loop {
         .owned(&pods, "Job")
         .mapped(&pods, move |change| adopters(&known, change, plan::selector))
         .mapped(&pods, |change| change.new.and_then(|pod| tracking_job(pod)).into_iter().collect())
-}
-
-/// The job that is to let a pod go: the one that controls it, or, where nobody does, the one that
-/// its label names. The name is empty where there is no such label.
-pub(crate) fn tracking_job(pod: &Pod) -> Option<ObjectKey> {
-    const NAME: &str = "batch.kubernetes.io/job-name";
-    let namespace = owners::namespace(pod).to_owned();
-    if !fate::is_tracked(pod) {
-        return None;
-    }
-    let Some(owner) = controller_of(&pod.metadata) else {
-        let name = pod.metadata.labels.as_ref().and_then(|labels| labels.get(NAME)).cloned();
-        return Some(ObjectKey::new(namespace, name.unwrap_or_default()));
-    };
-    let is_job = owner.kind == "Job" && owner.api_version == "batch/v1";
-    is_job.then(|| ObjectKey::new(namespace, owner.name.clone()))
 }
 
 impl Reconciler for Jobs {

@@ -6,7 +6,7 @@ use api::{ErrorList, FieldError, Path, Quantity};
 use regex::Regex;
 use serde_json::Value;
 
-use super::slice::{named_counters, ways_of};
+use super::placement::{named_counters, ways_of};
 use super::{EFFECTS, binding_conditions, is_short, label, qualified, set};
 use crate::kinds::pod::resources::{is_standard, quantity};
 use crate::report::Report;

@@ -4,6 +4,7 @@
 mod allocation;
 mod claim;
 mod device;
+mod placement;
 mod slice;
 
 use std::collections::HashSet;
@@ -15,7 +16,7 @@ pub(super) use allocation::{claim_update, forget_given_back};
 pub(super) use claim::{claim, default_claim, default_template, device_class, template, template_update};
 pub(super) use slice::{slice, slice_update};
 
-use super::storage::driver_name;
+use super::volume_sources::driver_name;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;

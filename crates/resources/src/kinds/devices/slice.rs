@@ -3,16 +3,14 @@
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
+use super::placement::{named_counters, ways_of};
 use super::{device, driver_name, name_of, pool_name, set};
 use crate::internal::{self, Field, Holds};
-use crate::kinds::pod::scheduling::node_selector;
 use crate::report::Report;
 use crate::{Part, metadata};
 use api::json::Fields;
-use api::names;
 
 const MAX_COUNTER_SETS: usize = 8;
-const MAX_COUNTERS: usize = 32;
 const WHERE: [&str; 4] = ["nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"];
 
 /// Rules for a slice by itself (`ValidateResourceSlice`).
@@ -88,57 +86,6 @@ fn place(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
         let detail = "must have exactly one node selector term";
         let shown = internal::list(terms.iter().map(|term| internal::show(term, TERM)));
         errors.invalid_shown(&at.child("nodeSelectorTerms"), &shown, detail);
-    }
-}
-
-/// The ways that are taken to say where devices are, each by its rules.
-pub(super) fn ways_of(
-    of: &Value,
-    fields: &[&str],
-    empty: &str,
-    path: &Path<'_>,
-    errors: &mut ErrorList,
-) -> Vec<String> {
-    let mut found = Vec::new();
-    for field in fields.iter().filter(|field| of.has(field)) {
-        let (value, at) = (of.field(field), path.child(field));
-        match value {
-            Value::String(name) if name.is_empty() => {
-                errors.invalid(&at, "", empty);
-                continue;
-            }
-            Value::String(name) => errors.invalid_all(&at, name, names::subdomain(name)),
-            Value::Bool(false) => {
-                errors.invalid(&at, false, "must be either unset or set to true");
-                continue;
-            }
-            Value::Object(_) => node_selector(value, &at, errors),
-            _ => {}
-        }
-        found.push(format!("`{field}`"));
-    }
-    found
-}
-
-/// Counters, and the field that names their set.
-pub(super) fn named_counters(of: &Value, name: &str, path: &Path<'_>, errors: &mut ErrorList) {
-    let (text, at) = (of.text(name), path.child(name));
-    if text.is_empty() {
-        errors.required(&at, "");
-    } else {
-        errors.invalid_all(&at, text, names::label(text));
-    }
-    let (counters, at) = (of.field("counters").as_object(), path.child("counters"));
-    let Some(counters) = counters.filter(|counters| !counters.is_empty()) else {
-        errors.required(&at, "");
-        return;
-    };
-    if counters.len() > MAX_COUNTERS {
-        errors.push(api::FieldError::too_many(&at, counters.len(), MAX_COUNTERS));
-        return;
-    }
-    for name in counters.keys() {
-        errors.invalid_all(&at, name, names::label(name));
     }
 }
 

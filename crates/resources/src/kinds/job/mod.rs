@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::cells;
-use super::{advice, pod};
+use super::{pod, warnings};
 use crate::fields::{default_text, default_to, object_at, object_in, objects_in};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
@@ -131,10 +131,10 @@ impl Strategy for Job {
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
         let mut found = Vec::new();
         if old.is_none() {
-            found.extend(advice::on_host_name(new, "Pod names and hostnames"));
+            found.extend(warnings::on_host_name(new, "Pod names and hostnames"));
         }
         if old.is_none_or(|old| old.generation() != new.generation()) {
-            found.extend(advice::on_job_spec(new.field("spec"), "spec"));
+            found.extend(warnings::on_job_spec(new.field("spec"), "spec"));
         }
         found
     }

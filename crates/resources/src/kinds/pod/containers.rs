@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use api::{ErrorList, FieldError, Path};
 use serde_json::Value;
 
-use super::spec::Context;
+use super::context::Context;
 use super::{env, probes, resources, security, volumes};
 use crate::fields::is_empty;
 use crate::report::Report;

@@ -4,6 +4,7 @@
 
 mod cells;
 mod containers;
+mod context;
 pub(crate) mod defaults;
 mod env;
 mod probes;
@@ -27,7 +28,7 @@ use serde_json::{Value, json};
 pub use qos::qos_class;
 
 use crate::fields::default_to;
-use crate::kinds::advice;
+use crate::kinds::warnings;
 use crate::strategy::Grace;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
@@ -114,7 +115,7 @@ impl Strategy for Pod {
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        if old.is_some() { Vec::new() } else { advice::on_pod(new) }
+        if old.is_some() { Vec::new() } else { warnings::on_pod(new) }
     }
 
     fn grace(&self, object: &Object, asked: Option<i64>) -> Grace {

@@ -3,7 +3,7 @@
 use api::{ErrorList, Path};
 use serde_json::Value;
 
-use super::spec::Context;
+use super::context::Context;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use api::{ErrorList, FieldError, Path, Quantity};
 use serde_json::{Map, Value};
 
-use super::spec::Context;
+use super::context::Context;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;

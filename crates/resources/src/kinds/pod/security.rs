@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use api::{ErrorList, Path};
 use serde_json::Value;
 
-use super::spec::Context;
+use super::context::Context;
 use super::volumes;
 use crate::internal::{self, Field, Holds};
 use crate::report::Report;

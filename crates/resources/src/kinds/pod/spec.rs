@@ -1,36 +1,13 @@
 //! Rules for a pod's spec (`ValidatePodSpec`), for pods and for templates.
 
-use std::collections::HashMap;
-
 use api::{ErrorList, Path};
 use serde_json::Value;
 
+use super::context::Context;
 use super::{containers, env, resources, scheduling, security, volumes, windows};
 use crate::report::Report;
 use api::json::Fields;
 use api::names;
-
-/// What the rules for a pod's parts need to know of the whole.
-pub(super) struct Context<'a> {
-    /// The spec.
-    pub(super) spec: &'a Value,
-    /// A pod, not a template of pods.
-    pub(super) is_pod: bool,
-    /// The volumes that are well-formed, by name.
-    pub(super) volumes: HashMap<&'a str, &'a Value>,
-}
-
-impl Context<'_> {
-    /// The seconds that the pod has to end.
-    pub(super) fn grace(&self) -> Option<i64> {
-        self.spec.int("terminationGracePeriodSeconds")
-    }
-
-    /// Whether the pod runs in the host's user namespace.
-    pub(super) fn host_users(&self) -> bool {
-        self.spec.field("hostUsers").as_bool().unwrap_or(true)
-    }
-}
 
 /// Rules for a spec.
 pub(crate) fn validate(spec: &Value, pod_name: Option<&str>, path: &Path<'_>, errors: &mut ErrorList) {

@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use api::{ErrorList, Path};
 use serde_json::Value;
 
+use super::context::Context;
 use super::env;
-use super::spec::Context;
 use crate::kinds::{claims, volume_sources};
 use crate::report::Report;
 use api::json::Fields;

@@ -9,7 +9,7 @@ use api::{ErrorList, Object};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{advice, cells};
+use super::{cells, warnings};
 use crate::fields::{default_text, default_to, object_at, objects_in};
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
@@ -109,7 +109,7 @@ impl Strategy for Service {
     }
 
     fn warnings(&self, new: &Object, _old: Option<&Object>) -> Vec<String> {
-        advice::on_service(new)
+        warnings::on_service(new)
     }
 
     fn name_errors(&self, name: &str, prefix: bool) -> Vec<String> {

@@ -96,7 +96,7 @@ impl Strategy for DaemonSet {
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        super::template_advice(new, old)
+        crate::kinds::warnings::on_changed_template(new, old)
     }
 
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {

@@ -106,7 +106,7 @@ impl Strategy for Deployment {
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        super::advice(new, old)
+        crate::kinds::warnings::on_workload(new, old)
     }
 
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {

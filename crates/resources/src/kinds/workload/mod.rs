@@ -20,7 +20,6 @@ pub(super) use replica_set::ReplicaSet;
 pub(super) use replication_controller::{replication_controller, replication_controller_update};
 pub(super) use stateful_set::{stateful_set, stateful_set_update};
 
-use super::advice;
 use super::pod::{scheduling, spec};
 use crate::metadata;
 use crate::report::Report;
@@ -194,21 +193,4 @@ pub(super) fn pod_template(object: &Object) -> ErrorList {
     let mut errors = ErrorList::new();
     spec::validate_template(object.field("template"), &Path::new("template"), &mut errors);
     errors
-}
-
-/// Advice on a workload whose name becomes part of its pods' names.
-pub(super) fn advice(workload: &Object, old: Option<&Object>) -> Vec<String> {
-    let is_new = old.is_none();
-    let on_name = || advice::on_host_name(workload, "Pod names and hostnames");
-    let mut found: Vec<String> = is_new.then(on_name).flatten().into_iter().collect();
-    found.extend(template_advice(workload, old));
-    found
-}
-
-/// Advice on the template, where it may have changed.
-pub(super) fn template_advice(workload: &Object, old: Option<&Object>) -> Vec<String> {
-    if old.is_some_and(|old| old.generation() == workload.generation()) {
-        return Vec::new();
-    }
-    advice::on_template(workload.below(&["spec", "template"]), "spec.template")
 }

@@ -69,7 +69,7 @@ impl Strategy for ReplicaSet {
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        super::advice(new, old)
+        crate::kinds::warnings::on_workload(new, old)
     }
 
     fn selectable_names(&self) -> Vec<&str> {

@@ -5,9 +5,11 @@
 //! this leads to; then the raft log may be cut. Between batches, what compaction has given up is removed
 //! ([`cleaning`]), and snapshots are copied and fetched ([`snapshots`]).
 
+mod batch;
 mod cleaning;
 mod snapshots;
 
+pub(crate) use self::batch::{SaveBatch, Saved};
 use super::Shared;
 use crate::config::FreeSpace;
 use crate::driver::Input;
@@ -15,10 +17,10 @@ use crate::engine::{Batch, Engine};
 use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
-use crate::mvcc::{Appender, Change, Changes, MEMBERS_KEY, META_KEY, Meta, PendingIndex};
+use crate::mvcc::{Appender, MEMBERS_KEY, META_KEY, Meta, PendingIndex};
 use crate::snapshot::{self, Dumped};
 use crate::status::Status;
-use crate::transport::{Letter, Transport};
+use crate::transport::{PeerMessage, Transport};
 use crate::{MemberId, StoreError};
 use cleaning::Cleaning;
 use raft::eraftpb::Message;
@@ -44,40 +46,6 @@ const IDLE_INTERVALS: u32 = 60;
 /// ... unless its changes amount to this fraction of a history file.
 const IDLE_FRACTION: u64 = 16;
 
-/// One change for the disk.
-#[derive(Debug)]
-pub(crate) enum Saved {
-    /// The changes of one revision.
-    Changes(Changes),
-    /// Another record.
-    Put(Vec<u8>, Vec<u8>),
-    /// Another record is gone.
-    Delete(Vec<u8>),
-}
-
-/// What one entry changed, and where it leads.
-#[derive(Debug)]
-pub(crate) struct SaveBatch {
-    saved: Vec<Saved>,
-    meta: Meta,
-}
-
-impl SaveBatch {
-    pub(crate) fn new(saved: Vec<Saved>, meta: Meta) -> Self {
-        Self { saved, meta }
-    }
-
-    /// The bytes that wait with it, roughly.
-    pub(crate) fn weight(&self) -> usize {
-        let changes = self.saved.iter().map(|saved| match saved {
-            Saved::Changes(changes) => changes.iter().map(Change::weight).sum::<usize>(),
-            Saved::Put(key, value) => key.len() + value.len(),
-            Saved::Delete(key) => key.len(),
-        });
-        64 + changes.sum::<usize>()
-    }
-}
-
 /// What the saver works on, in this order.
 #[derive(Debug)]
 pub(crate) enum Save {
@@ -92,7 +60,7 @@ pub(crate) enum Save {
     /// Get the snapshot that raft's message offers.
     Fetch { message: Box<Message> },
     /// Another member's message about a snapshot.
-    Letter { from: MemberId, letter: Letter },
+    PeerMessage { from: MemberId, letter: PeerMessage },
 }
 
 /// What a saver is made of.
@@ -322,7 +290,7 @@ impl Saver {
                     let _ = done.send(Ok(self.restore(&file)?));
                 }
                 Save::Fetch { message } => self.fetch(message),
-                Save::Letter { from, letter } => self.letter(from, letter),
+                Save::PeerMessage { from, letter } => self.letter(from, letter),
             }
         }
         while self.write()?

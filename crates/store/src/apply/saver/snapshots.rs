@@ -6,7 +6,7 @@
 use super::Saver;
 use crate::driver::Input;
 use crate::snapshot::{self, Dump, Dumped, Fetch, PART, Progress};
-use crate::transport::Letter;
+use crate::transport::PeerMessage;
 use crate::{MemberId, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Message;
@@ -114,28 +114,28 @@ impl Saver {
         }
     }
 
-    pub(super) fn letter(&mut self, from: MemberId, letter: Letter) {
+    pub(super) fn letter(&mut self, from: MemberId, letter: PeerMessage) {
         match letter {
-            Letter::Ask { snapshot, offset } => {
+            PeerMessage::Ask { snapshot, offset } => {
                 let answer = match self.part(snapshot, offset) {
-                    Ok(bytes) => Letter::Part { snapshot, offset, bytes },
+                    Ok(bytes) => PeerMessage::Part { snapshot, offset, bytes },
                     Err(error) => {
                         tracing::debug!(%error, from, "a member requested an unknown snapshot");
                         // A closed driver does not care.
                         let _ = self.parts.driver.push(Input::SnapshotLost(from), 0);
-                        Letter::Gone { snapshot }
+                        PeerMessage::Gone { snapshot }
                     }
                 };
                 self.parts.transport.send(from, answer.encode());
             }
-            Letter::Part { snapshot, offset, bytes } => {
+            PeerMessage::Part { snapshot, offset, bytes } => {
                 if let Some(fetch) = self.snapshots.fetch.take() {
                     let progress = fetch.take((snapshot, offset), &bytes, self.now());
                     self.gathered(progress);
                 }
             }
-            Letter::Gone { .. } => self.snapshots.fetch = None,
-            Letter::Raft(_) | Letter::Hello | Letter::Full | Letter::Resigned => {}
+            PeerMessage::Gone { .. } => self.snapshots.fetch = None,
+            PeerMessage::Raft(_) | PeerMessage::Hello | PeerMessage::Full | PeerMessage::Resigned => {}
         }
     }
 

@@ -9,7 +9,6 @@ mod pods;
 use api::Object;
 use serde_json::Value;
 
-use super::workload;
 use api::json::Fields;
 use api::names;
 
@@ -49,7 +48,7 @@ pub(super) fn of(group: &str, resource: &str) -> Option<Advice> {
         ("", "persistentvolumes") => |volume, _| on_volume(volume),
         ("", "persistentvolumeclaims") => |claim, _| on_claim(claim),
         ("", "podtemplates") => |object, _| on_template(object.field("template"), "template"),
-        ("", "replicationcontrollers") => workload::advice,
+        ("", "replicationcontrollers") => on_workload,
         ("apps", "statefulsets") => on_stateful_set,
         ("batch", "cronjobs") => on_cron_job,
         ("networking.k8s.io", "networkpolicies") => |policy, _| on_network_policy(policy),
@@ -230,7 +229,7 @@ fn on_bytes(of: &Value, resource: &str, path: &str) -> Option<String> {
 }
 
 fn on_stateful_set(set: &Object, old: Option<&Object>) -> Vec<String> {
-    let mut found = workload::template_advice(set, old);
+    let mut found = on_changed_template(set, old);
     for (index, claim) in set.field("spec").list("volumeClaimTemplates").iter().enumerate() {
         let path = format!("spec.volumeClaimTemplates[{index}].spec");
         found.extend(on_claim_spec(claim.field("spec"), &path));
@@ -305,6 +304,23 @@ fn on_storage_class(class: &Object) -> Vec<String> {
         }
     }
     found
+}
+
+/// Advice on a workload whose name becomes part of its pods' names.
+pub(super) fn on_workload(workload: &Object, old: Option<&Object>) -> Vec<String> {
+    let is_new = old.is_none();
+    let on_name = || on_host_name(workload, "Pod names and hostnames");
+    let mut found: Vec<String> = is_new.then(on_name).flatten().into_iter().collect();
+    found.extend(on_changed_template(workload, old));
+    found
+}
+
+/// Advice on the template, where it may have changed.
+pub(super) fn on_changed_template(workload: &Object, old: Option<&Object>) -> Vec<String> {
+    if old.is_some_and(|old| old.generation() == workload.generation()) {
+        return Vec::new();
+    }
+    on_template(workload.below(&["spec", "template"]), "spec.template")
 }
 
 #[cfg(test)]

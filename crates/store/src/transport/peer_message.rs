@@ -15,7 +15,7 @@ const RESIGNED: u8 = 7;
 
 /// A message between members.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Letter {
+pub(crate) enum PeerMessage {
     /// Raft's own.
     Raft(Box<Message>),
     /// Send the part of a snapshot that begins at `offset`.
@@ -32,7 +32,7 @@ pub(crate) enum Letter {
     Resigned,
 }
 
-impl Letter {
+impl PeerMessage {
     pub(crate) fn encode(&self) -> Bytes {
         let mut data = Vec::new();
         match self {
@@ -87,16 +87,16 @@ mod tests {
     fn letters_survive_encoding() {
         let message = Message { to: 2, from: 1, term: 3, ..Message::default() };
         for letter in [
-            Letter::Raft(Box::new(message)),
-            Letter::Ask { snapshot: 1, offset: 2 },
-            Letter::Part { snapshot: 1, offset: 2, bytes: Bytes::from_static(b"part") },
-            Letter::Gone { snapshot: 1 },
-            Letter::Hello,
-            Letter::Full,
-            Letter::Resigned,
+            PeerMessage::Raft(Box::new(message)),
+            PeerMessage::Ask { snapshot: 1, offset: 2 },
+            PeerMessage::Part { snapshot: 1, offset: 2, bytes: Bytes::from_static(b"part") },
+            PeerMessage::Gone { snapshot: 1 },
+            PeerMessage::Hello,
+            PeerMessage::Full,
+            PeerMessage::Resigned,
         ] {
-            assert_eq!(Letter::decode(letter.encode()), Some(letter));
+            assert_eq!(PeerMessage::decode(letter.encode()), Some(letter));
         }
-        assert_eq!(Letter::decode(Bytes::from_static(b"\x09")), None);
+        assert_eq!(PeerMessage::decode(Bytes::from_static(b"\x09")), None);
     }
 }

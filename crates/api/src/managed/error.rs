@@ -1,0 +1,49 @@
+//! Errors of server-side apply.
+
+use super::atom::Nameless;
+
+/// A field that somebody else owns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conflict {
+    /// The field's path.
+    pub field: String,
+    /// Its owner, as messages name it.
+    pub owner: String,
+}
+
+/// Why a configuration is not applied.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ApplyError {
+    /// Others own fields that it would change.
+    #[error("{}", conflict_message(.0))]
+    Conflicts(Vec<Conflict>),
+    /// A list in it, or in the live object, has elements that cannot be told apart.
+    #[error("{0}")]
+    Ambiguous(String),
+    /// The live object's owners cannot be read.
+    #[error("cannot read {0} of the live object")]
+    Unreadable(String),
+}
+
+impl From<Nameless> for ApplyError {
+    fn from(why: Nameless) -> Self {
+        Self::Ambiguous(why.0)
+    }
+}
+
+/// The message that upstream gives.
+fn conflict_message(conflicts: &[Conflict]) -> String {
+    if let [only] = conflicts {
+        return format!("Apply failed with 1 conflict: conflict with {}: {}", only.owner, only.field);
+    }
+    let mut owners: Vec<&String> = conflicts.iter().map(|one| &one.owner).collect();
+    owners.sort();
+    owners.dedup();
+    let mut lines = Vec::new();
+    for owner in owners {
+        lines.push(format!("conflicts with {owner}:"));
+        let of_owner = conflicts.iter().filter(|one| one.owner == *owner);
+        lines.extend(of_owner.map(|one| format!("- {}", one.field)));
+    }
+    format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
+}

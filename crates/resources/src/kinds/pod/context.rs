@@ -1,0 +1,28 @@
+//! The Pod-wide facts that the validation of containers and volumes reads.
+
+use std::collections::HashMap;
+
+use api::json::Fields;
+use serde_json::Value;
+
+/// What the rules for a pod's parts need to know of the whole.
+pub(super) struct Context<'a> {
+    /// The spec.
+    pub(super) spec: &'a Value,
+    /// A pod, not a template of pods.
+    pub(super) is_pod: bool,
+    /// The volumes that are well-formed, by name.
+    pub(super) volumes: HashMap<&'a str, &'a Value>,
+}
+
+impl Context<'_> {
+    /// The seconds that the pod has to end.
+    pub(super) fn grace(&self) -> Option<i64> {
+        self.spec.int("terminationGracePeriodSeconds")
+    }
+
+    /// Whether the pod runs in the host's user namespace.
+    pub(super) fn host_users(&self) -> bool {
+        self.spec.field("hostUsers").as_bool().unwrap_or(true)
+    }
+}

@@ -1,0 +1,54 @@
+//! Requests and peer messages for the Raft loop.
+
+use raft::eraftpb::Message;
+
+use crate::apply::{Proposal, ReplyTo};
+use crate::members::MemberChange;
+use crate::transport::PeerMessage;
+use crate::{LeaseId, LeaseStatus, MemberId, StoreError};
+
+/// What the driver is asked or told.
+#[derive(Debug)]
+pub(crate) enum Input {
+    /// Change something.
+    Propose(Proposal),
+    /// Ask the leader, whoever it is.
+    Ask(LeaderQuery),
+    /// Change the members.
+    Change { change: MemberChange, reply: ReplyTo<()> },
+    /// Let this member lead.
+    MoveLeader { to: MemberId, reply: ReplyTo<()> },
+    /// Let another member lead, whichever is best.
+    Yield,
+    /// Another member's message.
+    PeerMessage { from: MemberId, letter: PeerMessage, weight: usize },
+    /// The snapshot that this message of raft's offered is on disk.
+    Fetched(Box<Message>),
+    /// A member wants a snapshot that is not here any more.
+    SnapshotLost(MemberId),
+    /// A member cannot be reached.
+    Unreachable(MemberId),
+    /// A member's connection broke: its process may have died.
+    Lost(MemberId),
+    /// Finish what was submitted, hand leadership over, stop.
+    Close,
+}
+
+/// What the leader is asked.
+#[derive(Debug)]
+pub(crate) enum LeaderQuery {
+    /// The newest revision.
+    Revision(ReplyTo<u64>),
+    /// What remains of a lease, perhaps after its renewal.
+    Lease { lease: LeaseId, renews: bool, reply: ReplyTo<LeaseStatus> },
+}
+
+impl LeaderQuery {
+    pub(crate) fn fail(self, reason: StoreError) {
+        // Whoever asked may have stopped waiting.
+        match self {
+            Self::Revision(reply) => drop(reply.send(Err(reason))),
+            Self::Lease { reply, .. } => drop(reply.send(Err(reason))),
+        }
+    }
+}
