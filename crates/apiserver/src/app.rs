@@ -58,17 +58,17 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let listeners = listeners(flags).await?;
     let address = listeners[0].local_addr().context("cannot read the listening address")?;
 
-    let doorway = StartupListener::new(shell.shutdown.clone());
+    let startup = StartupListener::new(shell.shutdown.clone());
     let serving = listeners
         .into_iter()
         .map(|listener| {
-            let (tls, doorway) = (Arc::clone(&tls), Arc::clone(&doorway));
-            tasks::spawn("serve", serve(listener, tls, Limits::default(), doorway, shell.shutdown.clone()))
+            let (tls, startup) = (Arc::clone(&tls), Arc::clone(&startup));
+            tasks::spawn("serve", serve(listener, tls, Limits::default(), startup, shell.shutdown.clone()))
         })
         .collect();
 
-    let persistence = StorageBackend::open(flags, address.port(), shell, &doorway).await?;
-    let store = encrypted(persistence.store(), flags, shell).await?;
+    let backend = StorageBackend::open(flags, address.port(), shell, &startup).await?;
+    let store = encrypted(backend.store(), flags, shell).await?;
 
     let cache = watch_cache::start(Arc::clone(&store), shell.shutdown.clone())
         .await
@@ -94,45 +94,47 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let admission = Chain::new(&choice, &parts);
     let clock = Arc::clone(&shell.clock);
     let aggregation = Arc::new(Aggregation::new(Arc::clone(&cache), outward, proxy_identity(flags)));
-    let figures = ResourceMetrics::new(Arc::clone(&cache), Arc::clone(&kubelets), Arc::clone(&clock));
+    let resource_metrics_api =
+        ResourceMetrics::new(Arc::clone(&cache), Arc::clone(&kubelets), Arc::clone(&clock));
     let statuses = ComponentStatuses::new(Arc::clone(&cache), Arc::clone(&store), &clock);
     let registry = Registry::new(store, Arc::clone(&cache), kinds, admission, planners, clock, converter)
-        .with_maker(Box::new(figures))
+        .with_maker(Box::new(resource_metrics_api))
         .with_maker(Box::new(statuses));
 
     let tokens = Arc::new(tokens(flags, &cache, shell)?);
-    let others = flags.authentication.open(&flags.service_account_issuer, &shell.clock)?;
+    let external = flags.authentication.open(&flags.service_account_issuer, &shell.clock)?;
     let bootstrap = flags.enable_bootstrap_token_auth.then(|| BootstrapTokens::new(Arc::clone(&cache)));
-    let authenticator = Authenticator::new(tokens, bootstrap, others, Arc::clone(&shell.clock));
+    let authenticator = Authenticator::new(tokens, bootstrap, external, Arc::clone(&shell.clock));
     let flow = flow_control(flags, &cache, shell)?;
     let audit = flags.audit.open(&shell.clock, |register| shell.health.metrics(register))?;
-    let doors = RequestFilters {
+    let filters = RequestFilters {
         limit: limit(flags, &flow),
         deadline: Deadline::new(flags.request_timeout),
         audit: audit.clone(),
     };
-    let gate = Arc::new(ApiService::new(registry, authenticator, authorizer, doors));
+    let api_service = Arc::new(ApiService::new(registry, authenticator, authorizer, filters));
     // It is set once, here.
-    let _ = parts.registrar.set(Arc::downgrade(&gate));
+    let _ = parts.registrar.set(Arc::downgrade(&api_service));
     let connector = Arc::new(Connector::new(kubelets));
     let rest = Rest::new(
-        Arc::clone(&gate),
+        Arc::clone(&api_service),
         shell.health.clone(),
         shell.shutdown.clone(),
         Arc::clone(&connector),
         Arc::clone(&aggregation),
         SocketAddr::new(flags.advertise_address, address.port()),
     );
-    let services = Services::new(&gate, &connector, &aggregation, persistence.member(), &shell.shutdown);
-    let front = Arc::new(Router::new(Arc::clone(&gate), Arc::new(rest), services));
+    let services = Services::new(&api_service, &connector, &aggregation, backend.member(), &shell.shutdown);
+    let router = Arc::new(Router::new(Arc::clone(&api_service), Arc::new(rest), services));
 
-    settle(&gate, &aggregation, own_service, (flags, address.port(), &persistence), shell).await?;
+    start_controllers(&api_service, &aggregation, own_service, (flags, address.port(), &backend), shell)
+        .await?;
     if let Some(flow) = &flow {
-        flow_control::start(flow, &gate, shell.shutdown.clone()).await?;
+        flow_control::start(flow, &api_service, shell.shutdown.clone()).await?;
     }
-    persistence.maintain(&cache, flags, shell, &doorway);
-    doorway.open(front);
-    Ok(Running { address, serving, store: persistence.store(), audit })
+    backend.maintain(&cache, flags, shell, &startup);
+    startup.open(router);
+    Ok(Running { address, serving, store: backend.store(), audit })
 }
 
 /// Loads the serving certificate and the client CAs, and reloads them when they change.
@@ -147,24 +149,29 @@ fn server_tls(flags: &Flags, shell: &Shell) -> anyhow::Result<Arc<ServerTls>> {
     Ok(tls)
 }
 
-/// Makes what every cluster has, and starts what looks after it.
-async fn settle(
-    gate: &Arc<ApiService>,
+/// Creates the bootstrap objects and starts the API server's own controllers.
+async fn start_controllers(
+    api_service: &Arc<ApiService>,
     aggregation: &Arc<Aggregation>,
     service: IpAddr,
-    (flags, port, persistence): (&Flags, u16, &StorageBackend),
+    (flags, port, backend): (&Flags, u16, &StorageBackend),
     shell: &Shell,
 ) -> anyhow::Result<()> {
     let ranges = flags.service_cluster_ip_range.clone();
-    let servers = persistence.servers(SocketAddr::new(flags.advertise_address, port));
+    let servers = backend.servers(SocketAddr::new(flags.advertise_address, port));
     let endpoint = Endpoint { ranges, service, port, servers };
-    crd::start(gate, shell.shutdown.clone());
+    crd::start(api_service, shell.shutdown.clone());
     let authentication = Authentication::read(flags)?;
-    let bootstrap = bootstrap::run(gate, endpoint, &authentication, shell.shutdown.clone());
+    let bootstrap = bootstrap::run(api_service, endpoint, &authentication, shell.shutdown.clone());
     bootstrap.await.context("cannot create the cluster's bootstrap objects")?;
-    legacy_token_tracking::start(gate, shell.shutdown.clone()).await?;
-    aggregation::start(aggregation, gate, shell.shutdown.clone());
-    persistence.start_alarms(gate, shell.shutdown.clone());
+    legacy_token_tracking::start(api_service, shell.shutdown.clone()).await?;
+    aggregation::start(aggregation, api_service, shell.shutdown.clone());
+    backend.start_alarms(api_service, shell.shutdown.clone());
+    if let Some(directory) = &flags.addons_dir {
+        let host =
+            flags.store.store_member_name.clone().unwrap_or_else(|| flags.advertise_address.to_string());
+        crate::addons::start(api_service, directory.clone(), host, shell.shutdown.clone());
+    }
     let stopping = shell.shutdown.clone();
     shell.health.ready("shutdown", move || {
         if stopping.has_begun() { Err("the server is stopping".to_owned()) } else { Ok(()) }

@@ -145,6 +145,9 @@ pub struct Flags {
     /// What is recorded.
     #[command(flatten)]
     pub audit: AuditFlags,
+    /// Directory of manifests that are applied as cluster administrator and kept current.
+    #[arg(long, value_name = "DIR", help_heading = "Add-ons")]
+    pub addons_dir: Option<PathBuf>,
     /// Admission plugins to enable in addition to the defaults.
     #[arg(long, value_delimiter = ',', value_name = "NAME", help_heading = "Admission")]
     pub enable_admission_plugins: Vec<String>,

@@ -4,6 +4,7 @@
 //! [`subresources`] → [`admission`] → [`storage`]. A read is served as bytes from the watch cache.
 //! REST and gRPC only translate; neither holds a rule. `app.rs` wires the parts.
 
+mod addons;
 pub mod admission;
 mod app;
 pub mod bootstrap;

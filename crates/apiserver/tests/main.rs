@@ -1,5 +1,6 @@
 //! The API server, tested from outside: through REST and gRPC, in one binary.
 
+mod addons;
 mod admission;
 mod aggregation;
 mod api;

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::plugin_config::{from_value, take_kind};
-use super::{Operation, Parts, Plugin, Request};
+use super::{Operation, Plugin, Request};
 
 const GROUP: &str = "eventratelimit.admission.k8s.io/v1alpha1";
 const DEFAULT_CACHE: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
@@ -78,8 +78,8 @@ struct Bucket {
 }
 
 impl EventRateLimit {
-    pub(super) fn new(parts: &Parts) -> Self {
-        Self(parts.configuration.event_limits.0.iter().cloned().map(Enforcer::new).collect())
+    pub(super) fn new(limits: &Limits) -> Self {
+        Self(limits.0.iter().cloned().map(Enforcer::new).collect())
     }
 }
 

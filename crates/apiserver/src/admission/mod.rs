@@ -26,6 +26,7 @@ mod namespace_exists;
 mod namespace_lifecycle;
 mod node_restriction;
 mod owner_references;
+mod parts;
 mod plugin_config;
 mod plugins;
 mod pod_node_selector;
@@ -52,7 +53,8 @@ use crate::request::Caller;
 
 pub use configuration::Configuration;
 pub use namespace_auto_provision::Registrar;
-pub use plugins::{Choice, ChoiceError, Parts};
+pub use parts::Parts;
+pub use plugins::{Choice, ChoiceError};
 
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -35,9 +35,9 @@ impl NamespaceAutoProvision {
         if lookup::namespace(&self.cache, name).await.is_ok() {
             return Ok(());
         }
-        let gate = self.registrar.get().and_then(Weak::upgrade);
-        let gate = gate.ok_or_else(|| request.forbidden("not yet ready to handle request"))?;
-        let registry = gate.registry();
+        let api_service = self.registrar.get().and_then(Weak::upgrade);
+        let api_service = api_service.ok_or_else(|| request.forbidden("not yet ready to handle request"))?;
+        let registry = api_service.registry();
         let kind = registry.kinds().find("", "v1", "namespaces");
         let kind = kind.ok_or_else(|| Status::internal("the Namespace kind is not served"))?;
         let mut object = Object::from_value(json!({"metadata": {"name": name}})).map_err(Status::internal)?;

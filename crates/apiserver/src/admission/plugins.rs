@@ -23,11 +23,12 @@ use super::event_rate_limit::EventRateLimit;
 use super::extended_tolerations::ExtendedResourceToleration;
 use super::image_policy::ImagePolicyWebhook;
 use super::limit_ranger::LimitRanger;
-use super::namespace_auto_provision::{NamespaceAutoProvision, Registrar};
+use super::namespace_auto_provision::NamespaceAutoProvision;
 use super::namespace_exists::NamespaceExists;
 use super::namespace_lifecycle::NamespaceLifecycle;
 use super::node_restriction::NodeRestriction;
 use super::owner_references::OwnerReferences;
+use super::parts::Parts;
 use super::pod_node_selector::PodNodeSelector;
 use super::pod_resize::PodResizeValidator;
 use super::pod_security::PodSecurity;
@@ -41,43 +42,6 @@ use super::storage_protection::StorageObjectInUseProtection;
 use super::taint_nodes::TaintNodesByCondition;
 use super::webhook::Webhooks;
 use super::{Plugin, Request};
-use crate::egress::EgressClient;
-use crate::extensions::conversion::Converter;
-use crate::filters::authz::Authorizer;
-use crate::registry::kinds::Kinds;
-use crate::storage::watch_cache::WatchCache;
-
-/// What plugins are made of.
-pub struct Parts {
-    /// What they read.
-    pub cache: Arc<WatchCache>,
-    /// The kinds.
-    pub kinds: Arc<Kinds>,
-    /// Who may do what.
-    pub authorizer: Arc<Authorizer>,
-    /// The way to webhooks.
-    pub outward: Arc<EgressClient>,
-    /// The way between versions.
-    pub converter: Arc<Converter>,
-    /// The way to the registry, which is made after them.
-    pub registrar: Registrar,
-    /// What the administrator tells single plugins.
-    pub configuration: Configuration,
-}
-
-impl Parts {
-    pub(super) fn cache(&self) -> Arc<WatchCache> {
-        Arc::clone(&self.cache)
-    }
-
-    fn authorizer(&self) -> Arc<Authorizer> {
-        Arc::clone(&self.authorizer)
-    }
-
-    fn webhooks(&self) -> Webhooks {
-        Webhooks::new(self)
-    }
-}
 
 /// What is behind a name.
 #[derive(Clone, Copy)]
@@ -128,15 +92,27 @@ const ALL: [(&str, bool, Behind); 41] = [
         Behind::Plugin(|parts| Box::new(ImagePolicyWebhook::new(parts.configuration.image_policy.clone()))),
     ),
     ("PodSecurity", true, Behind::Plugin(|parts| Box::new(PodSecurity::new(parts)))),
-    ("PodNodeSelector", false, Behind::Plugin(|parts| Box::new(PodNodeSelector::new(parts)))),
+    (
+        "PodNodeSelector",
+        false,
+        Behind::Plugin(|parts| {
+            Box::new(PodNodeSelector::new(parts.cache(), parts.configuration.node_selectors.clone()))
+        }),
+    ),
     ("Priority", true, Behind::Plugin(|parts| Box::new(Priority::new(parts.cache())))),
     ("DefaultTolerationSeconds", true, Behind::Plugin(|_| Box::new(DefaultTolerationSeconds))),
     (
         "PodTolerationRestriction",
         false,
-        Behind::Plugin(|parts| Box::new(PodTolerationRestriction::new(parts))),
+        Behind::Plugin(|parts| {
+            Box::new(PodTolerationRestriction::new(parts.cache(), parts.configuration.tolerations.clone()))
+        }),
     ),
-    ("EventRateLimit", false, Behind::Plugin(|parts| Box::new(EventRateLimit::new(parts)))),
+    (
+        "EventRateLimit",
+        false,
+        Behind::Plugin(|parts| Box::new(EventRateLimit::new(&parts.configuration.event_limits))),
+    ),
     ("ExtendedResourceToleration", false, Behind::Plugin(|_| Box::new(ExtendedResourceToleration))),
     ("DefaultStorageClass", true, Behind::Plugin(|parts| Box::new(DefaultClass::of_storage(parts.cache())))),
     ("StorageObjectInUseProtection", true, Behind::Plugin(|_| Box::new(StorageObjectInUseProtection))),
@@ -177,9 +153,9 @@ const ALL: [(&str, bool, Behind); 41] = [
     ("PodResizeValidator", true, Behind::Plugin(|parts| Box::new(PodResizeValidator::new(parts.cache())))),
     // These see what the others made of the object.
     ("MutatingAdmissionPolicy", true, Behind::Plugin(|parts| Box::new(MutatingPolicies::new(parts)))),
-    ("MutatingAdmissionWebhook", true, Behind::Plugin(|parts| Box::new(Changing(parts.webhooks())))),
+    ("MutatingAdmissionWebhook", true, Behind::Plugin(|parts| Box::new(Changing(Webhooks::new(parts))))),
     ("ValidatingAdmissionPolicy", true, Behind::Plugin(|parts| Box::new(ValidatingPolicies::new(parts)))),
-    ("ValidatingAdmissionWebhook", true, Behind::Plugin(|parts| Box::new(Judging(parts.webhooks())))),
+    ("ValidatingAdmissionWebhook", true, Behind::Plugin(|parts| Box::new(Judging(Webhooks::new(parts))))),
     (QUOTA, true, Registry),
     ("AlwaysDeny", false, Behind::Plugin(|_| Box::new(AlwaysDeny))),
 ];

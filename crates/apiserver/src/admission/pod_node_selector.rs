@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::plugin_config::from_value;
-use super::{Operation, Parts, Plugin, Request, lookup};
+use super::{Operation, Plugin, Request, lookup};
 use crate::storage::watch_cache::WatchCache;
 
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
@@ -50,8 +50,8 @@ pub(super) struct PodNodeSelector {
 }
 
 impl PodNodeSelector {
-    pub(super) fn new(parts: &Parts) -> Self {
-        Self { cache: parts.cache(), selectors: parts.configuration.node_selectors.clone() }
+    pub(super) fn new(cache: Arc<WatchCache>, selectors: NodeSelectors) -> Self {
+        Self { cache, selectors }
     }
 
     /// What the pods of a namespace select.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::plugin_config::{from_value, take_kind};
 use super::pods::list;
 use super::tolerations::{includes, merged};
-use super::{Operation, Parts, Plugin, Request, lookup};
+use super::{Operation, Plugin, Request, lookup};
 use crate::storage::watch_cache::WatchCache;
 
 const GROUP: &str = "podtolerationrestriction.admission.k8s.io/v1alpha1";
@@ -42,8 +42,8 @@ pub(super) struct PodTolerationRestriction {
 }
 
 impl PodTolerationRestriction {
-    pub(super) fn new(parts: &Parts) -> Self {
-        Self { cache: parts.cache(), of_cluster: parts.configuration.tolerations.clone() }
+    pub(super) fn new(cache: Arc<WatchCache>, of_cluster: Tolerations) -> Self {
+        Self { cache, of_cluster }
     }
 
     async fn merge(&self, request: &mut Request<'_>) -> Result<(), Status> {

@@ -49,14 +49,14 @@ impl Authentication {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(super) async fn publish(&self, gate: &ApiService) -> anyhow::Result<()> {
+    pub(super) async fn publish(&self, api_service: &ApiService) -> anyhow::Result<()> {
         let failed = || format!("cannot publish the ConfigMap {NAMESPACE}/{NAME}");
         let map = json!({"metadata": {"name": NAME, "namespace": NAMESPACE}, "data": self.data});
-        match create(gate, "", "configmaps", NAMESPACE, &map).await {
+        match create(api_service, "", "configmaps", NAMESPACE, &map).await {
             Err(status) if status.reason == Reason::AlreadyExists => {}
             other => return other.with_context(failed),
         }
-        let kind = gate.registry().kinds().find("", "v1", "configmaps").with_context(failed)?;
+        let kind = api_service.registry().kinds().find("", "v1", "configmaps").with_context(failed)?;
         let address = Address { kind, namespace: NAMESPACE.to_owned(), name: NAME.to_owned() };
         let transform = |current: &Object| {
             let mut data = current.get("data").and_then(Value::as_object).cloned().unwrap_or_default();
@@ -66,8 +66,10 @@ impl Authentication {
             Ok((new, Vec::new()))
         };
         let options = UpdateOptions::default();
-        let changed =
-            gate.registry().change(&Caller::server(), &address, Part::Main, &options, &transform).await;
+        let changed = api_service
+            .registry()
+            .change(&Caller::server(), &address, Part::Main, &options, &transform)
+            .await;
         changed.map(drop).with_context(failed)
     }
 }

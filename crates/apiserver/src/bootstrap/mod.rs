@@ -65,31 +65,31 @@ pub(crate) use extension::Authentication;
 /// # Errors
 /// What cannot be made, and why.
 pub(crate) async fn run(
-    gate: &Arc<ApiService>,
+    api_service: &Arc<ApiService>,
     endpoint: Endpoint,
     authentication: &Authentication,
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {
     for name in NAMESPACES {
-        ensure(gate, "", "namespaces", "", &json!({"metadata": {"name": name}})).await?;
+        ensure(api_service, "", "namespaces", "", &json!({"metadata": {"name": name}})).await?;
     }
-    roles::ensure(gate).await?;
-    authentication.publish(gate).await?;
+    roles::ensure(api_service).await?;
+    authentication.publish(api_service).await?;
     for (name, value, text) in PRIORITY_CLASSES {
         let class = json!({"metadata": {"name": name}, "value": value, "description": text});
-        ensure(gate, "scheduling.k8s.io", "priorityclasses", "", &class).await?;
+        ensure(api_service, "scheduling.k8s.io", "priorityclasses", "", &class).await?;
     }
-    ensure_ranges(gate, &endpoint.ranges).await?;
-    ensure(gate, "", "services", "default", &own_service(&endpoint)).await?;
-    publish_endpoints(gate, &endpoint).await?;
-    let gate = Arc::clone(gate);
+    ensure_ranges(api_service, &endpoint.ranges).await?;
+    ensure(api_service, "", "services", "default", &own_service(&endpoint)).await?;
+    publish_endpoints(api_service, &endpoint).await?;
+    let api_service = Arc::clone(api_service);
     tasks::spawn("own-endpoints", async move {
         loop {
             tokio::select! {
                 () = shutdown.begun() => return,
                 () = tokio::time::sleep(ENDPOINTS_EVERY) => {}
             }
-            if let Err(error) = publish_endpoints(&gate, &endpoint).await {
+            if let Err(error) = publish_endpoints(&api_service, &endpoint).await {
                 tracing::warn!(error = format!("{error:#}"), "cannot publish the API server's endpoints");
             }
         }
@@ -102,18 +102,19 @@ pub(crate) async fn run(
 /// # Errors
 /// It cannot be made.
 pub(crate) async fn ensure(
-    gate: &ApiService,
+    api_service: &ApiService,
     group: &str,
     resource: &str,
     namespace: &str,
     object: &Value,
 ) -> anyhow::Result<()> {
-    match create(gate, group, resource, namespace, object).await {
+    match create(api_service, group, resource, namespace, object).await {
         Ok(()) => Ok(()),
         Err(status) if status.reason == Reason::AlreadyExists => Ok(()),
         // A service that is there holds its address.
         Err(status) if status.reason == Reason::Invalid && resource == "services" => {
-            let found = gate.registry().cache().resource(group, resource).get(namespace, name_of(object));
+            let found =
+                api_service.registry().cache().resource(group, resource).get(namespace, name_of(object));
             found.map(drop).ok_or(status).context("cannot create the Service default/kubernetes")
         }
         Err(status) => Err(status).with_context(|| format!("cannot create {resource} {:?}", name_of(object))),
@@ -121,15 +122,27 @@ pub(crate) async fn ensure(
 }
 
 /// Shows the ranges of service addresses as an object, which is ready.
-async fn ensure_ranges(gate: &ApiService, ranges: &[IpNet]) -> anyhow::Result<()> {
+async fn ensure_ranges(api_service: &ApiService, ranges: &[IpNet]) -> anyhow::Result<()> {
     const NAME: &str = "kubernetes";
     let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
     let object = json!({"metadata": {"name": NAME}, "spec": {"cidrs": ranges}});
-    ensure(gate, "networking.k8s.io", "servicecidrs", "", &object).await?;
-    let registry = gate.registry();
+    ensure(api_service, "networking.k8s.io", "servicecidrs", "", &object).await?;
+    let registry = api_service.registry();
     let kind = registry.kinds().find("networking.k8s.io", "v1", "servicecidrs");
     let kind = kind.context("the ServiceCIDR kind is not served")?;
     let address = Address { kind, namespace: String::new(), name: NAME.to_owned() };
+    // A cluster may go from single-stack to dual-stack; every other change is invalid.
+    let add_family = |current: &Object| {
+        let mut new = current.clone();
+        if current.at(&["spec", "cidrs"]) == Some(&json!([ranges.first()])) {
+            new.set_at(&["spec", "cidrs"], ranges.clone());
+        }
+        Ok((new, Vec::new()))
+    };
+    registry
+        .change(&Caller::server(), &address, Part::Main, &UpdateOptions::default(), &add_family)
+        .await
+        .with_context(|| format!("cannot add an IP family to servicecidrs {NAME:?}"))?;
     let now = api::time::format(registry.clock().now());
     let transform = |current: &Object| {
         let mut new = current.clone();
@@ -151,14 +164,14 @@ fn name_of(object: &Value) -> &str {
 }
 
 async fn create(
-    gate: &ApiService,
+    api_service: &ApiService,
     group: &str,
     resource: &str,
     namespace: &str,
     object: &Value,
 ) -> Result<(), Status> {
     let body = object.to_string();
-    let version = gate
+    let version = api_service
         .registry()
         .kinds()
         .all()
@@ -174,7 +187,7 @@ async fn create(
         ..Target::default()
     };
     let body = Body { media: MediaType::Json, bytes: body.as_bytes(), validation: FieldValidation::Strict };
-    gate.create(&Caller::server(), &target, body, false).await.map(drop)
+    api_service.create(&Caller::server(), &target, body, false).await.map(drop)
 }
 
 fn own_service(endpoint: &Endpoint) -> Value {
@@ -188,7 +201,7 @@ fn own_service(endpoint: &Endpoint) -> Value {
 }
 
 /// The endpoints of the `kubernetes` service are the API servers.
-async fn publish_endpoints(gate: &ApiService, endpoint: &Endpoint) -> anyhow::Result<()> {
+async fn publish_endpoints(api_service: &ApiService, endpoint: &Endpoint) -> anyhow::Result<()> {
     let Some(servers) = (endpoint.servers)() else { return Ok(()) };
     let family = if servers.iter().all(IpAddr::is_ipv4) { "IPv4" } else { "IPv6" };
     let ready = |address: &IpAddr| json!({"addresses": [address.to_string()], "conditions": {"ready": true}});
@@ -199,7 +212,7 @@ async fn publish_endpoints(gate: &ApiService, endpoint: &Endpoint) -> anyhow::Re
         "endpoints": servers.iter().map(ready).collect::<Vec<_>>(),
         "ports": [{"name": "https", "port": endpoint.port, "protocol": "TCP"}],
     });
-    publish(gate, "discovery.k8s.io", "endpointslices", slice).await?;
+    publish(api_service, "discovery.k8s.io", "endpointslices", slice).await?;
     let endpoints = json!({
         "apiVersion": "v1", "kind": "Endpoints",
         "metadata": {"name": "kubernetes", "namespace": "default", "labels": {"endpointslice.kubernetes.io/skip-mirror": "true"}},
@@ -208,23 +221,23 @@ async fn publish_endpoints(gate: &ApiService, endpoint: &Endpoint) -> anyhow::Re
             "ports": [{"name": "https", "port": endpoint.port, "protocol": "TCP"}],
         }],
     });
-    publish(gate, "", "endpoints", endpoints).await?;
-    for slice in slices_on_control_planes(gate, &servers, family)? {
-        publish(gate, "discovery.k8s.io", "endpointslices", slice).await?;
+    publish(api_service, "", "endpoints", endpoints).await?;
+    for slice in slices_on_control_planes(api_service, &servers, family)? {
+        publish(api_service, "discovery.k8s.io", "endpointslices", slice).await?;
     }
     Ok(())
 }
 
 /// The endpoints of services that run beside the API servers, such as cluster DNS.
 fn slices_on_control_planes(
-    gate: &ApiService,
+    api_service: &ApiService,
     servers: &[IpAddr],
     family: &str,
 ) -> anyhow::Result<Vec<Value>> {
     let (namespace, annotation) = ON_CONTROL_PLANES;
     let selected = Selected { namespace: namespace.to_owned(), ..Selected::default() };
     let mut slices = Vec::new();
-    for service in gate.registry().cache().resource("", "services").list(&selected, 0, None).0 {
+    for service in api_service.registry().cache().resource("", "services").list(&selected, 0, None).0 {
         let service = service.object().context("cannot read a service")?;
         if service.at(&["metadata", "annotations", annotation]).is_none() {
             continue;
@@ -250,8 +263,8 @@ fn slices_on_control_planes(
     Ok(slices)
 }
 
-async fn publish(gate: &ApiService, group: &str, resource: &str, wanted: Value) -> anyhow::Result<()> {
-    let kind = gate.registry().kinds().find(group, "v1", resource).context("not in the catalogue")?;
+async fn publish(api_service: &ApiService, group: &str, resource: &str, wanted: Value) -> anyhow::Result<()> {
+    let kind = api_service.registry().kinds().find(group, "v1", resource).context("not in the catalogue")?;
     let namespace = wanted["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let address = Address { kind, namespace, name: name_of(&wanted).to_owned() };
     let object = Object::from_value(wanted).context("not an object")?;
@@ -265,7 +278,7 @@ async fn publish(gate: &ApiService, group: &str, resource: &str, wanted: Value) 
         Ok((new, Vec::new()))
     };
     let options = UpdateOptions::default();
-    let changed = gate
+    let changed = api_service
         .registry()
         .change(&Caller::server(), &address, resources::Part::Main, &options, &transform)
         .await;
@@ -273,7 +286,7 @@ async fn publish(gate: &ApiService, group: &str, resource: &str, wanted: Value) 
         Ok(_) => Ok(()),
         Err(status) if status.reason == Reason::NotFound => {
             let options = CreateOptions::default();
-            let created = gate
+            let created = api_service
                 .registry()
                 .create(&Caller::server(), address, object.clone(), &options, Vec::new())
                 .await;

@@ -23,10 +23,10 @@ const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Makes the roles and bindings that are missing, and completes the others.
-pub(super) async fn ensure(gate: &ApiService) -> anyhow::Result<()> {
+pub(super) async fn ensure(api_service: &ApiService) -> anyhow::Result<()> {
     let mut file = declarations()?;
-    gate.registry().cache().refreshed().await.context("cannot read the stored roles")?;
-    if has_legacy_rules(gate, &file) {
+    api_service.registry().cache().refreshed().await.context("cannot read the stored roles")?;
+    if has_legacy_rules(api_service, &file) {
         // The controller manager of a control plane that is not upgraded yet may be the leader.
         file[LEGACY]["subjects"] = file[CONTROLLER_MANAGER]["subjects"].clone();
     }
@@ -38,7 +38,7 @@ pub(super) async fn ensure(gate: &ApiService) -> anyhow::Result<()> {
         objects(&file).into_iter().partition(|object| !retired(object).is_empty());
     for objects in [others, shrinking] {
         // Concurrent writes share one disk sync.
-        try_join_all(objects.iter().map(|object| ensure_one(gate, object, retired(object)))).await?;
+        try_join_all(objects.iter().map(|object| ensure_one(api_service, object, retired(object)))).await?;
     }
     Ok(())
 }
@@ -63,8 +63,8 @@ fn declarations() -> anyhow::Result<Value> {
 }
 
 /// Whether the controller manager's role still has the wildcard rule of release 0.1.0.
-fn has_legacy_rules(gate: &ApiService, file: &Value) -> bool {
-    let role = gate.registry().cache().resource(RBAC, "clusterroles").get("", CONTROLLER_MANAGER);
+fn has_legacy_rules(api_service: &ApiService, file: &Value) -> bool {
+    let role = api_service.registry().cache().resource(RBAC, "clusterroles").get("", CONTROLLER_MANAGER);
     let Some(role) = role.and_then(|stored| stored.object().ok()) else { return false };
     let wildcard = rule(&file[LEGACY]["rules"][0]);
     role.annotation(AUTOUPDATE) == Some("true")
@@ -166,19 +166,21 @@ fn subject(text: &str) -> Value {
     }
 }
 
-async fn ensure_one(gate: &ApiService, object: &Value, retired: Vec<Value>) -> anyhow::Result<()> {
+async fn ensure_one(api_service: &ApiService, object: &Value, retired: Vec<Value>) -> anyhow::Result<()> {
     let resource = format!("{}s", object["kind"].as_str().unwrap_or_default().to_lowercase());
-    let kind = gate.registry().kinds().find(RBAC, "v1", &resource).context("RBAC is not in the catalogue")?;
+    let kind =
+        api_service.registry().kinds().find(RBAC, "v1", &resource).context("RBAC is not in the catalogue")?;
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let address = Address { kind, namespace, name: name_of(object).to_owned() };
-    let stored = gate.registry().cache().resource(RBAC, &resource).get(&address.namespace, &address.name);
+    let stored =
+        api_service.registry().cache().resource(RBAC, &resource).get(&address.namespace, &address.name);
     if stored
         .and_then(|stored| stored.object().ok())
         .is_some_and(|current| completed(&current, object, &retired) == current)
     {
         return Ok(());
     }
-    match create(gate, RBAC, &resource, &address.namespace, object).await {
+    match create(api_service, RBAC, &resource, &address.namespace, object).await {
         Ok(()) => return Ok(()),
         Err(status) if status.reason == Reason::AlreadyExists => {}
         Err(status) => {
@@ -186,7 +188,8 @@ async fn ensure_one(gate: &ApiService, object: &Value, retired: Vec<Value>) -> a
         }
     }
     let transform = |current: &Object| Ok((completed(current, object, &retired), Vec::new()));
-    gate.registry()
+    api_service
+        .registry()
         .change(&Caller::server(), &address, resources::Part::Main, &UpdateOptions::default(), &transform)
         .await
         .with_context(|| format!("cannot update {resource} {:?}", address.name))?;

@@ -92,6 +92,8 @@ system:kube-dns:
     - {verbs: [list, watch], groups: [""], resources: [endpoints, services, pods, namespaces]}
   rules:
     - {verbs: [list, watch], groups: [""], resources: [endpoints, services, namespaces]}
+    - {verbs: [list, watch], groups: [""], resources: [nodes]}
+    - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
     - {verbs: [list, watch], groups: [discovery.k8s.io], resources: [endpointslices]}
 system:kube-scheduler:
   subjects: ["user:system:kube-scheduler"]

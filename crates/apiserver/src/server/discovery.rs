@@ -11,8 +11,8 @@ use resources::Descriptor;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::rest::RestRequest;
 use super::rest::negotiate::{Accept, Form};
+use super::rest::request::RestRequest;
 use super::rest::response::{encoded, json as json_answer, text};
 use crate::extensions::aggregation::{self, Aggregation, Remote};
 use crate::registry::MediaType;
@@ -82,12 +82,12 @@ impl Documents {
     /// Nothing is served there.
     pub(crate) fn answer(
         &self,
-        gate: &ApiService,
+        api_service: &ApiService,
         others: &Aggregation,
         asked: &RestRequest,
         path: &str,
     ) -> Result<Response<HttpResponse>, Status> {
-        let kinds = gate.registry().kinds().all();
+        let kinds = api_service.registry().kinds().all();
         let remotes = others.remotes();
         let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
         let aggregated = asked.accept.form == Form::Discovery;

@@ -36,7 +36,7 @@ const OUT_OF_RANGE: &[u8] = b"11";
 
 /// Both fronts.
 pub struct Router {
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
     rest: Arc<Rest>,
     services: Services,
 }
@@ -44,12 +44,12 @@ pub struct Router {
 impl Router {
     /// Fronts before one gate.
     #[must_use]
-    pub const fn new(gate: Arc<ApiService>, rest: Arc<Rest>, services: Services) -> Self {
-        Self { gate, rest, services }
+    pub const fn new(api_service: Arc<ApiService>, rest: Arc<Rest>, services: Services) -> Self {
+        Self { api_service, rest, services }
     }
 
     async fn grpc(&self, mut request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
-        let authenticator = self.gate.authenticator();
+        let authenticator = self.api_service.authenticator();
         let found = authenticator.authenticate(peer, request.headers_mut()).await;
         let path = request.uri().path();
         let user = match found.and_then(|user| authenticator.admit(&user, path).map(|()| user)) {
@@ -73,7 +73,7 @@ impl Router {
         };
         if request.uri().path().starts_with("/corten.history.") {
             let attributes = RequestAttributes::non_resource("get", request.uri().path());
-            if let Err(status) = admit(&self.gate, &sender, &attributes, Reading::default()).await {
+            if let Err(status) = admit(&self.api_service, &sender, &attributes, Reading::default()).await {
                 return status.into_http::<tonic::body::Body>().map(boxed);
             }
         }
@@ -87,7 +87,7 @@ impl Router {
         } else if request.uri().path().starts_with("/corten.verdicts.") {
             self.services.verdicts.clone().call(request).await
         } else {
-            let limit = self.gate.doors().deadline.longest();
+            let limit = self.api_service.doors().deadline.longest();
             let answering = tokio::time::timeout(limit, self.services.objects.clone().call(request));
             let Ok(answered) = answering.await else { return refused(&late()) };
             answered
@@ -118,7 +118,7 @@ impl Router {
             audit::annotate("authorization.k8s.io/decision", || "allow".to_owned());
             authz::request::record_allowed(user, &attributes);
         } else {
-            self.gate.authorize(user, &attributes).await?;
+            self.api_service.authorize(user, &attributes).await?;
         }
         let services = self
             .services
@@ -184,7 +184,7 @@ impl Service for Router {
     async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Arc<Peer>) -> Response<HttpResponse> {
         let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
         let is_grpc = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
-        let Some(audit) = self.gate.doors().audit.clone() else {
+        let Some(audit) = self.api_service.doors().audit.clone() else {
             return guarded(self.route(request, &peer, is_grpc), is_grpc).await;
         };
         let headers = request.headers().clone();

@@ -2,6 +2,7 @@
 //! subresource.
 
 pub(crate) mod escalation;
+pub(crate) mod events;
 pub(crate) mod reviews;
 
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub enum Shown {
     Made(Bytes),
 }
 
-/// Everything that a request needs, shared by both fronts.
+/// Everything that a request needs, shared by REST and gRPC.
 pub struct ApiService {
     registry: Registry,
     authenticator: Authenticator,
@@ -88,7 +89,7 @@ impl AuthorizedRequest {
 }
 
 impl ApiService {
-    /// A gate before a registry.
+    /// Creates the service.
     #[must_use]
     pub fn new(
         registry: Registry,
@@ -104,7 +105,7 @@ impl ApiService {
         &self.verdicts
     }
 
-    /// What lets requests in.
+    /// The request filters.
     #[must_use]
     pub const fn doors(&self) -> &RequestFilters {
         &self.doors
@@ -116,13 +117,13 @@ impl ApiService {
         &self.registry
     }
 
-    /// Who asks.
+    /// The authenticator.
     #[must_use]
     pub const fn authenticator(&self) -> &Authenticator {
         &self.authenticator
     }
 
-    /// Who may.
+    /// The authorizer.
     #[must_use]
     pub fn authorizer(&self) -> &Authorizer {
         &self.authorizer

@@ -129,12 +129,12 @@ fn user_info(user: &User) -> Value {
     info
 }
 
-async fn token_status(gate: &ApiService, review: &Object) -> Result<Value, Status> {
+async fn token_status(api_service: &ApiService, review: &Object) -> Result<Value, Status> {
     if review.text(&["spec", "token"]).is_empty() {
         return Err(Status::bad_request("token is required for TokenReview in authentication"));
     }
     let audiences = texts(review.at(&["spec", "audiences"]));
-    let authenticator = gate.authenticator();
+    let authenticator = api_service.authenticator();
     Ok(match authenticator.token(review.text(&["spec", "token"]), &audiences).await {
         Ok(user) => {
             let own = authenticator.tokens().audiences();
@@ -224,7 +224,7 @@ fn subject(review: &Object) -> User {
     }
 }
 
-async fn access_status(gate: &ApiService, user: &User, review: &Object) -> Result<Value, Status> {
+async fn access_status(api_service: &ApiService, user: &User, review: &Object) -> Result<Value, Status> {
     let text = |part: &str, field: &str| review.text(&["spec", part, field]).to_owned();
     let of_resource = review.at(&["spec", "resourceAttributes"]).filter(|given| given.is_object());
     let attributes = match of_resource {
@@ -249,7 +249,7 @@ async fn access_status(gate: &ApiService, user: &User, review: &Object) -> Resul
             ..RequestAttributes::default()
         },
     };
-    let verdict = gate.authorizer().decide(user, &attributes).await;
+    let verdict = api_service.authorizer().decide(user, &attributes).await;
     let mut status = json!({"allowed": verdict.is_allowed()});
     if verdict.decision == Decision::Deny {
         status["denied"] = true.into();
@@ -267,7 +267,7 @@ async fn access_status(gate: &ApiService, user: &User, review: &Object) -> Resul
     Ok(status)
 }
 
-fn rules_status(gate: &ApiService, user: &User, review: &Object) -> Result<Value, Status> {
+fn rules_status(api_service: &ApiService, user: &User, review: &Object) -> Result<Value, Status> {
     let namespace = review.text(&["spec", "namespace"]);
     if namespace.is_empty() {
         return Err(Status::bad_request("no namespace on request"));
@@ -278,20 +278,24 @@ fn rules_status(gate: &ApiService, user: &User, review: &Object) -> Result<Value
         resource_rules.push(json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}));
         path_rules.push(json!({"verbs": ["*"], "nonResourceURLs": ["*"]}));
     }
-    for rule in gate.authorizer().rules(user, namespace) {
+    for rule in api_service.authorizer().rules(user, namespace) {
         let value = serde_json::to_value(&*rule).map_err(Status::internal)?;
         if rule.non_resource_urls.is_empty() { resource_rules.push(value) } else { path_rules.push(value) }
     }
     let mut status =
         json!({"resourceRules": resource_rules, "nonResourceRules": path_rules, "incomplete": false});
-    if !gate.authorizer().knows_all_rules() {
+    if !api_service.authorizer().knows_all_rules() {
         status["incomplete"] = true.into();
         status["evaluationError"] = "webhook authorizer does not support user rule resolution".into();
     }
     Ok(status)
 }
 
-async fn bound_object(gate: &ApiService, address: &Address, request: &Object) -> Result<Bindings, Status> {
+async fn bound_object(
+    api_service: &ApiService,
+    address: &Address,
+    request: &Object,
+) -> Result<Bindings, Status> {
     let Some(reference) = request.at(&["spec", "boundObjectRef"]).filter(|one| one.is_object()) else {
         return Ok(Bindings::default());
     };
@@ -306,10 +310,11 @@ async fn bound_object(gate: &ApiService, address: &Address, request: &Object) ->
             )));
         }
     };
-    let kind = gate.registry().kinds().find("", "v1", resource).ok_or_else(Status::no_such_resource)?;
+    let kind =
+        api_service.registry().kinds().find("", "v1", resource).ok_or_else(Status::no_such_resource)?;
     let namespace = if kind.namespaced { address.namespace.clone() } else { String::new() };
     let target = Address { kind, namespace, name: text("name").to_owned() };
-    let found = gate.registry().get(&target, "").await?;
+    let found = api_service.registry().get(&target, "").await?;
     if !text("uid").is_empty() && text("uid") != found.uid() {
         return Err(target.conflict(&format!(
             "the UID in the bound object reference ({}) does not match the UID in record. The object might have been deleted and then recreated",
@@ -328,7 +333,7 @@ async fn bound_object(gate: &ApiService, address: &Address, request: &Object) ->
         }
         let node = pod.text(&["spec", "nodeName"]);
         if !node.is_empty() {
-            let known = gate.registry().cache().resource("", "nodes").get("", node);
+            let known = api_service.registry().cache().resource("", "nodes").get("", node);
             let uid = known.map(|node| node.uid().to_owned()).unwrap_or_default();
             bindings.node = Some(Bound { name: node.to_owned(), uid });
         }

@@ -43,6 +43,8 @@ pub(crate) struct UpFlags {
     /// Built-in add-ons to leave out of a new cluster.
     #[arg(long, value_delimiter = ',', value_name = "ADDON", value_parser = ["local-storage", "servicelb"])]
     disable: Vec<String>,
+    #[command(flatten)]
+    ingress: super::ingress::IngressFlags,
 }
 
 #[derive(Args)]
@@ -104,6 +106,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
             };
             let layout = flags.cluster.layout();
             block_on(dev::up_with(&layout, options, &SystemClock, &say))?;
+            flags.ingress.install(&layout.kubeconfigs())?;
             println!(
                 "\nThe cluster is up. To use it:\n\n  export KUBECONFIG={}",
                 layout.admin_kubeconfig().display()

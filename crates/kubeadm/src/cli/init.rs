@@ -58,6 +58,8 @@ pub(crate) struct Flags {
     /// Built-in features to disable.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
     disable: Vec<Feature>,
+    #[command(flatten)]
+    ingress: super::ingress::IngressFlags,
     /// Run the preflight checks and print the units, without changing anything.
     #[arg(long)]
     dry_run: bool,
@@ -112,6 +114,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         return dry_run(&host, &options, &setup);
     }
     let next = block_on(init::init_with(&host, &options, &setup, &SystemClock, &say))?;
+    flags.ingress.install(&host.configuration)?;
     println!("{next}");
     Ok(())
 }

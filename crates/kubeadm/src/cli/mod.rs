@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod dev;
 pub(crate) mod examples;
+mod ingress;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod members;

@@ -9,7 +9,7 @@ use kubeadm::commands::reconfigure::{self, Changes, NodeAddress};
 use super::{HostFlags, block_on, say, subject_alternative_name};
 
 #[derive(Args)]
-#[group(required = true)]
+#[command(arg_required_else_help = true)]
 pub(crate) struct Flags {
     /// This host's new address, or "auto" to follow the address of the default route.
     #[arg(long, visible_alias = "apiserver-advertise-address", value_name = "ADDRESS", value_parser = node_address)]
@@ -26,6 +26,8 @@ pub(crate) struct Flags {
     /// Built-in features to disable.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", hide_possible_values = true)]
     disable: Vec<Feature>,
+    #[command(flatten)]
+    ingress: super::ingress::IngressFlags,
 }
 
 fn node_address(text: &str) -> Result<NodeAddress, std::net::AddrParseError> {
@@ -40,7 +42,11 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         enable: flags.enable,
         disable: flags.disable,
     };
-    block_on(reconfigure::reconfigure(&HostFlags::default().host()?, &changes, &SystemClock, &say))?;
+    let host = HostFlags::default().host()?;
+    let is_control_plane = host.units.join("kube-apiserver.service").exists();
+    anyhow::ensure!(is_control_plane || flags.ingress.ingress.is_none(), "--ingress is for control planes");
+    block_on(reconfigure::reconfigure(&host, &changes, &SystemClock, &say))?;
+    flags.ingress.install(&host.configuration)?;
     say("[reconfigure] Done");
     Ok(())
 }

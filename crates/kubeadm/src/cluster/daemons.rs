@@ -99,6 +99,7 @@ impl ControlPlane {
                 ("service-cluster-ip-range", self.service_range.clone()),
                 ("store-client-certificate", pki("apiserver-store-client.crt")),
                 ("store-client-key", pki("apiserver-store-client.key")),
+                ("addons-dir", kubeconfig(super::ingress::ADDONS_DIRECTORY)),
                 ("store-member-name", self.name.clone()),
             ],
         );

@@ -6,3 +6,4 @@ pub mod configuration;
 pub mod daemons;
 pub mod discovery;
 pub mod features;
+pub mod ingress;

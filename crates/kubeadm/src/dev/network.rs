@@ -3,12 +3,12 @@
 
 use std::io;
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use nix::sched::{CloneFlags, setns};
 
 use super::Layout;
+use crate::host::program::run;
 
 pub(super) const BRIDGE: &str = "fabric";
 /// Fixed, or the bridge would take a new port's address and leave the nodes' ARP caches stale.
@@ -105,14 +105,4 @@ fn namespace_is_missing(name: &str) -> bool {
 
 pub(super) fn ip(arguments: &[&str]) -> anyhow::Result<()> {
     run("ip", arguments).map(drop)
-}
-
-/// Runs a program and returns its output.
-pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let output =
-        Command::new(program).args(arguments).output().with_context(|| format!("cannot run {program}"))?;
-    if !output.status.success() {
-        bail!("{program} {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

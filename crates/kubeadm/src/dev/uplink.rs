@@ -7,9 +7,10 @@ use std::fs;
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
-use super::network::{self, BRIDGE, ip, run};
+use super::network::{self, BRIDGE, ip};
 use super::{Layout, settings};
 use crate::host::cleanup::remove_empty_filter_tables;
+use crate::host::program::run;
 
 /// The name of the host's end of the link, and of the nftables table.
 const LINK: &str = "corten-dev";

@@ -6,6 +6,7 @@ pub mod files;
 pub mod installation;
 pub mod node;
 pub mod preflight;
+pub(crate) mod program;
 pub(crate) mod proxy_identity;
 pub mod systemd;
 pub mod units;

@@ -30,10 +30,10 @@ const SELF: [(&str, &str); 2] = [(USER, "system:kube-aggregator"), (GROUPS, MAST
 type Verdict = (bool, &'static str, String);
 
 /// Registers what is served here and looks after all API services from then on.
-pub(crate) fn start(aggregation: &Arc<Aggregation>, gate: &Arc<ApiService>, shutdown: Shutdown) {
-    let (aggregation, gate) = (Arc::clone(aggregation), Arc::clone(gate));
+pub(crate) fn start(aggregation: &Arc<Aggregation>, api_service: &Arc<ApiService>, shutdown: Shutdown) {
+    let (aggregation, api_service) = (Arc::clone(aggregation), Arc::clone(api_service));
     tasks::spawn("api-services", async move {
-        let cache = gate.registry().cache();
+        let cache = api_service.registry().cache();
         let follow = |group: &str, resource: &str| cache.resource(group, resource).changed();
         let mut services = follow("", "services");
         let mut slices = follow("discovery.k8s.io", "endpointslices");
@@ -43,11 +43,11 @@ pub(crate) fn start(aggregation: &Arc<Aggregation>, gate: &Arc<ApiService>, shut
             for changed in [&mut services, &mut slices, &mut own, &mut definitions] {
                 changed.mark_unchanged();
             }
-            if let Err(error) = local::register(&gate).await {
+            if let Err(error) = local::register(&api_service).await {
                 tracing::warn!(%error, "cannot register the local APIServices");
             }
             // A panic is logged, and the next round tries again.
-            let _ = daemon::panics::contain_future("api-services", aggregation.look(&gate)).await;
+            let _ = daemon::panics::contain_future("api-services", aggregation.look(&api_service)).await;
             tokio::select! {
                 () = shutdown.begun() => return,
                 _ = services.changed(), if aggregation.has_remotes() => {}
@@ -68,14 +68,14 @@ impl Aggregation {
     }
 
     /// Looks at every API service once.
-    async fn look(&self, gate: &Arc<ApiService>) {
+    async fn look(&self, api_service: &Arc<ApiService>) {
         let (found, _) = self.cache.resource(GROUP, RESOURCE).list(&Selected::default(), 0, None);
         for service in found.iter().filter_map(|stored| stored.object().ok()) {
             let verdict = match Remote::read(&service) {
                 None => (true, "Local", "Local APIServices are always available".to_owned()),
                 Some(remote) => self.judge(&remote).await,
             };
-            if let Err(error) = tell(gate, &service, &verdict).await {
+            if let Err(error) = tell(api_service, &service, &verdict).await {
                 tracing::warn!(name = service.name(), %error, "cannot check the availability of an APIService");
             }
         }
@@ -158,8 +158,8 @@ impl Aggregation {
 }
 
 /// Writes a condition where it says something new.
-async fn tell(gate: &Arc<ApiService>, service: &Object, verdict: &Verdict) -> Result<(), Status> {
-    let registry = gate.registry();
+async fn tell(api_service: &Arc<ApiService>, service: &Object, verdict: &Verdict) -> Result<(), Status> {
+    let registry = api_service.registry();
     let now = api::time::format(registry.clock().now());
     let wanted = |current: &Object| with_condition(current, verdict, &now);
     if wanted(service).is_none() {

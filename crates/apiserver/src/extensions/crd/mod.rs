@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// Follows the definitions.
 struct Definitions {
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
     /// By name.
     known: BTreeMap<String, Known>,
 }
@@ -72,8 +72,8 @@ impl Known {
 }
 
 /// Serves the kinds that are defined now, and follows the definitions from then on.
-pub(crate) fn start(gate: &Arc<ApiService>, shutdown: Shutdown) {
-    let mut definitions = Definitions { gate: Arc::clone(gate), known: BTreeMap::new() };
+pub(crate) fn start(api_service: &Arc<ApiService>, shutdown: Shutdown) {
+    let mut definitions = Definitions { api_service: Arc::clone(api_service), known: BTreeMap::new() };
     // What was established before is served before the first request.
     definitions.read();
     tasks::spawn("definitions", async move { definitions.run(shutdown).await });
@@ -81,7 +81,7 @@ pub(crate) fn start(gate: &Arc<ApiService>, shutdown: Shutdown) {
 
 impl Definitions {
     async fn run(mut self, shutdown: Shutdown) {
-        let mut changed = self.gate.registry().cache().resource(GROUP, RESOURCE).changed();
+        let mut changed = self.api_service.registry().cache().resource(GROUP, RESOURCE).changed();
         loop {
             changed.mark_unchanged();
             self.read();
@@ -117,7 +117,7 @@ impl Definitions {
     /// Reads the definitions that changed, and serves the kinds of established ones in the
     /// order in which they were made.
     fn read(&mut self) {
-        let resource = self.gate.registry().cache().resource(GROUP, RESOURCE);
+        let resource = self.api_service.registry().cache().resource(GROUP, RESOURCE);
         let (found, _) = resource.list(&crate::storage::watch_cache::Selected::default(), 0, None);
         let mut before = std::mem::take(&mut self.known);
         for stored in &found {
@@ -128,12 +128,12 @@ impl Definitions {
         let mut in_order: Vec<&Known> = self.known.values().collect();
         in_order.sort_by_key(|one| one.definition.text(&["metadata", "creationTimestamp"]));
         let custom = in_order.iter().flat_map(|one| &one.kinds).cloned().collect();
-        self.gate.registry().kinds().set_custom(custom);
+        self.api_service.registry().kinds().set_custom(custom);
     }
 
     /// Brings one definition's status, or its end, forward.
     async fn settle(&self, name: &str) -> Result<(), Status> {
-        let registry = self.gate.registry();
+        let registry = self.api_service.registry();
         let Some(Known { definition, kinds, .. }) = self.known.get(name) else { return Ok(()) };
         let kind = registry.kinds().find(GROUP, "v1", RESOURCE).ok_or_else(Status::no_such_resource)?;
         let address = Address { kind, namespace: String::new(), name: definition.name().to_owned() };
@@ -173,7 +173,7 @@ impl Definitions {
 
     /// Deletes the objects of a definition that goes; when none is left, lets it go.
     async fn clean_up(&self, kinds: &[Arc<Descriptor>], address: &Address) -> Result<(), Status> {
-        let registry = self.gate.registry();
+        let registry = self.api_service.registry();
         // In the version that they are stored in, to depend on no conversion.
         let stored = kinds.iter().find(|kind| kind.api_version() == kind.stored_version);
         if let Some(kind) = stored.or(kinds.first()) {

@@ -24,12 +24,13 @@ const WAITING: usize = 128;
 ///
 /// # Errors
 /// What says so cannot be written.
-pub(crate) async fn start(gate: &Arc<ApiService>, shutdown: Shutdown) -> anyhow::Result<()> {
-    let map = json!({"metadata": {"name": SINCE, "namespace": NAMESPACE}, "data": {"since": today(gate)}});
-    bootstrap::ensure(gate, "", "configmaps", NAMESPACE, &map).await?;
+pub(crate) async fn start(api_service: &Arc<ApiService>, shutdown: Shutdown) -> anyhow::Result<()> {
+    let map =
+        json!({"metadata": {"name": SINCE, "namespace": NAMESPACE}, "data": {"since": today(api_service)}});
+    bootstrap::ensure(api_service, "", "configmaps", NAMESPACE, &map).await?;
     let (uses, mut used) = mpsc::channel::<Used>(WAITING);
-    gate.authenticator().tokens().tell(uses);
-    let gate = Arc::clone(gate);
+    api_service.authenticator().tokens().tell(uses);
+    let api_service = Arc::clone(api_service);
     tasks::spawn("kept-tokens", async move {
         loop {
             let secret = tokio::select! {
@@ -37,7 +38,7 @@ pub(crate) async fn start(gate: &Arc<ApiService>, shutdown: Shutdown) -> anyhow:
                 secret = used.recv() => secret,
             };
             let Some((namespace, name)) = secret else { return };
-            if let Err(error) = note(&gate, &namespace, &name).await {
+            if let Err(error) = note(&api_service, &namespace, &name).await {
                 tracing::warn!(%error, namespace, name, "cannot record the use of a legacy ServiceAccount token");
             }
         }
@@ -45,15 +46,15 @@ pub(crate) async fn start(gate: &Arc<ApiService>, shutdown: Shutdown) -> anyhow:
     Ok(())
 }
 
-fn today(gate: &ApiService) -> String {
-    gate.registry().clock().now().strftime("%Y-%m-%d").to_string()
+fn today(api_service: &ApiService) -> String {
+    api_service.registry().clock().now().strftime("%Y-%m-%d").to_string()
 }
 
-async fn note(gate: &ApiService, namespace: &str, name: &str) -> Result<(), Status> {
-    let registry = gate.registry();
+async fn note(api_service: &ApiService, namespace: &str, name: &str) -> Result<(), Status> {
+    let registry = api_service.registry();
     let kind = registry.kinds().find("", "v1", "secrets").ok_or_else(Status::no_such_resource)?;
     let address = Address { kind, namespace: namespace.to_owned(), name: name.to_owned() };
-    let today = today(gate);
+    let today = today(api_service);
     let transform = |current: &Object| {
         let mut new = current.clone();
         new.set_at(&["metadata", "labels", LAST_USED], today.as_str());

@@ -231,25 +231,15 @@ fn authenticated(user: Arc<User>) -> Arc<User> {
     Arc::new(user)
 }
 
-/// What the name of a header says of a further fact, percent-decoded; what is not well
-/// encoded stays as it is.
+/// Percent-decodes the key of a user extra. A malformed key stays as it is.
 pub(crate) fn unescape(key: &str) -> String {
-    let mut bytes = Vec::with_capacity(key.len());
-    let mut rest = key.as_bytes();
-    while let Some((byte, after)) = rest.split_first() {
-        if *byte != b'%' {
-            bytes.push(*byte);
-            rest = after;
-            continue;
-        }
-        let digits = after.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
-        let Some(decoded) = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) else {
-            return key.to_owned();
-        };
-        bytes.push(decoded);
-        rest = &after[2..];
+    let is_escape = |rest: &str| {
+        rest.get(..2).is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+    };
+    match percent_encoding::percent_decode_str(key).decode_utf8() {
+        Ok(decoded) if key.split('%').skip(1).all(is_escape) => decoded.into_owned(),
+        _ => key.to_owned(),
     }
-    String::from_utf8(bytes).unwrap_or_else(|_| key.to_owned())
 }
 
 fn bearer(header: &[u8]) -> Option<&str> {

@@ -28,10 +28,10 @@ const DANGLING: &str = "Dangling";
 /// An object cannot be made.
 pub async fn start(
     control: &Arc<FlowControl>,
-    gate: &Arc<ApiService>,
+    api_service: &Arc<ApiService>,
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {
-    let flow = Following { control: Arc::clone(control), gate: Arc::clone(gate) };
+    let flow = Following { control: Arc::clone(control), api_service: Arc::clone(api_service) };
     flow.ensure().await.map_err(|status| {
         anyhow::anyhow!("cannot create the default FlowSchemas and priority levels: {status}")
     })?;
@@ -42,12 +42,12 @@ pub async fn start(
 
 struct Following {
     control: Arc<FlowControl>,
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
 }
 
 impl Following {
     async fn run(self, shutdown: Shutdown) {
-        let resource = |name: &str| self.gate.registry().cache().resource(GROUP, name);
+        let resource = |name: &str| self.api_service.registry().cache().resource(GROUP, name);
         let (mut of_schemas, mut of_levels) = (resource(SCHEMAS).changed(), resource(LEVELS).changed());
         let mut beats = 0_u32;
         let mut timer = tokio::time::interval(ADJUST);
@@ -73,12 +73,12 @@ impl Following {
     }
 
     fn all(&self, resource: &str) -> Vec<Object> {
-        let stored = self.gate.registry().cache().resource(GROUP, resource).all();
+        let stored = self.api_service.registry().cache().resource(GROUP, resource).all();
         stored.iter().filter_map(|one| one.object().ok()).collect()
     }
 
     fn address(&self, resource: &str, name: &str) -> Result<Address, Status> {
-        let kind = self.gate.registry().kinds().find(GROUP, "v1", resource);
+        let kind = self.api_service.registry().kinds().find(GROUP, "v1", resource);
         let kind = kind.ok_or_else(Status::no_such_resource)?;
         Ok(Address { kind, namespace: String::new(), name: name.to_owned() })
     }
@@ -105,7 +105,7 @@ impl Following {
         if is_told(schema, &condition) {
             return Ok(());
         }
-        let now = api::time::format(self.gate.registry().clock().now());
+        let now = api::time::format(self.api_service.registry().clock().now());
         let transform = |current: &Object| {
             let mut new = current.clone();
             if !is_told(current, &condition) {
@@ -122,7 +122,11 @@ impl Following {
         let caller = Caller::server_as("api-priority-and-fairness-config-consumer-v1");
         let address = self.address(SCHEMAS, schema.name())?;
         let options = UpdateOptions::default();
-        self.gate.registry().change(&caller, &address, Part::Status, &options, &transform).await.map(drop)
+        self.api_service
+            .registry()
+            .change(&caller, &address, Part::Status, &options, &transform)
+            .await
+            .map(drop)
     }
 
     /// Makes what every cluster has, brings it up to date, and takes away what no
@@ -137,7 +141,12 @@ impl Following {
                 if old.annotation(AUTOUPDATE) == Some("true") && !is_wanted(old.name()) {
                     let address = self.address(resource, old.name())?;
                     let options = DeleteOptions::default();
-                    match self.gate.registry().delete(&Caller::server_as(MANAGER), &address, &options).await {
+                    match self
+                        .api_service
+                        .registry()
+                        .delete(&Caller::server_as(MANAGER), &address, &options)
+                        .await
+                    {
                         Err(error) if error.reason != Reason::NotFound => return Err(error),
                         _ => {}
                     }
@@ -150,7 +159,7 @@ impl Following {
     async fn ensure_one(&self, resource: &str, wanted: &Value) -> Result<(), Status> {
         let name = wanted["metadata"]["name"].as_str().unwrap_or_default();
         let address = self.address(resource, name)?;
-        let registry = self.gate.registry();
+        let registry = self.api_service.registry();
         let Some(current) = registry.cache().resource(GROUP, resource).get("", name) else {
             let object = Object::from_value(wanted.clone()).map_err(Status::internal)?;
             let (caller, options) = (Caller::server_as(MANAGER), CreateOptions::default());

@@ -50,15 +50,15 @@ impl Services {
     /// Services before a gate.
     #[must_use]
     pub(crate) fn new(
-        gate: &Arc<ApiService>,
+        api_service: &Arc<ApiService>,
         connector: &Arc<Connector>,
         aggregation: &Arc<Aggregation>,
         member: Option<Arc<Embedded>>,
         shutdown: &Shutdown,
     ) -> Self {
         let others = AggregatedApis::new(Arc::clone(aggregation));
-        let objects = ObjectsHandler::new(Arc::clone(gate), others, shutdown.clone());
-        let node = NodeHandler::new(Arc::clone(gate), Arc::clone(connector));
+        let objects = ObjectsHandler::new(Arc::clone(api_service), others, shutdown.clone());
+        let node = NodeHandler::new(Arc::clone(api_service), Arc::clone(connector));
         Self {
             objects: ObjectsServer::new(objects)
                 .max_decoding_message_size(MAX_BODY + 4096)
@@ -66,7 +66,7 @@ impl Services {
             node: NodeServer::new(node).max_decoding_message_size(MAX_BODY),
             history: HistoryServer::new(HistoryHandler::new(member.clone())),
             etcd: member.map(EtcdServices::new),
-            verdicts: VerdictsServer::new(VerdictsHandler::new(Arc::clone(gate)))
+            verdicts: VerdictsServer::new(VerdictsHandler::new(Arc::clone(api_service)))
                 .max_decoding_message_size(MAX_VERDICT),
         }
     }
@@ -80,13 +80,14 @@ fn sender_of<T>(request: &tonic::Request<T>) -> Result<RequestOrigin, tonic::Sta
 
 /// The filters of every gRPC call: audit, impersonation, flow control, authorization.
 pub(crate) async fn admit(
-    gate: &ApiService,
+    api_service: &ApiService,
     sender: &RequestOrigin,
     attributes: &RequestAttributes,
     reading: Reading,
 ) -> Result<RequestGuard, tonic::Status> {
-    let entered = gate.enter(sender, attributes, reading).await.map_err(|turned| refused(turned.into()))?;
-    gate.authorize(&entered.user, attributes).await.map_err(refused)?;
+    let entered =
+        api_service.enter(sender, attributes, reading).await.map_err(|turned| refused(turned.into()))?;
+    api_service.authorize(&entered.user, attributes).await.map_err(refused)?;
     Ok(entered)
 }
 

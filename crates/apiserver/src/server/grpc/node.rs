@@ -29,13 +29,13 @@ type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
 
 /// The node service before a gate.
 pub struct NodeHandler {
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
     connector: Arc<Connector>,
 }
 
 impl NodeHandler {
-    pub(super) const fn new(gate: Arc<ApiService>, connector: Arc<Connector>) -> Self {
-        Self { gate, connector }
+    pub(super) const fn new(api_service: Arc<ApiService>, connector: Arc<Connector>) -> Self {
+        Self { api_service, connector }
     }
 
     async fn locate(
@@ -55,13 +55,13 @@ impl NodeHandler {
             namespace: pod.namespace.clone(),
             name: pod.name.clone(),
         };
-        let entered = admit(&self.gate, sender, &target.asks(verb), Reading::default()).await?;
-        let allowed = self.gate.allow(&entered.user, verb, &target).await.map_err(refused)?;
+        let entered = admit(&self.api_service, sender, &target.asks(verb), Reading::default()).await?;
+        let allowed = self.api_service.allow(&entered.user, verb, &target).await.map_err(refused)?;
         if subresource != "log" {
             let caller = Caller { user: Arc::clone(&entered.user), field_manager: String::new() };
-            self.gate.admit_connection(&caller, &allowed, options).await.map_err(refused)?;
+            self.api_service.admit_connection(&caller, &allowed, options).await.map_err(refused)?;
         }
-        self.connector.locate(&self.gate, &allowed.address).await.map_err(refused)
+        self.connector.locate(&self.api_service, &allowed.address).await.map_err(refused)
     }
 
     async fn run(&self, request: Request<Streaming<ExecInput>>, attach: bool) -> Reply<Streamed<ExecOutput>> {

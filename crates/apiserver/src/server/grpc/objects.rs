@@ -35,15 +35,15 @@ type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
 
 /// The object service before a gate.
 pub struct ObjectsHandler {
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
     others: AggregatedApis,
     shutdown: Shutdown,
     documents: rest::Documents,
 }
 
 impl ObjectsHandler {
-    pub(super) fn new(gate: Arc<ApiService>, others: AggregatedApis, shutdown: Shutdown) -> Self {
-        Self { gate, others, shutdown, documents: rest::Documents::default() }
+    pub(super) fn new(api_service: Arc<ApiService>, others: AggregatedApis, shutdown: Shutdown) -> Self {
+        Self { api_service, others, shutdown, documents: rest::Documents::default() }
     }
 
     /// Admits a call about one object.
@@ -54,7 +54,7 @@ impl ObjectsHandler {
         target: &Target,
     ) -> Result<RequestGuard, tonic::Status> {
         let attributes = target.asks(self.others.executed_verb(verb, target));
-        let entered = admit(&self.gate, sender, &attributes, Reading::default()).await?;
+        let entered = admit(&self.api_service, sender, &attributes, Reading::default()).await?;
         // A permission for pods/log or nodes/proxy is none to read or change the object itself.
         if target.group.is_empty() && crate::filters::timeout::is_long_running(&attributes) {
             return Err(refused(Status::method_not_supported("", &target.subresource, verb)));
@@ -76,13 +76,13 @@ impl ObjectsHandler {
         }
         let (labels, fields) =
             (label_selector(labels).unwrap_or_default(), field_selector(fields).unwrap_or_default());
-        admit(&self.gate, sender, &target.selects(verb, &labels, &fields), reading).await
+        admit(&self.api_service, sender, &target.selects(verb, &labels, &fields), reading).await
     }
 
     /// Admits a call as a GET of the REST path with the same answer.
     async fn enter_path<T>(&self, request: &Request<T>, path: &str) -> Result<RequestGuard, tonic::Status> {
         admit(
-            &self.gate,
+            &self.api_service,
             &sender_of(request)?,
             &RequestAttributes::non_resource("get", path),
             Reading::default(),
@@ -157,13 +157,13 @@ impl Objects for ObjectsHandler {
             return other.object(Method::GET, with).await.map(Response::new).map_err(refused);
         }
         let (kind, shown) =
-            self.gate.get(&entered.user, &target, &request.resource_version).await.map_err(refused)?;
+            self.api_service.get(&entered.user, &target, &request.resource_version).await.map_err(refused)?;
         let stored = match shown {
             Shown::Made(json) => return Ok(Response::new(pb::Object { json, ..Default::default() })),
             Shown::Stored(stored) => stored,
         };
         let mut view = View::new(kind, shape(request.form));
-        let json = view.object(self.gate.registry(), &stored).map_err(refused)?;
+        let json = view.object(self.api_service.registry(), &stored).map_err(refused)?;
         Ok(Response::new(pb::Object { json, revision: stored.revision, warnings: Vec::new() }))
     }
 
@@ -196,8 +196,8 @@ impl Objects for ObjectsHandler {
             resource_version: request.resource_version,
             matching: matching(&request.resource_version_match)?,
         };
-        let (kind, listed) = self.gate.list(&entered.user, &target, &query).await.map_err(refused)?;
-        let registry = self.gate.registry();
+        let (kind, listed) = self.api_service.list(&entered.user, &target, &query).await.map_err(refused)?;
+        let registry = self.api_service.registry();
         let mut view = View::new(kind, shape(request.form));
         let metadata = json!({"resourceVersion": listed.revision.to_string()});
         let pages = match view.table(registry, &listed, metadata) {
@@ -243,13 +243,13 @@ impl Objects for ObjectsHandler {
             matching: matching(&request.resource_version_match)?,
             send_initial_events: request.send_initial_events.then_some(true),
         };
-        let (kind, watch) = self.gate.watch(&entered.user, &target, &query).await.map_err(refused)?;
+        let (kind, watch) = self.api_service.watch(&entered.user, &target, &query).await.map_err(refused)?;
         let lifetime =
             (request.timeout_seconds > 0).then(|| Duration::from_secs(request.timeout_seconds.into()));
         let batches = Batches {
             watch: PacedWatch::new(watch, request.allow_bookmarks, lifetime, self.shutdown.clone()),
             view: View::new(kind, shape(request.form)),
-            gate: Arc::clone(&self.gate),
+            api_service: Arc::clone(&self.api_service),
         };
         let stream = stream::unfold(Some(batches), |state| async {
             let mut state = state?;
@@ -281,7 +281,7 @@ impl Objects for ObjectsHandler {
             bytes: &request.json,
             validation: validation(request.field_validation),
         };
-        self.gate.create(&caller, &target, body, request.dry_run).await.map(object).map_err(refused)
+        self.api_service.create(&caller, &target, body, request.dry_run).await.map(object).map_err(refused)
     }
 
     async fn update(&self, request: Request<pb::UpdateRequest>) -> Reply<pb::Object> {
@@ -303,7 +303,7 @@ impl Objects for ObjectsHandler {
             bytes: &request.json,
             validation: validation(request.field_validation),
         };
-        self.gate.update(&caller, &target, body, request.dry_run).await.map(object).map_err(refused)
+        self.api_service.update(&caller, &target, body, request.dry_run).await.map(object).map_err(refused)
     }
 
     async fn patch(&self, request: Request<pb::PatchRequest>) -> Reply<pb::Object> {
@@ -345,7 +345,11 @@ impl Objects for ObjectsHandler {
             field_validation: validation(request.field_validation),
             ..UpdateOptions::default()
         };
-        self.gate.patch(&caller, &target, kind, &request.patch, &options).await.map(object).map_err(refused)
+        self.api_service
+            .patch(&caller, &target, kind, &request.patch, &options)
+            .await
+            .map(object)
+            .map_err(refused)
     }
 
     async fn delete(&self, request: Request<pb::DeleteRequest>) -> Reply<pb::Object> {
@@ -360,7 +364,7 @@ impl Objects for ObjectsHandler {
         let caller = Caller { user: Arc::clone(&entered.user), field_manager: String::new() };
         let options: DeleteOptions =
             decode_options(None, MediaType::Json, &request.options).map_err(refused)?;
-        match self.gate.delete(&caller, &target, &options).await.map_err(refused)? {
+        match self.api_service.delete(&caller, &target, &options).await.map_err(refused)? {
             Deleted::Gone(status) => Ok(made(&status.to_json())),
             Deleted::Later(written) => Ok(object(written)),
         }
@@ -389,7 +393,7 @@ impl Objects for ObjectsHandler {
             ..ListQuery::default()
         };
         let (_, items) =
-            self.gate.delete_collection(&caller, &target, &query, &options).await.map_err(refused)?;
+            self.api_service.delete_collection(&caller, &target, &query, &options).await.map_err(refused)?;
         let names: Vec<Value> = items
             .iter()
             .filter_map(|item| api::nesting::decode(item).ok())
@@ -400,7 +404,7 @@ impl Objects for ObjectsHandler {
 
     async fn discover(&self, request: Request<pb::DiscoverRequest>) -> Reply<pb::Object> {
         let _entered = self.enter_path(&request, "/apis").await?;
-        let kinds = self.gate.registry().kinds().all();
+        let kinds = self.api_service.registry().kinds().all();
         let mut all = rest::aggregated_groups(&kinds, true);
         let others = rest::aggregated_groups(&kinds, false);
         if let (Some(items), Value::Array(more)) = (all["items"].as_array_mut(), &others["items"]) {
@@ -418,10 +422,10 @@ impl Objects for ObjectsHandler {
         if let Some(other) = self.others.find(&entered.user, &target) {
             return other.document().await.map(Response::new).map_err(refused);
         }
-        if !self.gate.registry().kinds().has_version(&request.group, &request.version) {
+        if !self.api_service.registry().kinds().has_version(&request.group, &request.version) {
             return Err(refused(Status::no_such_resource()));
         }
-        let kinds = self.gate.registry().kinds().all();
+        let kinds = self.api_service.registry().kinds().all();
         let path = format!("{}/{}", request.group, request.version);
         let (_, json) = self.documents.document(&kinds, &path, &request.group, &request.version);
         Ok(Response::new(pb::Object { json, ..Default::default() }))
@@ -474,7 +478,7 @@ fn error_batch(status: &Status) -> pb::WatchBatch {
 struct Batches {
     watch: PacedWatch,
     view: View,
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
 }
 
 impl Batches {
@@ -496,7 +500,7 @@ impl Batches {
                 ChangeKind::Modified => Type::Modified,
                 ChangeKind::Deleted => Type::Deleted,
             };
-            let json = self.view.object(self.gate.registry(), &item.object)?;
+            let json = self.view.object(self.api_service.registry(), &item.object)?;
             events.push(pb::WatchEvent { r#type: kind.into(), json, revision: item.object.revision });
         }
         if batch.initial_end {

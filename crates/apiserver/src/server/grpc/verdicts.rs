@@ -19,8 +19,8 @@ use crate::subresources::verdicts::SUBRESOURCE;
 pub struct VerdictsHandler(Arc<ApiService>);
 
 impl VerdictsHandler {
-    pub(super) const fn new(gate: Arc<ApiService>) -> Self {
-        Self(gate)
+    pub(super) const fn new(api_service: Arc<ApiService>) -> Self {
+        Self(api_service)
     }
 }
 
@@ -41,13 +41,13 @@ impl Verdicts for VerdictsHandler {
         };
         admit(&self.0, &sender, &target.asks("update"), Reading::default()).await?;
         let (scheduler, questions) = self.0.verdicts().join();
-        let gate = Arc::clone(&self.0);
+        let api_service = Arc::clone(&self.0);
         let mut answers = request.into_inner();
         daemon::tasks::spawn_contained("verdicts", async move {
             while let Ok(Some(verdict)) = answers.message().await {
-                gate.verdicts().answer(verdict);
+                api_service.verdicts().answer(verdict);
             }
-            gate.verdicts().leave(scheduler);
+            api_service.verdicts().leave(scheduler);
         });
         Ok(Response::new(ReceiverStream::new(questions).map(Ok).boxed()))
     }

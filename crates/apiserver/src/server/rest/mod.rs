@@ -4,6 +4,7 @@ pub(super) mod negotiate;
 mod path;
 mod protobuf;
 mod read;
+pub(super) mod request;
 mod request_info;
 pub(super) mod response;
 mod write;
@@ -17,19 +18,17 @@ use daemon::server::Peer;
 use daemon::{Health, Shutdown};
 use http::{Method, Request, Response, header};
 use hyper::body::Incoming;
+use request::RestRequest;
 
 use crate::extensions::aggregation::Aggregation;
 use crate::filters::audit;
-use crate::filters::authn::User;
 use crate::filters::chain::{RejectedRequest, RequestGuard, RequestOrigin};
 use crate::filters::timeout::within;
-use crate::registry::{IncludeObject, Shape};
 use crate::request::body::HttpResponse;
 use crate::request::query::Query;
 use crate::request::{Caller, RequestAttributes};
 use crate::service::ApiService;
 use crate::subresources::connect::Connector;
-use negotiate::Form;
 use response::failure_in;
 
 pub(crate) use crate::server::discovery::add_remotes;
@@ -39,7 +38,7 @@ pub use response::{failure, json};
 
 /// The REST front.
 pub struct Rest {
-    pub(crate) gate: Arc<ApiService>,
+    pub(crate) api_service: Arc<ApiService>,
     pub(crate) health: Health,
     pub(crate) shutdown: Shutdown,
     pub(crate) connector: Arc<Connector>,
@@ -56,36 +55,11 @@ struct Question {
     limit: Option<Duration>,
 }
 
-/// A request that was authenticated.
-pub(crate) struct RestRequest {
-    pub(crate) user: Arc<User>,
-    pub(crate) query: Query,
-    pub(crate) accept: negotiate::Accept,
-}
-
-impl RestRequest {
-    /// The shape in which the client wants objects.
-    fn shape(&self) -> Shape {
-        match self.accept.form {
-            Form::Table(version) => {
-                let include = match self.query.get("includeObject") {
-                    Some("None") => IncludeObject::None,
-                    Some("Object") => IncludeObject::Object,
-                    _ => IncludeObject::Metadata,
-                };
-                Shape::Table(include, version)
-            }
-            Form::Metadata(version) => Shape::Metadata(version),
-            Form::Object | Form::Discovery => Shape::Object,
-        }
-    }
-}
-
 impl Rest {
     /// A front before a gate.
     #[must_use]
     pub(crate) fn new(
-        gate: Arc<ApiService>,
+        api_service: Arc<ApiService>,
         health: Health,
         shutdown: Shutdown,
         connector: Arc<Connector>,
@@ -93,7 +67,7 @@ impl Rest {
         address: SocketAddr,
     ) -> Self {
         let documents = Arc::new(Documents::of_server(address));
-        Self { gate, health, shutdown, connector, documents, aggregation }
+        Self { api_service, health, shutdown, connector, documents, aggregation }
     }
 
     /// Answers one request; errors become a status.
@@ -109,7 +83,7 @@ impl Rest {
         let asked = request_info::asks(request.method(), path, &parsed, &query);
         let accept = request.headers().get(header::ACCEPT).cloned();
         let failed = |status: Status| failure_in(negotiate::of_failure(accept.as_ref()), &status);
-        let limit = match self.gate.doors().deadline.of(&asked, query.get("timeout")) {
+        let limit = match self.api_service.doors().deadline.of(&asked, query.get("timeout")) {
             Ok(limit) => limit,
             Err(status) => return failed(status),
         };
@@ -124,23 +98,24 @@ impl Rest {
         question: Question,
     ) -> Result<Response<HttpResponse>, Status> {
         let Question { query, parsed, asked, limit } = question;
-        let user = match self.gate.authenticator().authenticate(peer, request.headers_mut()).await {
+        let user = match self.api_service.authenticator().authenticate(peer, request.headers_mut()).await {
             Ok(user) => user,
             Err(status) => {
                 audit::unauthenticated(&asked, request.headers().contains_key(header::AUTHORIZATION));
                 return Err(status);
             }
         };
-        self.gate
+        self.api_service
             .authenticator()
             .admit(&user, request.uri().path())
             .inspect_err(|_| audit::unauthenticated(&asked, false))?;
         let sender = RequestOrigin::new(user, request.headers_mut())?;
-        let entered = match self.gate.enter(&sender, &asked, request_info::reading(&query, limit)).await {
-            Ok(entered) => entered,
-            Err(RejectedRequest::Refused(status)) => return Err(*status),
-            Err(RejectedRequest::Busy(busy)) => return Ok(response::busy(&busy)),
-        };
+        let entered =
+            match self.api_service.enter(&sender, &asked, request_info::reading(&query, limit)).await {
+                Ok(entered) => entered,
+                Err(RejectedRequest::Refused(status)) => return Err(*status),
+                Err(RejectedRequest::Busy(busy)) => return Ok(response::busy(&busy)),
+            };
         let accept = request.headers().get(header::ACCEPT).cloned();
         let deprecation = self.deprecation(&parsed);
         let answered = self.entered(request, (parsed, &asked), query, &entered).await;
@@ -161,7 +136,7 @@ impl Rest {
         query: Query,
         entered: &RequestGuard,
     ) -> Result<Response<HttpResponse>, Status> {
-        self.gate.authorize(&entered.user, asked).await?;
+        self.api_service.authorize(&entered.user, asked).await?;
         let path = request.uri().path();
         if let Some(remote) = self.aggregation.remote(path) {
             let request = request.map(http_body_util::BodyExt::boxed_unsync);
@@ -178,14 +153,15 @@ impl Rest {
     /// What is said to whoever asks for a version that will go.
     fn deprecation(&self, parsed: &RequestPath) -> Option<String> {
         let RequestPath::Object { target, .. } = parsed else { return None };
-        let kind = self.gate.registry().kinds().find(&target.group, &target.version, &target.resource)?;
+        let kind =
+            self.api_service.registry().kinds().find(&target.group, &target.version, &target.resource)?;
         kind.strategy.deprecation().map(str::to_owned)
     }
 
     fn offer(&self, parsed: &RequestPath, path: &str) -> negotiate::Offer {
         match parsed {
             RequestPath::Object { target, .. } => {
-                let kinds = self.gate.registry().kinds();
+                let kinds = self.api_service.registry().kinds();
                 let kind = kinds.find(&target.group, &target.version, &target.resource);
                 match kind {
                     Some(kind) if !kind.is_stored() => negotiate::Offer::Bare,
@@ -206,7 +182,7 @@ impl Rest {
         rest: String,
     ) -> Result<Response<HttpResponse>, Status> {
         if self.connector.handles(&target) {
-            return self.connector.connect(&self.gate, incoming.user, target, rest, request).await;
+            return self.connector.connect(&self.api_service, incoming.user, target, rest, request).await;
         }
         if !rest.is_empty() {
             return Err(Status::no_such_resource());
@@ -244,16 +220,16 @@ impl Rest {
             "version" => Ok(json(200, &crate::server::discovery::version())),
             _ if path == crate::server::oidc_discovery::CONFIGURATION => Ok(json(
                 200,
-                &crate::server::oidc_discovery::configuration(self.gate.authenticator().tokens()),
+                &crate::server::oidc_discovery::configuration(self.api_service.authenticator().tokens()),
             )),
             _ if path == crate::server::oidc_discovery::KEYS => {
-                let keys = crate::server::oidc_discovery::keys(self.gate.authenticator().tokens());
+                let keys = crate::server::oidc_discovery::keys(self.api_service.authenticator().tokens());
                 let mut response = json(200, &keys);
                 let media = header::HeaderValue::from_static("application/jwk-set+json");
                 response.headers_mut().insert(header::CONTENT_TYPE, media);
                 Ok(response)
             }
-            _ => self.documents.answer(&self.gate, &self.aggregation, incoming, path),
+            _ => self.documents.answer(&self.api_service, &self.aggregation, incoming, path),
         }
     }
 

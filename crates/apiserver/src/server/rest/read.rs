@@ -37,18 +37,20 @@ impl Rest {
             if asked.query.flag("watch") {
                 return self.watch(asked, target).await;
             }
-            let (kind, listed) = self.gate.list(&asked.user, &target, &asked.query.list()?).await?;
+            let (kind, listed) = self.api_service.list(&asked.user, &target, &asked.query.list()?).await?;
             return self.show_list(&asked, &kind, listed);
         }
         let version = asked.query.get("resourceVersion").unwrap_or_default();
-        let (kind, shown) = self.gate.get(&asked.user, &target, version).await?;
+        let (kind, shown) = self.api_service.get(&asked.user, &target, version).await?;
         if let (MediaType::Protobuf, Shown::Stored(stored)) = (asked.accept.media, &shown) {
             let mut view = View::new(kind, asked.shape());
-            let sealed = protobuf::of_stored(&mut view, self.gate.registry(), stored)?;
+            let sealed = protobuf::of_stored(&mut view, self.api_service.registry(), stored)?;
             return Ok(whole(200, protobuf::MEDIA_TYPE, asked.accept.gzip, sealed.bytes));
         }
         let bytes = match &shown {
-            Shown::Stored(stored) => View::new(kind, asked.shape()).object(self.gate.registry(), stored)?,
+            Shown::Stored(stored) => {
+                View::new(kind, asked.shape()).object(self.api_service.registry(), stored)?
+            }
             Shown::Made(bytes) => bytes.clone(),
         };
         Ok(encoded(200, &asked.accept, bytes))
@@ -61,7 +63,7 @@ impl Rest {
         listed: Listed,
     ) -> Result<Response<HttpResponse>, Status> {
         let metadata = list_metadata(&listed);
-        let registry = self.gate.registry();
+        let registry = self.api_service.registry();
         let mut view = View::new(Arc::clone(kind), asked.shape());
         if let Some(table) = view.table(registry, &listed, metadata.clone()) {
             return Ok(encoded(200, &asked.accept, table?));
@@ -97,7 +99,7 @@ impl Rest {
     }
 
     async fn watch(&self, asked: RestRequest, target: Target) -> Result<Response<HttpResponse>, Status> {
-        let (kind, watch) = self.gate.watch(&asked.user, &target, &asked.query.watch()?).await?;
+        let (kind, watch) = self.api_service.watch(&asked.user, &target, &asked.query.watch()?).await?;
         let seconds = match asked.query.number("timeoutSeconds")? {
             Some(seconds) if seconds > 0 => seconds.unsigned_abs(),
             _ => rand::random_range(WATCH_SECONDS),
@@ -107,7 +109,7 @@ impl Rest {
         let stream = WatchFrames {
             watch: PacedWatch::new(watch, bookmarks, Some(lifetime), self.shutdown.clone()),
             view: View::new(kind, asked.shape()),
-            gate: Arc::clone(&self.gate),
+            api_service: Arc::clone(&self.api_service),
             media: asked.accept.media,
         };
         let content_type = if asked.accept.media == MediaType::Protobuf { protobuf::STREAM } else { JSON };
@@ -190,7 +192,7 @@ fn put_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
 struct WatchFrames {
     watch: PacedWatch,
     view: View,
-    gate: Arc<ApiService>,
+    api_service: Arc<ApiService>,
     media: MediaType,
 }
 
@@ -212,7 +214,7 @@ impl WatchFrames {
                 ChangeKind::Modified => "MODIFIED",
                 ChangeKind::Deleted => "DELETED",
             };
-            let registry = self.gate.registry();
+            let registry = self.api_service.registry();
             if self.media == MediaType::Protobuf {
                 let sealed = protobuf::of_stored(&mut self.view, registry, &item.object)?;
                 protobuf::put_frame(&mut out, kind, &sealed);

@@ -38,9 +38,9 @@ impl Rest {
                 let bytes = read_body(body).await?;
                 let body = Body { media, bytes: &bytes, validation };
                 let written = if parts.method == Method::POST {
-                    self.gate.create(&caller, &target, body, dry_run).await?
+                    self.api_service.create(&caller, &target, body, dry_run).await?
                 } else {
-                    self.gate.update(&caller, &target, body, dry_run).await?
+                    self.api_service.update(&caller, &target, body, dry_run).await?
                 };
                 self.show_written(&asked, &target, &written)
             }
@@ -49,24 +49,27 @@ impl Rest {
                 let patch = read_body(body).await?;
                 let options =
                     UpdateOptions { dry_run, field_validation: validation, ..UpdateOptions::default() };
-                let written = self.gate.patch(&caller, &target, kind, &patch, &options).await?;
+                let written = self.api_service.patch(&caller, &target, kind, &patch, &options).await?;
                 self.show_written(&asked, &target, &written)
             }
             _ => {
                 let media = body_media(&parts.headers)?;
-                let kind =
-                    self.gate.registry().kinds().find(&target.group, &target.version, &target.resource);
+                let kind = self.api_service.registry().kinds().find(
+                    &target.group,
+                    &target.version,
+                    &target.resource,
+                );
                 let schema = kind.as_ref().map(|kind| &*kind.shape.0);
                 let mut options: DeleteOptions = decode_options(schema, media, &read_body(body).await?)?;
                 options_from_query(&mut options, &asked, dry_run)?;
                 if target.name.is_empty() {
                     let query = asked.query.list()?;
                     let (kind, items) =
-                        self.gate.delete_collection(&caller, &target, &query, &options).await?;
+                        self.api_service.delete_collection(&caller, &target, &query, &options).await?;
                     let list = list_of(&format!("{}List", kind.kind), &kind.api_version(), &items);
                     return Ok(encoded(200, &asked.accept, list));
                 }
-                match self.gate.delete(&caller, &target, &options).await? {
+                match self.api_service.delete(&caller, &target, &options).await? {
                     Deleted::Gone(status) => Ok(encoded(200, &asked.accept, status.to_bytes().into())),
                     Deleted::Later(written) => {
                         let mut response = encoded(200, &asked.accept, written.json);
@@ -85,7 +88,7 @@ impl Rest {
         written: &Written,
     ) -> Result<Response<HttpResponse>, Status> {
         let code = if written.created { 201 } else { 200 };
-        let registry = self.gate.registry();
+        let registry = self.api_service.registry();
         let kind = registry.kinds().find(&target.group, &target.version, &target.resource);
         let bytes = match kind.filter(|_| target.subresource.is_empty()) {
             Some(kind) => View::new(kind, asked.shape()).written(registry, &written.json)?,

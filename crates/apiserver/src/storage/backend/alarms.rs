@@ -7,14 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Status;
 use daemon::{Shutdown, tasks};
-use serde_json::{Value, json};
+use serde_json::json;
 use store::{Embedded, MemberId};
 
-use crate::registry::{FieldValidation, MediaType};
-use crate::request::{Caller, Target};
-use crate::service::{ApiService, Body};
+use crate::service::ApiService;
+use crate::service::events::ServerEvent;
 
 /// How often the store is looked at.
 const EVERY: Duration = Duration::from_secs(10);
@@ -87,22 +85,9 @@ impl Seen {
     }
 }
 
-fn event(alarm: &Alarm, now: &str, number: i64) -> Value {
-    let host = if alarm.host.is_empty() { "unknown" } else { &alarm.host };
-    json!({
-        "metadata": {"name": format!("{host}.{number:x}"), "namespace": "default"},
-        "involvedObject": {"kind": "Node", "name": host, "uid": host, "apiVersion": "v1"},
-        "reason": alarm.reason, "message": alarm.message,
-        "type": if alarm.is_warning { "Warning" } else { "Normal" },
-        "source": {"component": "kube-apiserver", "host": host},
-        "reportingComponent": "kube-apiserver", "reportingInstance": host,
-        "firstTimestamp": now, "lastTimestamp": now, "count": 1,
-    })
-}
-
 /// Tells of changes until shutdown.
-pub(crate) fn start(gate: &Arc<ApiService>, store: Arc<Embedded>, shutdown: Shutdown) {
-    let gate = Arc::clone(gate);
+pub(crate) fn start(api_service: &Arc<ApiService>, store: Arc<Embedded>, shutdown: Shutdown) {
+    let api_service = Arc::clone(api_service);
     tasks::spawn("store-alarms", async move {
         let mut before = Seen::of(&store);
         loop {
@@ -111,28 +96,16 @@ pub(crate) fn start(gate: &Arc<ApiService>, store: Arc<Embedded>, shutdown: Shut
                 () = tokio::time::sleep(EVERY) => {}
             }
             let seen = Seen::of(&store);
-            for alarm in seen.since(&before) {
-                tracing::warn!(host = alarm.host, reason = alarm.reason, "{}", alarm.message);
-                if let Err(status) = tell(&gate, &alarm).await {
-                    tracing::warn!(error = %status.message, "cannot store an event about the store");
-                }
+            for Alarm { host, is_warning, reason, message } in seen.since(&before) {
+                let host = if host.is_empty() { "unknown" } else { &host };
+                let object = json!({"kind": "Node", "name": host, "uid": host, "apiVersion": "v1"});
+                ServerEvent { object, host, is_warning, reason, message: &message }
+                    .record(&api_service)
+                    .await;
             }
             before = seen;
         }
     });
-}
-
-async fn tell(gate: &ApiService, alarm: &Alarm) -> Result<(), Status> {
-    let now = gate.registry().clock().now();
-    let body = event(alarm, &api::time::format(now), now.as_microsecond()).to_string();
-    let target = Target {
-        version: "v1".to_owned(),
-        resource: "events".to_owned(),
-        namespace: "default".to_owned(),
-        ..Target::default()
-    };
-    let body = Body { media: MediaType::Json, bytes: body.as_bytes(), validation: FieldValidation::Strict };
-    gate.create(&Caller::server(), &target, body, false).await.map(drop)
 }
 
 #[cfg(test)]

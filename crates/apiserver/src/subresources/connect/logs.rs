@@ -27,12 +27,12 @@ const OFFER: Offer = Offer {
 
 pub(super) async fn answer(
     connector: &Connector,
-    gate: &Arc<ApiService>,
+    api_service: &Arc<ApiService>,
     address: &Address,
     mut request: Request<Incoming>,
 ) -> Result<Response<HttpResponse>, Status> {
     let query = Query::parse(request.uri().query().unwrap_or_default());
-    let located = connector.locate(gate, address).await?;
+    let located = connector.locate(api_service, address).await?;
     let container = located.container(query.get("container"))?;
     let positive = |name: &str| -> Result<Option<i64>, Status> {
         match query.number(name)? {

@@ -66,7 +66,7 @@ impl Connector {
     /// As a status, until the stream is open.
     pub async fn connect(
         &self,
-        gate: &Arc<ApiService>,
+        api_service: &Arc<ApiService>,
         user: Arc<User>,
         target: Target,
         rest: String,
@@ -79,39 +79,43 @@ impl Connector {
             Method::DELETE => "delete",
             _ => "get",
         };
-        let mut allowed = gate.allow(&user, verb, &target).await?;
+        let mut allowed = api_service.allow(&user, verb, &target).await?;
         match target.subresource.as_str() {
             // `scheme:name:port` is how a proxy names a port, and how roles name it too.
             "proxy" => proxy::split_name(&target.name).1.clone_into(&mut allowed.address.name),
             "log" => {}
             // A WebSocket opens with GET, which a read-only role allows.
-            _ => gate.authorizer().check(&user, &target.asks("create")).await?,
+            _ => api_service.authorizer().check(&user, &target.asks("create")).await?,
         }
         if target.subresource != "log" {
             let query = Query::parse(request.uri().query().unwrap_or_default());
             let caller = Caller { user, field_manager: String::new() };
-            gate.admit_connection(&caller, &allowed, options_of(&query, &rest)).await?;
+            api_service.admit_connection(&caller, &allowed, options_of(&query, &rest)).await?;
         }
         match target.subresource.as_str() {
-            "log" => logs::answer(self, gate, &allowed.address, request).await,
+            "log" => logs::answer(self, api_service, &allowed.address, request).await,
             "exec" | "attach" => {
-                let located = self.locate(gate, &allowed.address).await?;
+                let located = self.locate(api_service, &allowed.address).await?;
                 remote_command::answer(located, &target.subresource, request)
             }
-            "portforward" => port_forward::answer(self.locate(gate, &allowed.address).await?, request),
-            _ => proxy::answer(self, gate, &allowed.address, &target, &rest, request).await,
+            "portforward" => port_forward::answer(self.locate(api_service, &allowed.address).await?, request),
+            _ => proxy::answer(self, api_service, &allowed.address, &target, &rest, request).await,
         }
     }
 
     /// Finds a pod's node.
-    pub(crate) async fn locate(&self, gate: &ApiService, address: &Address) -> Result<Located, Status> {
-        let stored = gate.registry().get(address, "").await?;
+    pub(crate) async fn locate(
+        &self,
+        api_service: &ApiService,
+        address: &Address,
+    ) -> Result<Located, Status> {
+        let stored = api_service.registry().get(address, "").await?;
         let pod = stored.object().map_err(Status::internal)?;
         let node_name = pod.text(&["spec", "nodeName"]).to_owned();
         if node_name.is_empty() {
             return Err(Status::bad_request(format!("pod {} does not have a host assigned", address.name)));
         }
-        let node = self.kubelets.node(gate.registry().cache(), &node_name)?;
+        let node = self.kubelets.node(api_service.registry().cache(), &node_name)?;
         Ok(Located { pod, node, node_name })
     }
 }

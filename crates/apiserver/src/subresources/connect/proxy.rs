@@ -71,7 +71,7 @@ fn into_folder(asked: &http::Uri) -> Result<Response<HttpResponse>, Status> {
 
 pub(super) async fn answer(
     connector: &Connector,
-    gate: &Arc<ApiService>,
+    api_service: &Arc<ApiService>,
     address: &Address,
     target: &Target,
     rest: &str,
@@ -94,15 +94,15 @@ pub(super) async fn answer(
     let onward = ProxyRequest { path, prefix, is_tls: scheme == "https" };
     match target.resource.as_str() {
         "nodes" => {
-            let node = connector.kubelets().node(gate.registry().cache(), name)?;
+            let node = connector.kubelets().node(api_service.registry().cache(), name)?;
             to_kubelet(node, onward.path, request).await
         }
         "services" => {
-            let (pod, port) = pick_endpoint(gate, &address, port)?;
-            to_pod(connector.locate(gate, &pod).await?, port, onward, request).await
+            let (pod, port) = pick_endpoint(api_service, &address, port)?;
+            to_pod(connector.locate(api_service, &pod).await?, port, onward, request).await
         }
         _ => {
-            let located = connector.locate(gate, &address).await?;
+            let located = connector.locate(api_service, &address).await?;
             let port = pod_port(&located, port)?;
             to_pod(located, port, onward, request).await
         }
@@ -125,15 +125,15 @@ fn pod_port(located: &Located, port: &str) -> Result<u32, Status> {
 }
 
 /// A ready endpoint of a service, and the number of the port there.
-fn pick_endpoint(gate: &ApiService, service: &Address, port: &str) -> Result<(Address, u32), Status> {
+fn pick_endpoint(api_service: &ApiService, service: &Address, port: &str) -> Result<(Address, u32), Status> {
     let unavailable = || {
         Status::new(
             Reason::ServiceUnavailable,
             format!("no endpoints available for service {:?}", service.name),
         )
     };
-    let pods = gate.registry().kinds().find("", "v1", "pods").ok_or_else(Status::no_such_resource)?;
-    let slices = gate.registry().cache().resource("discovery.k8s.io", "endpointslices");
+    let pods = api_service.registry().kinds().find("", "v1", "pods").ok_or_else(Status::no_such_resource)?;
+    let slices = api_service.registry().cache().resource("discovery.k8s.io", "endpointslices");
     let selected = crate::storage::watch_cache::Selected {
         namespace: service.namespace.clone(),
         labels: api::LabelSelector::from_requirements(vec![api::selector::Requirement {
@@ -142,7 +142,8 @@ fn pick_endpoint(gate: &ApiService, service: &Address, port: &str) -> Result<(Ad
         }]),
         ..Default::default()
     };
-    let found = gate.registry().cache().resource("", "services").get(&service.namespace, &service.name);
+    let found =
+        api_service.registry().cache().resource("", "services").get(&service.namespace, &service.name);
     let spec = found.ok_or_else(|| service.not_found())?.object().map_err(Status::internal)?;
     let service_ports = spec.at(&["spec", "ports"]).and_then(Value::as_array).cloned().unwrap_or_default();
     let wanted = service_ports

@@ -6,6 +6,7 @@ use std::{fs, io};
 use anyhow::Context as _;
 
 use crate::cluster::features::{AUDIT_LOG_DIRECTORY, AUDIT_POLICY_FILE, ENCRYPTION_FILE};
+use crate::cluster::ingress::ADDONS_DIRECTORY;
 use crate::host::cleanup::unmount_below;
 use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS};
 use crate::pki::STORE_CLIENT;
@@ -29,6 +30,10 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
     let mut kept: Vec<_> = beside_store.into_iter().filter(|path| *path != host.data).map(describe).collect();
     if !entries(Path::new(AUDIT_LOG_DIRECTORY)).is_empty() {
         kept.push((AUDIT_LOG_DIRECTORY.into(), "the audit log"));
+    }
+    let addons = host.configuration.join(ADDONS_DIRECTORY);
+    if !entries(&addons).is_empty() {
+        kept.push((addons, "add-on manifests, which a new cluster on this host applies"));
     }
     kept.sort();
     kept

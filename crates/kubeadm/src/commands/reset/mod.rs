@@ -5,12 +5,10 @@
 mod disk;
 
 use std::fs;
-use std::process::Command;
-
-use anyhow::Context as _;
 
 use crate::cluster::features::AUDIT_LOG_DIRECTORY;
 use crate::host::cleanup::{remove_cgroups, remove_empty_filter_tables};
+use crate::host::program;
 use crate::host::{Host, SHARED_CACHE};
 use crate::host::{installation, systemd, units};
 
@@ -55,20 +53,6 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     troubles
 }
 
-/// Runs a program and returns what it printed; `None` where it is not there or fails.
-fn ask(program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(arguments).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
-    let output =
-        Command::new(program).args(arguments).output().with_context(|| format!("cannot run {program}"))?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    anyhow::ensure!(output.status.success(), "{program} {}: {said}", arguments.join(" "));
-    Ok(())
-}
-
 /// Stops the slices of the systemd cgroup driver, and deletes the limits that systemd keeps for them.
 fn remove_slices() -> anyhow::Result<()> {
     systemd::systemctl(&["stop", "kubepods.slice"])?;
@@ -80,30 +64,33 @@ fn remove_slices() -> anyhow::Result<()> {
 fn remove_containers(host: &Host) -> anyhow::Result<()> {
     let (address, namespace) =
         (format!("--address={}", host.containerd.display()), format!("--namespace={NAMESPACE}"));
-    let list = |what: &str| ask("ctr", &[&address, &namespace, what, "list", "-q"]).unwrap_or_default();
+    let list =
+        |what: &str| program::run("ctr", &[&address, &namespace, what, "list", "-q"]).unwrap_or_default();
     for task in list("tasks").lines() {
-        run("ctr", &[&address, &namespace, "tasks", "rm", "--force", task])?;
+        program::run("ctr", &[&address, &namespace, "tasks", "rm", "--force", task])?;
     }
     for container in list("containers").lines() {
-        run("ctr", &[&address, &namespace, "containers", "rm", container])?;
+        program::run("ctr", &[&address, &namespace, "containers", "rm", container])?;
     }
     Ok(())
 }
 
 fn remove_network(host: &Host) -> anyhow::Result<()> {
-    if ask("nft", &["list", "table", RULES[0], RULES[1]]).is_some() {
-        run("nft", &["delete", "table", RULES[0], RULES[1]])?;
+    if program::run("nft", &["list", "table", RULES[0], RULES[1]]).ok().is_some() {
+        program::run("nft", &["delete", "table", RULES[0], RULES[1]])?;
     }
     for family in ["-4", "-6"] {
-        if ask("ip", &[family, "route", "show", "proto", ROUTES])
+        if program::run("ip", &[family, "route", "show", "proto", ROUTES])
+            .ok()
             .is_some_and(|routes| !routes.trim().is_empty())
         {
-            run("ip", &[family, "route", "flush", "proto", ROUTES])?;
+            program::run("ip", &[family, "route", "flush", "proto", ROUTES])?;
         }
     }
-    if ask("ip", &["link", "show", BRIDGE]).is_some() {
-        run("ip", &["link", "delete", BRIDGE])?;
+    if program::run("ip", &["link", "show", BRIDGE]).ok().is_some() {
+        program::run("ip", &["link", "delete", BRIDGE])?;
     }
     // Its chains in the host's firewall.
-    host.program("kube-proxy").map_or(Ok(()), |proxy| run(&proxy.to_string_lossy(), &["--cleanup"]))
+    host.program("kube-proxy")
+        .map_or(Ok(()), |proxy| program::run(&proxy.to_string_lossy(), &["--cleanup"]).map(drop))
 }

@@ -106,10 +106,9 @@ fn check_machine(findings: &mut Findings) {
     }
 }
 
-/// The standard output of a program; empty if it cannot be run.
+/// The standard output of a program; empty if it fails.
 fn output(program: &str, arguments: &[&str]) -> String {
-    let ran = std::process::Command::new(program).args(arguments).output();
-    ran.map(|ran| String::from_utf8_lossy(&ran.stdout).into_owned()).unwrap_or_default()
+    super::program::run(program, arguments).unwrap_or_default()
 }
 
 fn is_installed(program: &str) -> bool {

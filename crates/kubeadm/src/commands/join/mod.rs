@@ -4,8 +4,11 @@
 //! What is sent, the token first of all, goes over a connection whose server was
 //! proven by that digest.
 
+mod options;
+
+pub use options::Options;
+
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use api::types::core::v1::{ConfigMap, Node};
@@ -13,41 +16,16 @@ use client::kubeconfig::Impersonation;
 use client::{Client, Material, Route, Session, Trust};
 use daemon::Clock;
 
-use crate::cluster::bootstrap_token::Token;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::discovery;
 use crate::cluster::features::Features;
-use crate::commands::init::{self, CertificateKey};
+use crate::commands::init;
 use crate::host::installation::Installation;
 use crate::host::preflight::{self, Role};
 use crate::host::{self, Host};
 use crate::host::{node, proxy_identity};
 use crate::pki::Pair;
-use crate::pki::certificate::Digest;
 use crate::pki::csr::{self, CertificateRequest};
-
-/// What to join.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// `HOST:PORT` of the API server.
-    pub endpoint: String,
-    /// What proves that this host is wanted.
-    pub token: Token,
-    /// What proves the cluster.
-    pub digests: Vec<Digest>,
-    /// This host as a node.
-    pub node_name: String,
-    /// Where this host is reached; from where it reaches the API server, if not given.
-    pub address: Option<IpAddr>,
-    /// Archives of images that are loaded at start.
-    pub images: Option<PathBuf>,
-    /// Preflight checks that are only warnings.
-    pub ignored: Vec<String>,
-    /// The key of what control planes share, if this host becomes one.
-    pub control_plane: Option<CertificateKey>,
-    /// Whether pods stay away from a control plane.
-    pub taint: bool,
-}
 
 /// A cluster that took this host's word.
 pub struct Joined {

@@ -1,0 +1,33 @@
+//! A parsed REST request.
+
+use std::sync::Arc;
+
+use super::negotiate::Form;
+use crate::filters::authn::User;
+use crate::registry::{IncludeObject, Shape};
+use crate::request::query::Query;
+
+/// A request that was authenticated.
+pub(crate) struct RestRequest {
+    pub(crate) user: Arc<User>,
+    pub(crate) query: Query,
+    pub(crate) accept: super::negotiate::Accept,
+}
+
+impl RestRequest {
+    /// The shape in which the client wants objects.
+    pub(super) fn shape(&self) -> Shape {
+        match self.accept.form {
+            Form::Table(version) => {
+                let include = match self.query.get("includeObject") {
+                    Some("None") => IncludeObject::None,
+                    Some("Object") => IncludeObject::Object,
+                    _ => IncludeObject::Metadata,
+                };
+                Shape::Table(include, version)
+            }
+            Form::Metadata(version) => Shape::Metadata(version),
+            Form::Object | Form::Discovery => Shape::Object,
+        }
+    }
+}
