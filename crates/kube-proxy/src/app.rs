@@ -1,104 +1,157 @@
-//! Puts kube-proxy together; reads like the diagram in the architecture page.
+//! Wires kube-proxy together from its flags.
 
-use std::path::Path;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context as _;
-use api::types::core::v1::Node;
-use client::{Cache, Client, Scope, Session};
+use api::types::core::v1::{Node, Service};
+use api::types::discovery::v1::EndpointSlice;
+use client::{Client, Informer, Scope, Session};
 use daemon::Shell;
 use daemon::shell::serve_health;
-use ipnet::IpNet;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::flags::Flags;
+use crate::host;
+use crate::kubelet_sync::SharedDirectory;
 use crate::metrics::Metrics;
 use crate::network_policy::informers::PolicyInformers;
 use crate::nftables::base::TABLE;
 use crate::nftables::command::Nft;
 use crate::nftables::programmer::Programmer;
-use crate::pod_network::iptables;
-use crate::pod_network::routes::{RouteTable, Routes};
-use crate::proxier::{BY_SERVICE, Caches, Proxier, ProxierParts, service_terms};
+use crate::pod_network::routes::Routes;
+use crate::pod_network::{backend, iptables};
+use crate::proxier::{BY_SERVICE, Caches, Proxier, ProxierOptions, ProxierParts, service_terms};
 use crate::services::endpoints::NodeTopology;
 use crate::services::health_check;
 use crate::services::rules::NodeContext;
 
-/// Endpoints of services that have an address of their own: the others are for DNS alone.
-const WITH_ADDRESS: &str = "!service.kubernetes.io/headless";
+/// Headless Services are not proxied.
+const NOT_HEADLESS: &str = "!service.kubernetes.io/headless";
 
 /// Runs kube-proxy until shutdown.
 ///
 /// # Errors
-/// A kubeconfig that cannot be used, or a kernel that does not forward.
+/// The kubeconfig is invalid, a socket cannot be opened, or IP forwarding cannot be enabled.
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
     if flags.cleanup {
         return cleanup().await;
     }
     let session = Session::from_file(&flags.kubeconfig)?;
     let client = Client::new(&session, "kube-proxy").context("connect to the API server")?;
-    forward_packets(&flags.cluster_cidr)?;
+    host::set_sysctl("net.ipv4.ip_forward", 1)?;
+    if flags.cluster_cidr.iter().any(|cidr| cidr.addr().is_ipv6()) {
+        host::set_sysctl("net.ipv6.conf.all.forwarding", 1)?;
+    }
     if !flags.no_forward_rules {
         daemon::tasks::spawn("forward-rules", iptables::maintain(flags.cluster_cidr.clone()));
     }
-    let slices = Scope { labels: WITH_ADDRESS.to_owned(), ..Scope::default() };
-    let caches = Caches {
-        services: Cache::start(&client, Scope::default()),
-        slices: Cache::start_indexed(&client, slices, vec![(BY_SERVICE, service_terms)]),
-        nodes: Cache::start(&client, Scope::default()),
-        policies: (!flags.no_network_policies).then(|| PolicyInformers::start(&client)),
-    };
-    // Rules of an earlier run serve until all is known.
+    if flags.no_routes
+        && let Err(error) = backend::remove().await
+    {
+        tracing::warn!(error = format!("{error:#}"), "cannot remove the routes of an earlier run");
+    }
+    let caches = start_informers(&client, flags);
+    // The rules of the previous run stay in force until the caches are synced.
     tokio::select! {
         () = shell.shutdown.begun() => return Ok(()),
         _ = async { tokio::join!(caches.services.synced(), caches.slices.synced(), caches.nodes.synced()) } => {}
     }
-    let place = NodeContext {
-        spot: NodeTopology { node: flags.node_name(), zone: String::new() },
-        cluster_cidr: flags.cluster_cidr.clone(),
+    let parts = ProxierParts {
+        place: NodeContext {
+            spot: NodeTopology { node: flags.node_name(), zone: String::new() },
+            cluster_cidr: flags.cluster_cidr.clone(),
+        },
+        programmer: Programmer::new(Nft::default()),
+        routes: (!flags.no_routes).then(Routes::open).transpose()?,
+        metrics: shell.health.metrics(Metrics::register),
+        clock: Arc::clone(&shell.clock),
     };
-    let routes = if flags.no_routes { None } else { Some(Routes::open().context("prepare routes")?) };
-    let metrics = shell.health.metrics(Metrics::register);
     let nodes = Arc::clone(&caches.nodes);
-    let programmer = Programmer::new(Nft::default());
-    let work = Proxier::new(
-        caches,
-        ProxierParts { place, programmer, routes, metrics, clock: Arc::clone(&shell.clock) },
-    );
-    let work = if flags.no_egress_masquerade { work } else { work.with_egress_masquerade() };
-    let programmed = work.programmed();
-    let check = Arc::clone(&programmed);
+    let proxier = Proxier::with_options(caches, parts, options(flags).context("prepare --pod-network-dir")?);
+    let programmed = proxier.programmed();
     shell.health.ready("programmed", move || {
-        if check.load(Ordering::Relaxed) {
-            Ok(())
-        } else {
-            Err("the kernel does not hold the rules".to_owned())
-        }
+        programmed
+            .load(Ordering::Relaxed)
+            .then_some(())
+            .ok_or_else(|| "the nftables rules are not synced".to_owned())
     });
     if let Some(address) = flags.metrics_bind_address {
         let listener = TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
         serve_health(listener, shell.health.clone(), shell.shutdown.clone());
     }
-    tell_balancers(shell, (nodes, flags.node_name()), programmed);
+    add_health_pages(shell, (nodes, flags.node_name()), proxier.programmed());
     shell.ready();
-    work.run(shell.shutdown.clone()).await;
+    proxier.run(shell.shutdown.clone()).await;
     Ok(())
+}
+
+/// Starts the informers, which drop the largest fields that nothing here reads.
+fn start_informers(client: &Client, flags: &Flags) -> Caches {
+    let trim_service = |service: &mut Service| service.metadata.annotations = None;
+    let trim_slice = |slice: &mut EndpointSlice| {
+        (slice.metadata.annotations, slice.metadata.owner_references) = (None, None);
+        slice.endpoints.iter_mut().for_each(Vec::shrink_to_fit);
+        slice.endpoints.iter_mut().flatten().for_each(|endpoint| endpoint.target_ref = None);
+    };
+    let trim_node = |node: &mut Node| node.status.iter_mut().for_each(|status| status.images = None);
+    let slices = Scope { labels: NOT_HEADLESS.to_owned(), ..Scope::default() };
+    Caches {
+        services: Informer::empty(Vec::new()).lightened(trim_service).follow(client, Scope::default()),
+        slices: Informer::empty(vec![(BY_SERVICE, service_terms)])
+            .lightened(trim_slice)
+            .follow(client, slices),
+        nodes: Informer::empty(Vec::new()).lightened(trim_node).follow(client, Scope::default()),
+        policies: (!flags.no_network_policies).then(|| PolicyInformers::start(client)),
+    }
+}
+
+fn options(flags: &Flags) -> std::io::Result<ProxierOptions> {
+    let directory = flags.pod_network_dir.as_deref().map(SharedDirectory::create).transpose()?;
+    if let Some(directory) = directory.as_ref().filter(|_| flags.no_routes) {
+        directory.write_status(None)?;
+    }
+    let timeouts = [
+        (
+            "net.netfilter.nf_conntrack_tcp_timeout_established",
+            flags.conntrack_tcp_timeout_established.as_secs(),
+        ),
+        (
+            "net.netfilter.nf_conntrack_tcp_timeout_close_wait",
+            flags.conntrack_tcp_timeout_close_wait.as_secs(),
+        ),
+    ];
+    Ok(ProxierOptions {
+        proxies_services: !flags.no_services,
+        masquerades_egress: !flags.no_egress_masquerade,
+        backend: flags.backend(),
+        bridge: flags.pod_bridge_interface.clone(),
+        node_port_addresses: flags.nodeport_addresses.clone(),
+        local_dns_port: flags.local_dns_port.map(NonZeroU16::get),
+        kubelet_listener: directory.as_ref().map(SharedDirectory::listen).transpose()?,
+        directory,
+        sysctls: timeouts.into_iter().filter(|(_, seconds)| *seconds > 0 && !flags.no_services).collect(),
+    })
 }
 
 /// Removes everything that kube-proxy programs. A failed step does not skip the others.
 async fn cleanup() -> anyhow::Result<()> {
     let table = Nft::default().send(&format!("add table {TABLE}\ndelete table {TABLE}\n")).await;
-    let chain = iptables::remove().await;
-    Routes::open()?.apply(&RouteTable::new()).await.context("remove the routes to other nodes")?;
+    let chains = iptables::remove().await;
+    backend::remove().await.context("remove the routes and tunnels to other nodes")?;
     table.context("remove the nftables table")?;
-    chain.context("remove the iptables chain")
+    chains.context("remove the iptables chains")
 }
 
-/// Serves what load balancers ask of a node, and the mode, as upstream's kube-proxy does.
-fn tell_balancers(shell: &Shell, (nodes, name): (Arc<Cache<Node>>, String), programmed: Arc<AtomicBool>) {
+/// Serves upstream's `/healthz` for load balancers, and `/proxyMode`.
+fn add_health_pages(
+    shell: &Shell,
+    (nodes, name): (Arc<Informer<Node>>, String),
+    programmed: Arc<AtomicBool>,
+) {
     let clock = Arc::clone(&shell.clock);
     let updated = Mutex::new(clock.now());
     shell.health.page("/healthz", move || {
@@ -108,26 +161,10 @@ fn tell_balancers(shell: &Shell, (nodes, name): (Arc<Cache<Node>>, String), prog
             *updated = now;
         }
         let is_eligible = nodes.get("", &name).is_none_or(|node| health_check::takes_new_traffic(&node));
-        let told = json!({
+        let body = json!({
             "lastUpdated": updated.to_string(), "currentTime": now.to_string(), "nodeEligible": is_eligible,
         });
-        (is_programmed && is_eligible, told.to_string())
+        (is_programmed && is_eligible, body.to_string())
     });
     shell.health.page("/proxyMode", || (true, "nftables".to_owned()));
-}
-
-fn forward_packets(ranges: &[IpNet]) -> anyhow::Result<()> {
-    let mut switches = vec!["/proc/sys/net/ipv4/ip_forward"];
-    if ranges.iter().any(|range| matches!(range, IpNet::V6(_))) {
-        switches.push("/proc/sys/net/ipv6/conf/all/forwarding");
-    }
-    for switch in switches.into_iter().map(Path::new) {
-        let shown = switch.display();
-        let state = std::fs::read_to_string(switch).with_context(|| format!("read {shown}"))?;
-        if state.trim() == "0" {
-            std::fs::write(switch, "1").with_context(|| format!("switch on {shown}"))?;
-            tracing::info!(%shown, "switched on");
-        }
-    }
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! What kube-proxy counts.
+//! kube-proxy's Prometheus metrics.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -9,14 +9,14 @@ use prometheus_client::registry::Registry;
 pub struct Metrics {
     /// Time from a change to its rules in the kernel, seconds.
     pub duration: Histogram,
-    /// Lines of nft's language sent.
+    /// Commands sent to nft.
     pub lines: Counter,
-    /// Transactions that the kernel did not take.
+    /// Failed updates.
     pub failures: Counter,
 }
 
 impl Metrics {
-    /// Counters in a registry.
+    /// Creates and registers the metrics.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             duration: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
@@ -25,13 +25,13 @@ impl Metrics {
         };
         registry.register(
             "kubeproxy_sync_proxy_rules_duration_seconds",
-            "Time to program",
+            "Time to compute and apply one update of the nftables rules",
             metrics.duration.clone(),
         );
-        registry.register("kubeproxy_nft_lines", "Lines sent to nft", metrics.lines.clone());
+        registry.register("kubeproxy_nft_lines", "Commands sent to nft", metrics.lines.clone());
         registry.register(
             "kubeproxy_sync_failures",
-            "Transactions that were refused",
+            "Failed updates of the nftables rules",
             metrics.failures.clone(),
         );
         metrics

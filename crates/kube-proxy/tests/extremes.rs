@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::patch::merge_patch;
 use kube_proxy::network_policy::evaluation::{ClusterState, PolicyPod};
-use kube_proxy::network_policy::rules;
+use kube_proxy::network_policy::rules as policy;
 use kube_proxy::nftables::command::Nft;
 use kube_proxy::nftables::ruleset::Rules;
 use kube_proxy::services::rules::{self, NodeContext};
@@ -57,7 +57,7 @@ fn policy_rules(policy: Value) -> Option<Rules> {
     });
     let pods = [PolicyPod::of(&from_value(pod).expect("a pod")).expect("it has addresses")];
     let policies = [Arc::new(from_value(policy).ok()?)];
-    Some(rules::compute(
+    Some(policy::compute(
         ClusterState { policies: &policies, pods: &pods, namespaces: &BTreeMap::new() },
         "node",
     ))

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
-use client::{Cache, Client, DeleteOptions, Scope};
+use client::{Client, DeleteOptions, Informer, Scope};
 use daemon::{Shell, tasks};
 use kube_proxy::metrics::Metrics;
 use kube_proxy::nftables::command::Nft;
@@ -42,9 +42,9 @@ async fn what_is_written_arrives_in_the_kernel() -> anyhow::Result<()> {
     let user = Client::new(&plane.session("system:kube-proxy", &[])?, "kube-proxy")?;
     let shell = Shell::quiet();
     let caches = Caches {
-        services: Cache::start(&user, Scope::default()),
-        slices: Cache::start_indexed(&user, Scope::default(), vec![(BY_SERVICE, service_terms)]),
-        nodes: Cache::start(&user, Scope::default()),
+        services: Informer::start(&user, Scope::default()),
+        slices: Informer::start_indexed(&user, Scope::default(), vec![(BY_SERVICE, service_terms)]),
+        nodes: Informer::start(&user, Scope::default()),
         policies: None,
     };
     tokio::join!(caches.services.synced(), caches.slices.synced(), caches.nodes.synced());

@@ -3,3 +3,4 @@
 mod extremes;
 mod follows;
 mod namespaces;
+mod overlay;

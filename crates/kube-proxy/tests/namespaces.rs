@@ -26,10 +26,10 @@ const PODS: [&str; 2] = ["10.244.1.2", "10.244.2.2"];
 const CLIENT: &str = "192.0.2.2";
 
 /// The namespaces; gone when dropped, also after a failure.
-struct World(String);
+pub(crate) struct World(String);
 
 impl World {
-    fn new(letter: char) -> Self {
+    pub(crate) fn new(letter: char) -> Self {
         let world = Self(format!("kp{}{letter}", std::process::id()));
         let links = [("client", "192.0.2"), ("pod1", "10.244.1"), ("pod2", "10.244.2")];
         ip(&format!("netns add {}", world.name("node")));
@@ -57,12 +57,16 @@ impl World {
         world
     }
 
-    fn name(&self, part: &str) -> String {
+    pub(crate) fn name(&self, part: &str) -> String {
         format!("{}-{part}", self.0)
     }
 
     /// Runs something on a thread of its own in a namespace.
-    fn inside<T: Send + 'static>(&self, part: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) fn inside<T: Send + 'static>(
+        &self,
+        part: &str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         self.start(part, work).join().expect("the thread ends well")
     }
 
@@ -79,7 +83,7 @@ impl World {
     }
 
     /// Answers on TCP and UDP with the pod's name and the peer's address.
-    fn serve(&self, part: &'static str) {
+    pub(crate) fn serve(&self, part: &'static str) {
         let (tcp, udp) = self.inside(part, || {
             (TcpListener::bind("0.0.0.0:8080").expect("tcp"), UdpSocket::bind("0.0.0.0:8080").expect("udp"))
         });
@@ -98,7 +102,7 @@ impl World {
         });
     }
 
-    fn tcp(&self, from: &str, to: &str) -> Result<String, ErrorKind> {
+    pub(crate) fn tcp(&self, from: &str, to: &str) -> Result<String, ErrorKind> {
         let to: SocketAddr = to.parse().expect("an address");
         self.inside(from, move || {
             let limit = Duration::from_secs(2);
@@ -343,7 +347,7 @@ fn routes_of_ours_and_no_others() {
         ("10.245.3.0/24", "172.16.0.1"),
     ]);
     assert_eq!(shown(), ["10.245.1.0/24 via 10.244.1.2", "10.245.2.0/24 via 10.244.2.2"]);
-    apply(&[("10.245.1.0/24", "10.244.2.2")]);
+    apply(&[("10.245.1.0/24", "10.244.2.2"), ("10.200.0.0/24", "10.244.2.2")]);
     assert_eq!(shown(), ["10.245.1.0/24 via 10.244.2.2"]);
     apply(&[]);
     assert!(shown().is_empty());
@@ -422,4 +426,42 @@ fn pods_pass_a_forward_policy_of_drop_until_cleanup() {
     for program in ["iptables-nft", "iptables-legacy"] {
         assert!(!run(&[program, "-S", "CORTEN-FORWARD"]), "{program}");
     }
+}
+
+#[tokio::test]
+async fn a_contested_address_stays_with_its_first_service_until_that_is_deleted() {
+    let world = World::new('h');
+    world.serve("pod1");
+    world.serve("pod2");
+    let external = || json!({"externalIPs": ["203.0.113.7"]});
+    let (first, second) = (
+        rules("z", spec("10.96.0.1", external()), &PODS[..1]),
+        rules("a", spec("10.96.0.2", external()), &PODS[1..]),
+    );
+    let deleted = (first.0.clone(), Rules::default());
+    let mut programmer = Programmer::new(Nft::in_namespace(&world.name("node")));
+    programmer.verify().await.expect("an empty table");
+    for (changed, expected) in
+        [(vec![first.clone()], "pod1"), (vec![first, second], "pod1"), (vec![deleted], "pod2")]
+    {
+        let script = programmer.update(changed.into_iter().collect()).await.expect("programmed");
+        assert!(!script.contains("delete table"), "shared chains are counted");
+        assert!(world.tcp("client", "203.0.113.7:80").expect("an answer").starts_with(expected));
+        assert_eq!(programmer.verify().await.expect("read"), None);
+    }
+}
+
+#[tokio::test]
+async fn node_ports_open_only_on_the_given_addresses() {
+    let world = World::new('i');
+    world.serve("pod1");
+    world.serve("pod2");
+    let mut all = services(false);
+    all.insert(
+        ObjectKey::new("", "node"),
+        kube_proxy::services::rules::restrict_node_ports(&["192.0.2.0/24".parse().expect("a CIDR")]),
+    );
+    Programmer::new(Nft::in_namespace(&world.name("node"))).update(all).await.expect("programmed");
+    assert!(world.tcp("client", "192.0.2.1:30080").is_ok());
+    assert_eq!(world.tcp("client", "10.244.1.1:30080"), Err(ErrorKind::ConnectionRefused));
 }

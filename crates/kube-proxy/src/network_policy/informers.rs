@@ -1,107 +1,152 @@
-//! What network policies depend on, followed only while there are policies: without any, a
-//! node need not know the pods of others.
+//! Informers for NetworkPolicy. Pods and Namespaces are watched only while a policy exists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::types::core::v1::{Namespace, Pod};
+use api::types::core::v1::{Container, Namespace, Pod, PodSpec, PodStatus};
 use api::types::networking::v1::NetworkPolicy;
-use client::{Cache, Client, Scope};
+use client::{Client, Informer, ListOptions, Scope};
 use parking_lot::Mutex;
 
-use crate::network_policy::evaluation::{ClusterState, PolicyPod};
-use crate::network_policy::rules::compute;
+use super::evaluation::{ClusterDns, ClusterState, Isolation, PolicyPod, evaluate, merge_pods};
+use super::rules::{DEFAULT_BRIDGE, render};
 use crate::nftables::ruleset::Rules;
+use crate::objects;
 
-/// Pods that have ended reach nobody.
-const LIVING_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
+const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
+/// After this long without the API server, a new Pod gets the cached policies.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The limit for a watch to deliver a listed policy.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
 
-type Wake = Arc<dyn Fn() + Send + Sync>;
+/// Called when the rules may have changed.
+pub(crate) type Wake = Arc<dyn Fn() + Send + Sync>;
 
-/// The policies and what they are about.
+/// Caches of NetworkPolicies and of the objects that they select.
 pub struct PolicyInformers {
     client: Client,
-    policies: Arc<Cache<NetworkPolicy>>,
-    others: Mutex<Option<Others>>,
+    policies: Arc<Informer<NetworkPolicy>>,
+    peers: Mutex<Option<PeerCaches>>,
 }
 
-struct Others {
-    pods: Arc<Cache<Pod>>,
-    namespaces: Arc<Cache<Namespace>>,
+#[derive(Clone)]
+struct PeerCaches {
+    pods: Arc<Informer<Pod>>,
+    namespaces: Arc<Informer<Namespace>>,
 }
 
 impl PolicyInformers {
-    /// Policies of a cluster.
+    /// Starts watching NetworkPolicies.
     #[must_use]
     pub fn start(client: &Client) -> Self {
-        let policies = Cache::start(client, Scope::default());
-        Self { client: client.clone(), policies, others: Mutex::new(None) }
+        Self {
+            client: client.clone(),
+            policies: Informer::start(client, Scope::default()),
+            peers: Mutex::new(None),
+        }
     }
 
-    /// Waits until everything that rules depend on was read once: rules that are made
-    /// before would let pass what was refused.
+    /// Waits for the first lists. Rules computed earlier would lift the isolation in force.
     pub async fn ready(&self, wake: &Wake) {
         self.policies.synced().await;
-        if self.policies.is_empty() {
-            return;
+        if !self.policies.is_empty() {
+            let peers = self.peers(wake);
+            tokio::join!(peers.pods.synced(), peers.namespaces.synced());
         }
-        let (pods, namespaces) = {
-            let mut others = self.others.lock();
-            let others = others.get_or_insert_with(|| self.follow(wake));
-            (Arc::clone(&others.pods), Arc::clone(&others.namespaces))
-        };
-        tokio::join!(pods.synced(), namespaces.synced());
     }
 
-    /// Calls `wake` when rules may be others.
+    /// Calls `wake` whenever a NetworkPolicy changes.
     pub fn subscribe(&self, wake: &Wake) {
         let wake = Arc::clone(wake);
         self.policies.subscribe(move |_| wake());
     }
 
-    /// The rules for the pods of a node; `None`: what they depend on is still being read, and
-    /// `wake` is called when it is there.
+    /// The rules for a node's Pods as the API shows them. `None` until the caches are synced, when
+    /// `wake` is called.
     pub fn rules(&self, node: &str, wake: &Wake) -> Option<Rules> {
+        Some(render(&self.evaluate(node, &[], &ClusterDns::default(), wake)?, DEFAULT_BRIDGE))
+    }
+
+    /// Evaluates the cached policies; `None` as for [`Self::rules`].
+    pub(crate) fn evaluate(
+        &self,
+        node: &str,
+        sandboxes: &[Pod],
+        dns: &ClusterDns,
+        wake: &Wake,
+    ) -> Option<Vec<Isolation>> {
         let policies = self.policies.list();
-        let mut others = self.others.lock();
         if policies.is_empty() {
-            *others = None;
-            return Some(Rules::default());
+            *self.peers.lock() = None;
+            return Some(Vec::new());
         }
-        let Others { pods, namespaces } = others.get_or_insert_with(|| self.follow(wake));
+        let PeerCaches { pods, namespaces } = self.peers(wake);
         if !pods.is_synced() || !namespaces.is_synced() {
             return None;
         }
-        let members: Vec<PolicyPod> = pods.list().iter().filter_map(|pod| PolicyPod::of(pod)).collect();
-        let namespaces: BTreeMap<_, _> = namespaces
-            .list()
-            .iter()
-            .map(|one| (one.metadata.name.clone().unwrap_or_default(), one.metadata.labels.clone()))
-            .collect();
-        Some(compute(ClusterState { policies: &policies, pods: &members, namespaces: &namespaces }, node))
+        let labels = |namespace: &Arc<Namespace>| {
+            Some((namespace.metadata.name.clone()?, namespace.metadata.labels.clone()))
+        };
+        let namespaces: BTreeMap<_, _> = namespaces.list().iter().filter_map(labels).collect();
+        let pods = merge_pods(&pods.list(), sandboxes);
+        Some(evaluate(ClusterState { policies: &policies, pods: &pods, namespaces: &namespaces }, dns, node))
     }
 
-    fn follow(&self, wake: &Wake) -> Others {
-        let scope = Scope { fields: LIVING_PODS.to_owned(), ..Scope::default() };
-        let others = Others {
-            pods: Cache::start(&self.client, scope),
-            namespaces: Cache::start(&self.client, Scope::default()),
+    /// Waits until the cache has the current policies of a namespace: a Pod can overtake the watch
+    /// event of a policy that was created just before it. Returns false if the watch stays behind.
+    pub(crate) async fn catch_up(&self, namespace: String) -> bool {
+        let options = ListOptions { namespace, ..ListOptions::default() };
+        let listed = tokio::time::timeout(LIST_TIMEOUT, self.client.list::<NetworkPolicy>(&options)).await;
+        let Ok(Ok(list)) = listed else { return true };
+        let revisions =
+            list.items.iter().filter_map(|policy| policy.metadata.resource_version.as_ref()?.parse().ok());
+        let newest = revisions.max().unwrap_or(0);
+        tokio::time::timeout(WATCH_TIMEOUT, self.policies.reached(newest)).await.is_ok()
+    }
+
+    fn peers(&self, wake: &Wake) -> PeerCaches {
+        self.peers.lock().get_or_insert_with(|| self.watch_peers(wake)).clone()
+    }
+
+    fn watch_peers(&self, wake: &Wake) -> PeerCaches {
+        let scope = Scope { fields: ACTIVE_PODS.to_owned(), ..Scope::default() };
+        let peers = PeerCaches {
+            pods: Informer::empty(Vec::new()).lightened(trim_pod).follow(&self.client, scope),
+            namespaces: Informer::start(&self.client, Scope::default()),
         };
-        let waking = Arc::clone(wake);
-        others.pods.subscribe(move |change| {
-            let seen = |pod: Option<&Arc<Pod>>| pod.and_then(|pod| PolicyPod::of(pod));
-            if seen(change.old) != seen(change.new) {
-                waking();
+        let (on_pod, on_namespace, on_sync) = (Arc::clone(wake), Arc::clone(wake), Arc::clone(wake));
+        peers.pods.subscribe(move |change| {
+            let relevant = |pod: Option<&Arc<Pod>>| pod.and_then(|pod| PolicyPod::of(pod));
+            if relevant(change.old) != relevant(change.new) {
+                on_pod();
             }
         });
-        let waking = Arc::clone(wake);
-        others.namespaces.subscribe(move |_| waking());
-        let (pods, namespaces, waking) =
-            (Arc::clone(&others.pods), Arc::clone(&others.namespaces), Arc::clone(wake));
-        daemon::tasks::spawn("policies", async move {
-            tokio::join!(pods.synced(), namespaces.synced());
-            waking();
+        peers.namespaces.subscribe(move |_| on_namespace());
+        let syncing = peers.clone();
+        daemon::tasks::spawn("policy-informers", async move {
+            tokio::join!(syncing.pods.synced(), syncing.namespaces.synced());
+            on_sync();
         });
-        others
+        peers
     }
+}
+
+/// Keeps only what [`PolicyPod`] reads: every node caches every Pod.
+fn trim_pod(pod: &mut Pod) {
+    let ports = Some(objects::container_ports(pod).cloned().collect());
+    let containers = vec![Container { ports, ..Container::default() }];
+    (pod.metadata.annotations, pod.metadata.owner_references) = (None, None);
+    pod.spec = pod.spec.take().map(|PodSpec { host_network, node_name, .. }| PodSpec {
+        containers,
+        host_network,
+        node_name,
+        ..PodSpec::default()
+    });
+    pod.status = pod.status.take().map(|PodStatus { phase, pod_ip, pod_ips, .. }| PodStatus {
+        phase,
+        pod_ip,
+        pod_ips,
+        ..PodStatus::default()
+    });
 }

@@ -1,275 +1,89 @@
-//! Network policies as rules: for each pod of this node that a policy selects, who may
-//! reach it, and whom it may reach.
+//! Renders evaluated NetworkPolicies as nftables rules.
 //!
-//! Connections that are there already go on when a policy comes. What a node itself sends
-//! to its pods, such as probes, is never refused.
+//! Established connections outlive a policy change, and a node always reaches its own Pods.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeSet;
 
-use api::types::core::v1::Pod;
-use api::types::networking::v1::{
-    IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
-};
-use api::{IntOrString, LabelSelector};
-use ipnet::IpNet;
-
-use crate::cidr;
+use super::evaluation::{ClusterDns, ClusterState, DNS_PORT, Direction, Isolation, Peer, Ports, evaluate};
+use crate::ip_family::IpFamily;
 use crate::nftables::ruleset::Rules;
-use crate::nftables::ruleset::hash;
-use crate::services::endpoints::{Protocol, is_port};
 
-type Labels = Option<BTreeMap<String, String>>;
+/// The bridge of the built-in pod network, and of flannel.
+pub const DEFAULT_BRIDGE: &str = "cni0";
 
-/// A pod as policies see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PolicyPod {
-    namespace: String,
-    labels: Labels,
-    addresses: Vec<IpAddr>,
-    node: String,
-    /// Protocol and number of ports, by name.
-    ports: BTreeMap<String, (Protocol, i32)>,
-}
-
-impl PolicyPod {
-    /// A pod; `None`: it has no address of its own, or has ended.
-    #[must_use]
-    pub fn of(pod: &Pod) -> Option<Self> {
-        let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
-        if spec.host_network == Some(true) || matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
-        {
-            return None;
-        }
-        let several = status.pod_ips.iter().flatten().map(|one| &one.ip);
-        let addresses: BTreeSet<IpAddr> =
-            several.chain(&status.pod_ip).filter_map(|text| text.parse().ok()).collect();
-        let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        let ports = containers.flat_map(|container| container.ports.iter().flatten());
-        let ports = ports.filter(|port| is_port(port.container_port)).filter_map(|port| {
-            Some((port.name.clone()?, (Protocol::parse(port.protocol.as_deref())?, port.container_port)))
-        });
-        (!addresses.is_empty()).then(|| Self {
-            namespace: pod.metadata.namespace.clone().unwrap_or_default(),
-            labels: pod.metadata.labels.clone(),
-            addresses: addresses.into_iter().collect(),
-            node: spec.node_name.clone().unwrap_or_default(),
-            ports: ports.collect(),
-        })
-    }
-}
-
-/// What policies are about.
-#[derive(Clone, Copy, Debug)]
-pub struct ClusterState<'a> {
-    /// The policies.
-    pub policies: &'a [std::sync::Arc<NetworkPolicy>],
-    /// All pods of the cluster.
-    pub pods: &'a [PolicyPod],
-    /// The labels of namespaces.
-    pub namespaces: &'a BTreeMap<String, Labels>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
-    In,
-    Out,
-}
-
-/// One rule of a policy: the other side, and the ports.
-struct Allowance<'a> {
-    peers: Option<&'a Vec<NetworkPolicyPeer>>,
-    ports: Option<&'a Vec<NetworkPolicyPort>>,
-}
-
-/// The rules for the pods of a node.
+/// The rules for the Pods of a node, with the default bridge and without the built-in DNS.
 #[must_use]
-pub fn compute(world: ClusterState<'_>, node: &str) -> Rules {
+pub fn compute(state: ClusterState<'_>, node: &str) -> Rules {
+    render(&evaluate(state, &ClusterDns::default(), node), DEFAULT_BRIDGE)
+}
+
+pub(crate) fn render(isolations: &[Isolation], bridge: &str) -> Rules {
     let mut rules = Rules::default();
-    for pod in world.pods.iter().filter(|pod| pod.node == node) {
-        for direction in [Direction::In, Direction::Out] {
-            let policies: Vec<(&str, &NetworkPolicySpec)> = world.about(pod, direction).collect();
-            if policies.is_empty() {
-                continue;
-            }
-            for address in &pod.addresses {
-                let side = Side { world, pod, direction, ipv6: address.is_ipv6() };
-                let mut lines: BTreeSet<String> = BTreeSet::new();
-                for (namespace, spec) in &policies {
-                    lines.extend(
-                        allowances(spec, direction).iter().flat_map(|one| side.lines(namespace, one)),
-                    );
-                }
-                let lines: Vec<String> = lines.into_iter().chain(["drop".to_owned()]).collect();
-                let role = if direction == Direction::In { "ingress" } else { "egress" };
-                let chain = format!("{role}-{}", hash(&lines.join("\n")));
-                let map = format!("{role}{}", if side.ipv6 { 6 } else { 4 });
-                rules.elements.insert((map, address.to_string()), format!("jump {chain}"));
-                rules.chains.insert(chain, lines);
+    for isolation in isolations {
+        let role = if isolation.direction == Direction::Ingress { "ingress" } else { "egress" };
+        for family in BTreeSet::from_iter(isolation.addresses.iter().copied().map(IpFamily::of)) {
+            let lines = isolation
+                .allowed
+                .iter()
+                .filter_map(|(peer, ports)| line(peer, *ports, isolation.direction, family));
+            let lines = BTreeSet::from_iter(lines).into_iter().chain(["drop".to_owned()]);
+            let chain = rules.add_chain(role, lines.collect());
+            for address in isolation.addresses.iter().filter(|address| family.contains(**address)) {
+                rules.elements.insert((family.name(role), address.to_string()), format!("jump {chain}"));
             }
         }
+    }
+    if !isolations.is_empty() {
+        close_link(&mut rules, bridge);
     }
     rules
 }
 
-fn allowances(spec: &NetworkPolicySpec, direction: Direction) -> Vec<Allowance<'_>> {
-    match direction {
-        Direction::In => {
-            let rules = spec.ingress.iter().flatten();
-            rules.map(|rule| Allowance { peers: rule.from.as_ref(), ports: rule.ports.as_ref() }).collect()
+/// Link-local, multicast and broadcast packets name no Pod IP, so they would bypass the maps.
+/// Neighbour discovery is accepted before these rules.
+fn close_link(rules: &mut Rules, bridge: &str) {
+    let drop =
+        |matches: &[&str]| matches.iter().map(|text| format!("iifname \"{bridge}\" {text} drop")).collect();
+    let flooded = "meta pkttype { broadcast, multicast }";
+    rules.attach("link-forward", IpFamily::V4, "jump", drop(&[flooded]));
+    rules.attach(
+        "link-forward",
+        IpFamily::V6,
+        "jump",
+        drop(&[flooded, "ip6 saddr fe80::/10", "ip6 daddr fe80::/10"]),
+    );
+    rules.attach("link-input", IpFamily::V6, "jump", drop(&["ip6 saddr fe80::/10"]));
+}
+
+/// The rule that allows a connection; `None` if the peer has no address of the family.
+fn line(peer: &Peer, ports: Ports, direction: Direction, family: IpFamily) -> Option<String> {
+    let ip = family.ip();
+    let remote = format!("{ip} {}", if direction == Direction::Ingress { "saddr" } else { "daddr" });
+    let ports = match ports {
+        Ports::Any => String::new(),
+        Ports::Protocol(protocol) => format!("meta l4proto {} ", protocol.name()),
+        Ports::Range(protocol, first, last) if first == last => format!("{} dport {first} ", protocol.name()),
+        Ports::Range(protocol, first, last) => format!("{} dport {first}-{last} ", protocol.name()),
+    };
+    match peer {
+        Peer::Any => Some(format!("{ports}return")),
+        Peer::Pods(addresses) => {
+            let addresses = set(addresses.iter().filter(|address| family.contains(**address)))?;
+            Some(format!("{remote} {addresses} {ports}return"))
         }
-        Direction::Out => {
-            let rules = spec.egress.iter().flatten();
-            rules.map(|rule| Allowance { peers: rule.to.as_ref(), ports: rule.ports.as_ref() }).collect()
-        }
+        Peer::Block { cidr, except } => family.contains(cidr.addr()).then(|| {
+            let except = set(except.iter()).map(|holes| format!("{remote} != {holes} ")).unwrap_or_default();
+            format!("{remote} {cidr} {except}{ports}return")
+        }),
+        Peer::Dns(address) => family.contains(*address).then(|| {
+            format!("{ports}ct original {ip} daddr {address} ct original proto-dst {DNS_PORT} return")
+        }),
     }
 }
 
-impl<'a> ClusterState<'a> {
-    /// The policies that select a pod and say something of a direction, with their namespaces.
-    fn about(
-        self,
-        pod: &PolicyPod,
-        direction: Direction,
-    ) -> impl Iterator<Item = (&'a str, &'a NetworkPolicySpec)> {
-        let of_type = move |spec: &NetworkPolicySpec| {
-            let name = if direction == Direction::In { "Ingress" } else { "Egress" };
-            match &spec.policy_types {
-                Some(types) => types.iter().any(|one| one == name),
-                None => direction == Direction::In || spec.egress.is_some(),
-            }
-        };
-        self.policies.iter().filter_map(move |policy| {
-            let spec = policy.spec.as_ref().filter(|spec| of_type(spec))?;
-            let namespace = policy.metadata.namespace.as_deref().unwrap_or_default();
-            // Without a selector, all pods of the namespace are meant.
-            let selects = match &spec.pod_selector {
-                Some(selector) => {
-                    LabelSelector::from_api(Some(selector)).is_ok_and(|one| one.matches(&pod.labels))
-                }
-                None => true,
-            };
-            (namespace == pod.namespace && selects).then_some((namespace, spec))
-        })
-    }
-
-    /// The pods that a peer means.
-    fn meant(self, peer: &'a NetworkPolicyPeer, namespace: &'a str) -> impl Iterator<Item = &'a PolicyPod> {
-        let read = |selector: &api::metav1::LabelSelector| {
-            LabelSelector::from_api(Some(selector)).unwrap_or_else(|_| LabelSelector::nothing())
-        };
-        let (pods, namespaces) =
-            (peer.pod_selector.as_ref().map(read), peer.namespace_selector.as_ref().map(read));
-        let nowhere = None;
-        self.pods.iter().filter(move |pod| {
-            let is_there = match &namespaces {
-                Some(selector) => selector.matches(self.namespaces.get(&pod.namespace).unwrap_or(&nowhere)),
-                None => pod.namespace == namespace,
-            };
-            is_there && pods.as_ref().is_none_or(|selector| selector.matches(&pod.labels))
-        })
-    }
-}
-
-/// One pod, one direction, one family.
-struct Side<'a> {
-    world: ClusterState<'a>,
-    pod: &'a PolicyPod,
-    direction: Direction,
-    ipv6: bool,
-}
-
-impl Side<'_> {
-    /// nft's word for the other side's address.
-    fn other(&self) -> String {
-        let ip = if self.ipv6 { "ip6" } else { "ip" };
-        format!("{ip} {}", if self.direction == Direction::In { "saddr" } else { "daddr" })
-    }
-
-    /// What lets a connection pass.
-    fn lines(&self, namespace: &str, allowance: &Allowance<'_>) -> Vec<String> {
-        let Some(peers) = allowance.peers.filter(|peers| !peers.is_empty()) else {
-            let everybody: Vec<&PolicyPod> = self.world.pods.iter().collect();
-            return self.with_ports("", allowance.ports, &everybody);
-        };
-        let mut lines = Vec::new();
-        for peer in peers {
-            if let Some(block) = &peer.ip_block {
-                if let Some(start) = self.block(block) {
-                    lines.extend(self.with_ports(&start, allowance.ports, &[]));
-                }
-                continue;
-            }
-            let meant: Vec<&PolicyPod> = self.world.meant(peer, namespace).collect();
-            if let Some(start) = self.members(&meant) {
-                lines.extend(self.with_ports(&start, allowance.ports, &meant));
-            }
-        }
-        lines
-    }
-
-    /// The pods of this family, as a set; `None`: there is none.
-    fn members(&self, members: &[&PolicyPod]) -> Option<String> {
-        let addresses = members.iter().flat_map(|member| &member.addresses);
-        let addresses: BTreeSet<String> =
-            addresses.filter(|one| one.is_ipv6() == self.ipv6).map(ToString::to_string).collect();
-        let listed = addresses.into_iter().collect::<Vec<_>>().join(", ");
-        (!listed.is_empty()).then(|| format!("{} {{ {listed} }} ", self.other()))
-    }
-
-    fn block(&self, block: &IPBlock) -> Option<String> {
-        let is_of_family = |cidr: &IpNet| cidr.addr().is_ipv6() == self.ipv6;
-        let allowed = cidr::parse(&block.cidr).filter(is_of_family)?;
-        // Fail closed: a block with an exception that cannot be parsed allows nothing.
-        let except = block.except.iter().flatten().map(|text| cidr::parse(text).filter(is_of_family));
-        let except = IpNet::aggregate(&except.collect::<Option<Vec<_>>>()?);
-        let except = except.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let start = format!("{} {allowed} ", self.other());
-        Some(if except.is_empty() { start } else { format!("{start}{} != {{ {except} }} ", self.other()) })
-    }
-
-    /// The same for some ports only. A name means the port that the receiving pod calls so.
-    fn with_ports(
-        &self,
-        start: &str,
-        ports: Option<&Vec<NetworkPolicyPort>>,
-        others: &[&PolicyPod],
-    ) -> Vec<String> {
-        let Some(ports) = ports.filter(|ports| !ports.is_empty()) else {
-            return vec![format!("{start}return")];
-        };
-        let mut lines = Vec::new();
-        for port in ports {
-            let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else { continue };
-            let name = protocol.name();
-            match &port.port {
-                None => lines.push(format!("{start}meta l4proto {name} return")),
-                Some(IntOrString::Int(first)) if !is_port(*first) => {}
-                Some(IntOrString::Int(first)) => {
-                    let last = port.end_port.filter(|last| last > first && is_port(*last));
-                    let range = last.map_or_else(|| first.to_string(), |last| format!("{first}-{last}"));
-                    lines.push(format!("{start}{name} dport {range} return"));
-                }
-                Some(IntOrString::String(wanted)) => {
-                    let number = |member: &PolicyPod| {
-                        let (known, number) = member.ports.get(wanted)?;
-                        (*known == protocol).then_some(*number)
-                    };
-                    if self.direction == Direction::In {
-                        let own =
-                            number(self.pod).map(|number| format!("{start}{name} dport {number} return"));
-                        lines.extend(own);
-                        continue;
-                    }
-                    for other in others {
-                        let to = self.members(std::slice::from_ref(other)).zip(number(other));
-                        lines.extend(to.map(|(to, number)| format!("{to}{name} dport {number} return")));
-                    }
-                }
-            }
-        }
-        lines
-    }
+fn set(members: impl Iterator<Item = impl ToString>) -> Option<String> {
+    let members: Vec<String> = members.map(|member| member.to_string()).collect();
+    (!members.is_empty()).then(|| format!("{{ {} }}", members.join(", ")))
 }
 
 #[cfg(test)]
@@ -279,6 +93,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::network_policy::evaluation::{PolicyPod, merge_pods};
 
     fn pod(namespace: &str, app: &str, address: &str, node: &str) -> PolicyPod {
         let container = json!({"name": "c", "ports": [{"name": "web", "containerPort": 8080}]});
@@ -309,7 +124,63 @@ mod tests {
     }
 
     #[test]
-    fn who_may_reach_whom() {
+    fn a_named_port_is_resolved_inside_an_ip_block() {
+        let block = json!({"ipBlock": {"cidr": "10.0.0.2/31", "except": ["10.0.0.3/32"]}});
+        let [_, egress] = lines(json!({"egress": [{"to": [block], "ports": [{"port": "web"}]}]}));
+        assert_eq!(egress.expect("isolated"), ["ip daddr { 10.0.0.2 } tcp dport 8080 return", "drop"]);
+    }
+
+    #[test]
+    fn the_built_in_dns_is_selected_like_coredns() {
+        let system = json!({"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}});
+        let app = |name: &str| json!({"matchLabels": {"k8s-app": name}});
+        let udp = |port: Value| json!([{"protocol": "UDP", "port": port}]);
+        for (rule, expected) in [
+            (json!({"to": [{"namespaceSelector": system, "podSelector": app("kube-dns")}]}), "tcp udp"),
+            (json!({"to": [{"namespaceSelector": system, "podSelector": app("other")}]}), ""),
+            (json!({"to": [{"podSelector": app("kube-dns")}]}), ""),
+            (json!({"to": [{"namespaceSelector": {}}], "ports": udp(json!("dns"))}), "udp"),
+            (json!({"ports": udp(json!(53))}), "udp"),
+            (json!({"ports": udp(json!(54))}), ""),
+            (json!({"ports": [{"port": "dns-tcp"}]}), "tcp"),
+            (json!({"ports": [{"port": 1, "endPort": 100}]}), "tcp"),
+            (json!({"to": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}), "tcp udp"),
+            (json!({"to": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"]}}]}), ""),
+        ] {
+            let policy = json!({"metadata": {"namespace": "a"}, "spec": {"egress": [rule]}});
+            let state = ClusterState {
+                policies: &[Arc::new(serde_json::from_value(policy).expect("a policy"))],
+                pods: &[pod("a", "web", "10.0.0.1", "here")],
+                namespaces: &serde_json::from_value(json!({"kube-system": system["matchLabels"]}))
+                    .expect("labels"),
+            };
+            let address = std::net::IpAddr::from([10, 96, 0, 10]);
+            let dns = ClusterDns { service_ips: vec![address], locations: vec![address.into()] };
+            let rules = render(&evaluate(state, &dns, "here"), DEFAULT_BRIDGE);
+            let lines = rules.chains.values().flatten().filter(|line| line.contains("daddr 10.96.0.10"));
+            assert_eq!(
+                Vec::from_iter(lines.filter_map(|line| line.split(' ').nth(2))).join(" "),
+                expected,
+                "{rule}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_sandbox_owns_its_ip_and_follows_the_labels_in_the_api() {
+        let pod = |uid: &str, app: &str, ip: &str| {
+            let pod = json!({"metadata": {"uid": uid, "labels": {"app": app}}, "spec": {}, "status": {"podIP": ip}});
+            serde_json::from_value(pod).expect("a Pod")
+        };
+        let published = [pod("previous", "trusted", "10.0.0.2"), pod("new", "relabelled", "")].map(Arc::new);
+        let merged =
+            merge_pods(&published, &[pod("new", "web", "10.0.0.2"), pod("deleted", "db", "10.0.0.3")]);
+        let expected = [pod("new", "relabelled", "10.0.0.2"), pod("deleted", "db", "10.0.0.3")];
+        assert_eq!(merged, Vec::from_iter(expected.iter().filter_map(PolicyPod::of)));
+    }
+
+    #[test]
+    fn selectors_blocks_and_ports() {
         let team = |name: &str| json!({"matchLabels": {"team": name}});
         let app = |name: &str| json!({"matchLabels": {"app": name}});
         let all = |lines: &[&str]| Some(lines.iter().map(|line| (*line).to_owned()).collect::<Vec<_>>());

@@ -1,16 +1,22 @@
-//! Our table in the kernel, through the `nft` command.
+//! Reads and writes the table with the `nft` command.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::process::Stdio;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
+use serde::Deserialize;
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
+use serde_json::value::RawValue;
 use tokio::process::Command;
 
-use crate::nftables::base::TABLE;
+use crate::nftables::base::{BASE, TABLE};
 use crate::nftables::ruleset::{Rules, Slot, rebuild, version};
+use crate::subprocess;
 
-/// Why the kernel could not be read or changed.
+/// The number of recent nft processes whose notifications are recognised as our own.
+const RECENT_PROCESSES: usize = 64;
+
+/// A failure of `nft`.
 #[derive(Debug, thiserror::Error)]
 pub enum KernelError {
     /// The command cannot be run.
@@ -18,15 +24,15 @@ pub enum KernelError {
     Run {
         /// The command.
         program: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// The command refused.
-    #[error("nft refused: {0}")]
+    /// nft or the kernel rejected the request.
+    #[error("nft failed: {0}")]
     Refused(String),
-    /// Its answer is not understood.
-    #[error("nft's answer is not JSON")]
+    /// The listing cannot be parsed.
+    #[error("parse the output of nft")]
     Answer(#[source] serde_json::Error),
 }
 
@@ -34,22 +40,23 @@ pub enum KernelError {
 #[derive(Clone, Debug)]
 pub struct Nft {
     command: Vec<String>,
+    recent_pids: Arc<Mutex<VecDeque<u32>>>,
 }
 
 impl Default for Nft {
     fn default() -> Self {
-        Self { command: vec!["nft".to_owned()] }
+        Self { command: vec!["nft".to_owned()], recent_pids: Arc::default() }
     }
 }
 
-/// What is in the kernel, as far as names tell.
+/// A summary of the table in the kernel. Chain names are hashes of their rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableListing {
     /// Chains and how many rules each has.
     pub chains: BTreeMap<String, usize>,
-    /// Sets.
+    /// Session affinity sets.
     pub sets: BTreeSet<String>,
-    /// Verdicts by map and key.
+    /// Values by map and key.
     pub elements: BTreeMap<Slot, String>,
 }
 
@@ -57,7 +64,7 @@ impl Nft {
     /// `nft` in a named network namespace.
     #[must_use]
     pub fn in_namespace(name: &str) -> Self {
-        Self { command: ["ip", "netns", "exec", name, "nft"].map(str::to_owned).to_vec() }
+        Self { command: ["ip", "netns", "exec", name, "nft"].map(str::to_owned).to_vec(), ..Self::default() }
     }
 
     /// Sends a transaction: all of it happens, or nothing.
@@ -85,6 +92,16 @@ impl Nft {
     /// # Errors
     /// `nft` cannot be run or understood.
     pub async fn read(&self) -> Result<Option<TableListing>, KernelError> {
+        Ok(self.list().await?.filter(|listing| listing.chains.contains_key(&version())))
+    }
+
+    /// Whether a netlink port id, which defaults to the PID, is that of an nft process started here.
+    pub(super) fn is_own_process(&self, port: u32) -> bool {
+        self.recent_pids.lock().contains(&port)
+    }
+
+    /// Reads the table, whichever release wrote it.
+    pub(super) async fn list(&self) -> Result<Option<TableListing>, KernelError> {
         let mut arguments = vec!["-j", "list", "table"];
         arguments.extend(TABLE.split(' '));
         let text = match self.run(&arguments, "").await {
@@ -92,35 +109,24 @@ impl Nft {
             Err(KernelError::Refused(why)) if why.contains("No such file") => return Ok(None),
             Err(error) => return Err(error),
         };
-        let value: Value = serde_json::from_slice(&text).map_err(KernelError::Answer)?;
-        Ok(Some(parse(&value)).filter(|programmed| programmed.chains.contains_key(&version())))
+        parse(&text).map(Some).map_err(KernelError::Answer)
     }
 
     async fn run(&self, arguments: &[&str], input: &str) -> Result<Vec<u8>, KernelError> {
         let failed = |source| KernelError::Run { program: self.command.join(" "), source };
-        let mut child = Command::new(&self.command[0])
-            .args(&self.command[1..])
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(failed)?;
-        let mut stdin = child.stdin.take();
-        let feed = async move {
-            if let Some(stdin) = &mut stdin {
-                stdin.write_all(input.as_bytes()).await?;
-            }
-            Ok::<_, std::io::Error>(())
-        };
-        let (fed, output) = tokio::join!(feed, child.wait_with_output());
-        let output = output.map_err(failed)?;
+        let child =
+            subprocess::spawn(Command::new(&self.command[0]).args(&self.command[1..]).args(arguments))
+                .map_err(failed)?;
+        {
+            let mut recent = self.recent_pids.lock();
+            recent.truncate(RECENT_PROCESSES);
+            recent.push_front(child.id().unwrap_or_default());
+        }
+        let output = subprocess::communicate(child, input).await.map_err(failed)?;
         if !output.status.success() {
             let why = String::from_utf8_lossy(&output.stderr).lines().take(4).collect::<Vec<_>>().join("; ");
             return Err(KernelError::Refused(why));
         }
-        fed.map_err(failed)?;
         Ok(output.stdout)
     }
 }
@@ -140,7 +146,7 @@ impl TableListing {
 fn base_chains() -> BTreeMap<String, usize> {
     let mut chains = BTreeMap::from([(version(), 0)]);
     let mut current = None;
-    for line in crate::nftables::base::BASE.lines().map(str::trim) {
+    for line in BASE.lines().map(str::trim) {
         if let Some(name) = line.strip_prefix("chain ") {
             current = Some(name.trim_end_matches(" {").to_owned());
             chains.insert(current.clone().unwrap_or_default(), 0);
@@ -153,34 +159,58 @@ fn base_chains() -> BTreeMap<String, usize> {
     chains
 }
 
-fn parse(answer: &Value) -> TableListing {
-    let mut programmed = TableListing::default();
-    for item in answer["nftables"].as_array().into_iter().flatten() {
-        let name = |item: &Value| item["name"].as_str().unwrap_or_default().to_owned();
-        if let Some(chain) = item.get("chain") {
-            programmed.chains.entry(name(chain)).or_default();
-        } else if let Some(rule) = item.get("rule") {
-            *programmed.chains.entry(rule["chain"].as_str().unwrap_or_default().to_owned()).or_default() += 1;
-        } else if let Some(set) = item.get("set") {
-            programmed.sets.insert(name(set));
-        } else if let Some(map) = item.get("map") {
-            for element in map["elem"].as_array().into_iter().flatten() {
-                let mut parts: Vec<String> = match element[0]["concat"].as_array() {
-                    Some(parts) => parts.iter().map(text).collect(),
-                    None => vec![text(&element[0])],
-                };
-                if let Some(protocol) = parts.first_mut().filter(|_| element[0].get("concat").is_some()) {
-                    *protocol = protocol_name(protocol).to_owned();
+#[derive(Deserialize)]
+struct Document<'a> {
+    #[serde(borrow)]
+    nftables: Vec<BTreeMap<&'a str, Object<'a>>>,
+}
+
+/// The fields of chains, rules, sets and maps that are compared. Elements are parsed one at a
+/// time: as JSON values they would take more memory than the rest of kube-proxy.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Object<'a> {
+    name: String,
+    chain: String,
+    #[serde(borrow)]
+    elem: Vec<&'a RawValue>,
+}
+
+fn parse(json: &[u8]) -> serde_json::Result<TableListing> {
+    let mut listing = TableListing::default();
+    for (kind, object) in serde_json::from_slice::<Document<'_>>(json)?.nftables.into_iter().flatten() {
+        match kind {
+            "chain" => _ = listing.chains.entry(object.name).or_default(),
+            "rule" => *listing.chains.entry(object.chain).or_default() += 1,
+            "set" if !BASE.contains(&format!("set {} ", object.name)) => _ = listing.sets.insert(object.name),
+            _ => {
+                for element in object.elem {
+                    let (mut key, value) = match serde_json::from_str(element.get())? {
+                        Value::Array(pair) if pair.len() == 2 => (text(&pair[0]), text(&pair[1])),
+                        member => (text(&member), String::new()),
+                    };
+                    if let Some((protocol, rest)) =
+                        key.split_once(' ').filter(|_| !object.name.contains("endpoints"))
+                    {
+                        key = format!("{} {rest}", protocol_name(protocol));
+                    }
+                    listing.elements.insert((object.name.clone(), key), value);
                 }
-                programmed.elements.insert((name(map), parts.join(" . ")), verdict(&element[1]));
             }
         }
     }
-    programmed
+    Ok(listing)
 }
 
+/// A key, value or verdict in the syntax of scripts.
 fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    match (value, value.as_object().and_then(|object| object.iter().next())) {
+        (_, Some((_concat, Value::Array(parts)))) => parts.iter().map(text).collect::<Vec<_>>().join(" . "),
+        (_, Some((verdict, Value::Null))) => verdict.clone(),
+        (_, Some((verdict, argument))) => format!("{verdict} {}", text(&argument["target"])),
+        (Value::String(text), _) => text.clone(),
+        (number, _) => number.to_string(),
+    }
 }
 
 /// Without /etc/protocols nft prints numbers.
@@ -190,13 +220,5 @@ fn protocol_name(text: &str) -> &str {
         "17" => "udp",
         "132" => "sctp",
         other => other,
-    }
-}
-
-fn verdict(value: &Value) -> String {
-    let to = |way: &str| Some(format!("{way} {}", value[way]["target"].as_str()?));
-    match to("goto").or_else(|| to("jump")) {
-        Some(verdict) => verdict,
-        None => value.as_object().and_then(|map| map.keys().next().cloned()).unwrap_or_default(),
     }
 }

@@ -2,7 +2,8 @@
 
 pub mod base;
 pub mod command;
+mod desired;
+pub(crate) mod monitor;
 pub mod programmer;
-pub(crate) mod quarantine;
-
+mod quarantine;
 pub mod ruleset;

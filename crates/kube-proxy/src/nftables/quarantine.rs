@@ -39,14 +39,14 @@ pub(crate) async fn find_rejected(
 pub(crate) async fn substitute(nft: &Nft, rejected: &Rules) -> Result<Rules, KernelError> {
     let mut kept = Rules::default();
     for (slot, verdict) in &rejected.elements {
-        // Only policies jump, and their chains refer to no others.
+        // Services use goto. Chains that are jumped to refer to no other generated chain.
         let chain = verdict.strip_prefix("jump ").and_then(|name| rejected.chains.get_key_value(name));
         let Some((name, lines)) = chain else { continue };
         let alone = Rules { chains: [(name.clone(), lines.clone())].into(), ..Rules::default() };
         if kept.chains.contains_key(name) || nft.accepts(&alone).await? {
             kept.extend(alone);
             kept.elements.insert(slot.clone(), verdict.clone());
-        } else {
+        } else if slot.0.starts_with("ingress") || slot.0.starts_with("egress") {
             kept.elements.insert(slot.clone(), "drop".to_owned());
         }
     }

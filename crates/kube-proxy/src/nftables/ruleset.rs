@@ -6,22 +6,23 @@ use std::fmt::Write as _;
 use sha2::{Digest as _, Sha256};
 
 use super::base::{BASE, TABLE};
+use crate::ip_family::IpFamily;
 
 /// An element's map and key.
 pub type Slot = (String, String);
 
-/// What is in our table besides the static part.
+/// Generated chains, sets and elements.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// Chains and their rules. A name is the hash of the content.
     pub chains: BTreeMap<String, Vec<String>>,
-    /// Sets of clients that stay with an endpoint, and their declarations.
+    /// Session affinity sets and their declarations.
     pub sets: BTreeMap<String, String>,
-    /// Verdicts by map and key.
+    /// Values by map and key. An element of a set has an empty value.
     pub elements: BTreeMap<Slot, String>,
 }
 
-/// A name for a content.
+/// A short digest for content-addressed names.
 pub(crate) fn hash(text: &str) -> String {
     Sha256::digest(text.as_bytes()).iter().take(10).fold(String::new(), |mut text, byte| {
         // Writing to a string cannot fail.
@@ -37,6 +38,26 @@ pub fn version() -> String {
 }
 
 impl Rules {
+    /// Adds a chain and returns its name. Objects with equal rules share the chain.
+    pub(crate) fn add_chain(&mut self, role: &str, lines: Vec<String>) -> String {
+        let name = format!("{role}-{}", hash(&lines.join("\n")));
+        self.chains.insert(name.clone(), lines);
+        name
+    }
+
+    /// Attaches a chain to an extension point of the static part; `verdict` is `jump` or `goto`.
+    pub(crate) fn attach(&mut self, map: &str, family: IpFamily, verdict: &str, lines: Vec<String>) {
+        if !lines.is_empty() {
+            let chain = self.add_chain(map, lines);
+            self.elements.insert((map.to_owned(), family.name("ipv")), format!("{verdict} {chain}"));
+        }
+    }
+
+    /// Adds an element to a set of the static part.
+    pub(crate) fn add_member(&mut self, set: String, key: String) {
+        self.elements.insert((set, key), String::new());
+    }
+
     /// Adds other rules.
     pub fn extend(&mut self, other: Self) {
         self.chains.extend(other.chains);
@@ -80,7 +101,8 @@ pub fn difference(old: &Rules, new: &Rules) -> String {
     for ((map, key), verdict) in
         new.elements.iter().filter(|(slot, verdict)| old.elements.get(*slot) != Some(*verdict))
     {
-        line(format!("add element {TABLE} {map} {{ {key} : {verdict} }}"));
+        let colon = if verdict.is_empty() { "" } else { " : " };
+        line(format!("add element {TABLE} {map} {{ {key}{colon}{verdict} }}"));
     }
     let gone: Vec<&String> = old.chains.keys().filter(|name| !new.chains.contains_key(*name)).collect();
     for name in &gone {
@@ -95,7 +117,7 @@ pub fn difference(old: &Rules, new: &Rules) -> String {
     script
 }
 
-/// The transaction that makes the table anew, whatever is there.
+/// The transaction that replaces the table atomically.
 #[must_use]
 pub fn rebuild(rules: &Rules) -> String {
     let difference = difference(&Rules::default(), rules);

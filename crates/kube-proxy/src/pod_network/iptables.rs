@@ -7,7 +7,8 @@ use std::io;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use tokio::process::Command;
+
+use crate::subprocess;
 
 /// The built-in chains that jump to one of ours, which is named `CORTEN-` and their name.
 const HOOKS: [&str; 2] = ["FORWARD", "INPUT"];
@@ -124,13 +125,7 @@ fn is_catch_all(rule: &str) -> bool {
 }
 
 async fn iptables(program: &str, command: &str) -> io::Result<String> {
-    let output =
-        Command::new(program).args(["-w", "5"]).args(command.split(' ')).kill_on_drop(true).output().await?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!("{program} {command}: {}", why.trim())));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    subprocess::run(program, &Vec::from_iter(["-w", "5"].into_iter().chain(command.split(' '))), "").await
 }
 
 #[cfg(test)]

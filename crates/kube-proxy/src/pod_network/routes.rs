@@ -1,168 +1,187 @@
-//! Routes to the pods of other nodes, by those nodes' own addresses. They carry
-//! a protocol number of ours, and no route without it is touched. The kernel
-//! takes a route only where the other node is on the same link; elsewhere the
-//! network must know the way.
+//! Routes to the pod CIDRs of other nodes. They carry our protocol number, and a route without it
+//! is never replaced or deleted: another CNI's routes win.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use api::text::chain;
 use api::types::core::v1::Node;
 use daemon::tasks;
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol};
+use rtnetlink::packet_route::route::{
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol,
+};
 use rtnetlink::{Handle, RouteMessageBuilder};
 
-/// Marks our routes; not assigned to anybody in iproute2's table.
-const OURS: RouteProtocol = RouteProtocol::Other(199);
+use super::peer::Peer;
 
-/// Destinations and gateways.
+/// Marks our routes; unassigned in iproute2's table.
+const PROTOCOL: RouteProtocol = RouteProtocol::Other(199);
+/// Above the defaults, so that another program can add its own route to the same CIDR.
+const METRIC: u32 = 2048;
+
+/// Direct routes: gateways by destination.
 pub type RouteTable = BTreeMap<IpNet, IpAddr>;
 
-/// Why routes could not be read or set.
+/// A failed netlink operation.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
-    /// Netlink is not to be had.
+    /// The socket cannot be opened.
     #[error("open a netlink socket")]
     Open(#[source] std::io::Error),
-    /// The kernel's answer.
+    /// The kernel rejected a request.
     #[error("{what}")]
     Kernel {
-        /// What was asked.
+        /// The request.
         what: String,
-        /// The answer.
+        /// The kernel's error.
         #[source]
         source: rtnetlink::Error,
     },
 }
 
-/// The routes that a node needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NextHop {
+    /// A node on the same link.
+    Direct(IpAddr),
+    /// A tunnel device, and the gateway behind it if the tunnel carries Ethernet.
+    Tunnel(u32, Option<IpAddr>),
+}
+
+/// The direct routes that the node `own` needs.
 #[must_use]
 pub fn wanted<'a>(nodes: impl IntoIterator<Item = &'a Node>, own: &str) -> RouteTable {
-    let mut table = RouteTable::new();
-    for node in nodes {
-        if node.metadata.name.as_deref() == Some(own) {
-            continue;
-        }
-        let spec = node.spec.clone().unwrap_or_default();
-        let ranges = spec.pod_cidrs.unwrap_or_default().into_iter().chain(spec.pod_cidr);
-        for range in ranges.filter_map(|text| text.parse::<IpNet>().ok()) {
-            if let Some(gateway) = address(node, matches!(range, IpNet::V6(_))) {
-                table.insert(range.trunc(), gateway);
-            }
-        }
-    }
-    table
+    let peers: Vec<Peer> = nodes.into_iter().map(Peer::of).filter(|peer| peer.name != own).collect();
+    peers.iter().flat_map(Peer::direct_routes).collect()
 }
 
-fn address(node: &Node, ipv6: bool) -> Option<IpAddr> {
-    let addresses = node.status.as_ref()?.addresses.iter().flatten();
-    let internal = addresses.filter(|address| address.type_ == "InternalIP");
-    internal
-        .filter_map(|address| address.address.parse().ok())
-        .find(|address: &IpAddr| address.is_ipv6() == ipv6)
-}
-
-/// What to delete and what to add.
+/// The routes to delete, and those to add.
 #[must_use]
 pub fn plan(present: &RouteTable, wanted: &RouteTable) -> (Vec<(IpNet, IpAddr)>, Vec<(IpNet, IpAddr)>) {
-    let pairs = |from: &RouteTable, but: &RouteTable| {
-        from.iter()
-            .filter(|(range, gateway)| but.get(*range) != Some(*gateway))
-            .map(|(a, b)| (*a, *b))
-            .collect()
-    };
-    (pairs(present, wanted), pairs(wanted, present))
+    (without(present, wanted), without(wanted, present))
 }
 
-/// The kernel's routes.
+fn without<Hop: Copy + PartialEq>(
+    all: &BTreeMap<IpNet, Hop>,
+    others: &BTreeMap<IpNet, Hop>,
+) -> Vec<(IpNet, Hop)> {
+    all.iter().filter(|(cidr, hop)| others.get(cidr) != Some(hop)).map(|(cidr, hop)| (*cidr, *hop)).collect()
+}
+
+/// The kernel's main routing table.
 #[derive(Clone, Debug)]
-pub struct Routes(Handle);
+pub struct Routes(pub(super) Handle);
 
 impl Routes {
-    /// A connection to the kernel.
+    /// Opens a netlink connection.
     ///
     /// # Errors
-    /// Netlink is not to be had.
+    /// The socket cannot be opened.
     pub fn open() -> Result<Self, RouteError> {
         let (connection, handle, _) = rtnetlink::new_connection().map_err(RouteError::Open)?;
         tasks::spawn("netlink", connection);
         Ok(Self(handle))
     }
 
-    /// Makes our routes those that are wanted.
+    /// Replaces our routes with direct ones.
     ///
     /// # Errors
-    /// The routes cannot be listed. A route that the kernel does not take is
-    /// logged, and the others are set.
+    /// The routes cannot be listed. A rejected route is logged, and the others are set.
     pub async fn apply(&self, wanted: &RouteTable) -> Result<(), RouteError> {
-        let (gone, new) = plan(&self.present().await?, wanted);
-        for (range, gateway) in gone {
-            if let Err(source) = self.0.route().del(message(range, gateway)).execute().await {
-                let error = RouteError::Kernel { what: format!("delete the route to {range}"), source };
-                tracing::warn!(error = %chain(&error), "a route stays");
-            }
-        }
-        for (range, gateway) in new {
-            if let Err(source) = self.0.route().add(message(range, gateway)).replace().execute().await {
-                let error = RouteError::Kernel { what: format!("route {range} via {gateway}"), source };
-                tracing::warn!(error = %chain(&error), "no route: is the node on another link?");
-            }
+        let wanted = wanted.iter().map(|(cidr, gateway)| (*cidr, NextHop::Direct(*gateway))).collect();
+        for (cidr, error) in self.sync(wanted).await? {
+            tracing::warn!(%cidr, error, "cannot add a route");
         }
         Ok(())
     }
 
-    async fn present(&self) -> Result<RouteTable, RouteError> {
-        let mut table = RouteTable::new();
-        let families = [
-            RouteMessageBuilder::<std::net::Ipv4Addr>::new().build(),
-            RouteMessageBuilder::<std::net::Ipv6Addr>::new().build(),
-        ];
-        for family in families {
+    /// Replaces our routes, and returns the errors of those that the kernel rejected.
+    pub(super) async fn sync(
+        &self,
+        mut wanted: BTreeMap<IpNet, NextHop>,
+    ) -> Result<BTreeMap<IpNet, String>, RouteError> {
+        let (present, foreign) = self.list().await?;
+        wanted.retain(|cidr, _| !foreign.contains(cidr));
+        for (cidr, hop) in without(&present, &wanted) {
+            if let Err(error) = self.0.route().del(message(cidr, hop)).execute().await {
+                tracing::warn!(%cidr, %error, "cannot delete a route");
+            }
+        }
+        let mut rejected = BTreeMap::new();
+        for (cidr, hop) in without(&wanted, &present) {
+            let mut route = message(cidr, hop);
+            route.attributes.push(RouteAttribute::Priority(METRIC));
+            match self.0.route().add(route).execute().await {
+                Ok(()) => {}
+                Err(rtnetlink::Error::NetlinkError(error)) => {
+                    _ = rejected.insert(cidr, error.to_io().to_string())
+                }
+                Err(error) => _ = rejected.insert(cidr, chain(&error)),
+            }
+        }
+        Ok(rejected)
+    }
+
+    /// Our routes, and the destinations of all others.
+    async fn list(&self) -> Result<(BTreeMap<IpNet, NextHop>, BTreeSet<IpNet>), RouteError> {
+        let (mut ours, mut foreign) = (BTreeMap::new(), BTreeSet::new());
+        for family in
+            [RouteMessageBuilder::<Ipv4Addr>::new().build(), RouteMessageBuilder::<Ipv6Addr>::new().build()]
+        {
             let mut routes = self.0.route().get(family).execute();
             let failed = |source| RouteError::Kernel { what: "list routes".to_owned(), source };
             while let Some(route) = routes.try_next().await.map_err(failed)? {
-                table.extend(ours(&route));
+                match parse(&route).filter(|_| route.header.table == RouteHeader::RT_TABLE_MAIN) {
+                    Some((cidr, hop)) if route.header.protocol == PROTOCOL => _ = ours.insert(cidr, hop),
+                    other => foreign.extend(other.map(|(cidr, _)| cidr)),
+                }
             }
         }
-        Ok(table)
+        Ok((ours, foreign))
     }
 }
 
-fn message(range: IpNet, gateway: IpAddr) -> RouteMessage {
-    match (range, gateway) {
-        (IpNet::V4(range), IpAddr::V4(gateway)) => RouteMessageBuilder::<std::net::Ipv4Addr>::new()
-            .destination_prefix(range.network(), range.prefix_len())
-            .gateway(gateway)
-            .protocol(OURS)
-            .build(),
-        (IpNet::V6(range), IpAddr::V6(gateway)) => RouteMessageBuilder::<std::net::Ipv6Addr>::new()
-            .destination_prefix(range.network(), range.prefix_len())
-            .gateway(gateway)
-            .protocol(OURS)
-            .build(),
-        // `wanted` pairs families; the kernel refuses an empty message.
-        _ => RouteMessage::default(),
-    }
+fn message(cidr: IpNet, hop: NextHop) -> RouteMessage {
+    let mut route = match cidr.network() {
+        IpAddr::V4(network) => {
+            RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(network, cidr.prefix_len()).build()
+        }
+        IpAddr::V6(network) => {
+            RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(network, cidr.prefix_len()).build()
+        }
+    };
+    route.header.protocol = PROTOCOL;
+    let gateway = match hop {
+        NextHop::Direct(gateway) => Some(gateway),
+        NextHop::Tunnel(device, gateway) => {
+            route.attributes.push(RouteAttribute::Oif(device));
+            route.header.flags.set(RouteFlags::Onlink, gateway.is_some());
+            gateway
+        }
+    };
+    route.attributes.extend(gateway.map(|gateway| RouteAttribute::Gateway(gateway.into())));
+    route
 }
 
-fn ours(route: &RouteMessage) -> Option<(IpNet, IpAddr)> {
-    if route.header.protocol != OURS {
-        return None;
-    }
-    let address = |address: &RouteAddress| match address {
+fn parse(route: &RouteMessage) -> Option<(IpNet, NextHop)> {
+    let ip = |address: &RouteAddress| match address {
         RouteAddress::Inet(address) => Some(IpAddr::V4(*address)),
         RouteAddress::Inet6(address) => Some(IpAddr::V6(*address)),
         _ => None,
     };
-    let find =
-        |wanted: fn(&RouteAttribute) -> Option<&RouteAddress>| route.attributes.iter().find_map(wanted);
-    let destination =
-        find(|one| if let RouteAttribute::Destination(address) = one { Some(address) } else { None })?;
-    let gateway = find(|one| if let RouteAttribute::Gateway(address) = one { Some(address) } else { None })?;
-    let range = IpNet::new(address(destination)?, route.header.destination_prefix_length).ok()?;
-    Some((range, address(gateway)?))
+    let (mut destination, mut gateway, mut device) = (None, None, 0);
+    for attribute in &route.attributes {
+        match attribute {
+            RouteAttribute::Destination(address) => destination = ip(address),
+            RouteAttribute::Gateway(address) => gateway = ip(address),
+            RouteAttribute::Oif(index) => device = *index,
+            _ => {}
+        }
+    }
+    let direct = gateway.filter(|_| !route.header.flags.contains(RouteFlags::Onlink));
+    let cidr = IpNet::new(destination?, route.header.destination_prefix_length).ok()?;
+    Some((cidr, direct.map_or(NextHop::Tunnel(device, gateway), NextHop::Direct)))
 }
 
 #[cfg(test)]

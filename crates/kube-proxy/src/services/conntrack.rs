@@ -1,33 +1,30 @@
-//! UDP has no connections that end: flows to endpoints that are gone, or that
-//! began before there were any, must be forgotten by the kernel's connection
-//! tracking. The `conntrack` command does that, where it is installed.
+//! Conntrack cleanup. A UDP flow never ends by itself, so its entry is deleted when it leads to no
+//! serving endpoint. Other entries stay, also across a restart. Uses the `conntrack` command.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::process::Stdio;
 
 use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
-use tokio::process::Command;
 
 use crate::services::endpoints::{
     Protocol, balancer_addresses, cluster_addresses, endpoints, external_addresses, is_served,
 };
 use crate::services::rules::NodeContext;
+use crate::subprocess;
 
-/// A way that UDP packets can take through a service.
+/// A UDP frontend and one of its endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Flow {
     /// The service's address; `None`: a node port, on any address.
     pub address: Option<IpAddr>,
     /// The service's port.
     pub port: u16,
-    /// The endpoint; `None`: all there may be.
+    /// The endpoint; `None`: any.
     pub endpoint: Option<SocketAddr>,
 }
 
-/// The ways through a service: to every endpoint that serves, though new flows may take another,
-/// for those that are there shall go on.
+/// A Service's valid flows: to every serving endpoint, even one that gets no new flows.
 #[must_use]
 pub fn flows(service: &Service, slices: &[&EndpointSlice], place: &NodeContext) -> BTreeSet<Flow> {
     let mut flows = BTreeSet::new();
@@ -61,7 +58,7 @@ pub fn flows(service: &Service, slices: &[&EndpointSlice], place: &NodeContext) 
     flows
 }
 
-/// What must be forgotten when the ways through a service change.
+/// The flows that may be stale after a change: to removed endpoints, and to frontends that had none.
 #[must_use]
 pub fn stale(old: &BTreeSet<Flow>, new: &BTreeSet<Flow>) -> BTreeSet<Flow> {
     let front = |flow: &Flow| (flow.address, flow.port);
@@ -70,20 +67,53 @@ pub fn stale(old: &BTreeSet<Flow>, new: &BTreeSet<Flow>) -> BTreeSet<Flow> {
     old.difference(new).copied().chain(began.map(|flow| Flow { endpoint: None, ..*flow })).collect()
 }
 
-/// Makes the kernel forget flows.
+/// Deletes the conntrack entries of flows.
 pub async fn forget(flows: &BTreeSet<Flow>) {
     for flow in flows {
-        let run = Command::new("conntrack")
-            .args(arguments(flow))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status();
-        // Its exit code is 1 where there was nothing to delete.
-        if let Err(error) = run.await {
-            tracing::warn!(%error, "conntrack cannot be run: old UDP flows will end by themselves");
-            return;
+        let arguments = arguments(flow);
+        // It also fails when the entries have expired meanwhile.
+        if let Err(error) =
+            subprocess::run("conntrack", &Vec::from_iter(arguments.iter().map(String::as_str)), "").await
+        {
+            tracing::debug!(%error, "no conntrack entries deleted");
         }
     }
+}
+
+/// Deletes the entries of the suspects' frontends that are not `valid`.
+pub(crate) async fn reconcile(suspects: &BTreeSet<Flow>, valid: &BTreeSet<Flow>, local: &[IpAddr]) {
+    for family in ["ipv4", "ipv6"] {
+        match subprocess::run("conntrack", &["-L", "-f", family, "-p", "udp"], "").await {
+            Ok(listing) => forget(&stale_entries(&listing, suspects, valid, local)).await,
+            Err(error) => tracing::warn!(%error, "cannot list conntrack entries; stale UDP flows remain"),
+        }
+    }
+}
+
+fn stale_entries(
+    listing: &str,
+    suspects: &BTreeSet<Flow>,
+    valid: &BTreeSet<Flow>,
+    local: &[IpAddr],
+) -> BTreeSet<Flow> {
+    let frontends: BTreeSet<_> = suspects.iter().map(|flow| (flow.address, flow.port)).collect();
+    let is_stale = |entry: &Flow| {
+        let is_local = entry.address.is_some_and(|address| local.contains(&address));
+        let readings = [*entry, Flow { address: entry.address.filter(|_| !is_local), ..*entry }];
+        readings.iter().any(|flow| frontends.contains(&(flow.address, flow.port)))
+            && !readings.iter().any(|flow| valid.contains(flow))
+    };
+    listing.lines().filter_map(parse_entry).filter(is_stale).collect()
+}
+
+/// A line of `conntrack -L` has each field twice: for the original direction, then for replies.
+fn parse_entry(line: &str) -> Option<Flow> {
+    let field = |name: &str, index| line.split(' ').filter_map(|word| word.strip_prefix(name)).nth(index);
+    Some(Flow {
+        address: Some(field("dst=", 0)?.parse().ok()?),
+        port: field("dport=", 0)?.parse().ok()?,
+        endpoint: Some(SocketAddr::new(field("src=", 1)?.parse().ok()?, field("sport=", 1)?.parse().ok()?)),
+    })
 }
 
 fn arguments(flow: &Flow) -> Vec<String> {
@@ -107,6 +137,35 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_entries_without_a_serving_endpoint_are_stale() {
+        let flow = |address: &str, port| Flow {
+            address: address.parse().ok(),
+            port,
+            endpoint: "10.0.0.1:53".parse().ok(),
+        };
+        let valid = BTreeSet::from([flow("10.96.0.10", 53), flow("", 30053)]);
+        for (destination, port, replier, expected) in [
+            ("10.96.0.10", 53, "10.0.0.1", 0),
+            ("10.96.0.10", 53, "10.0.0.2", 1),
+            ("10.96.0.10", 53, "10.96.0.10", 1),
+            ("10.96.0.11", 53, "10.0.0.2", 0),
+            ("192.0.2.1", 30053, "10.0.0.1", 0),
+            ("192.0.2.1", 30053, "10.0.0.2", 1),
+            ("192.0.2.9", 30053, "192.0.2.9", 0),
+        ] {
+            let line = format!(
+                "udp      17 29 src=10.0.0.7 dst={destination} sport=9 dport={port} [UNREPLIED] \
+                 src={replier} dst=10.0.0.7 sport=53 dport=9 mark=0 use=1"
+            );
+            assert_eq!(
+                stale_entries(&line, &valid, &valid, &[[192, 0, 2, 1].into()]).len(),
+                expected,
+                "{line}"
+            );
+        }
+    }
 
     #[test]
     fn gone_endpoints_and_new_beginnings() {

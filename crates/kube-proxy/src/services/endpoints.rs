@@ -1,4 +1,4 @@
-//! What a service is to this node: its ports, and the endpoints behind each.
+//! A Service's addresses, and the selection of its endpoints by readiness, locality and topology hints.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -48,21 +48,21 @@ pub(crate) fn is_port(number: i32) -> bool {
 /// An endpoint of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    /// Where it listens.
+    /// Its address and target port.
     pub address: SocketAddr,
     /// Whether it is on this node.
     pub local: bool,
     /// Whether it takes new connections.
     pub ready: bool,
-    /// Whether it still serves though it is going.
+    /// Whether it is terminating but still serving.
     pub leaving: bool,
-    /// Whether it is for this node; `None`: it does not say for which.
+    /// Whether its hints name this node; `None` without node hints.
     pub for_node: Option<bool>,
-    /// Whether it is for this node's zone; `None`: it does not say for which.
+    /// Whether its hints name this zone; `None` without zone hints.
     pub for_zone: Option<bool>,
 }
 
-/// Where a node is.
+/// The name and zone of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeTopology {
     /// The node.
@@ -85,7 +85,7 @@ pub fn is_served(service: &Service) -> bool {
     !other && has_address && spec.type_.as_deref() != Some("ExternalName")
 }
 
-/// The service's addresses inside the cluster.
+/// The Service's cluster IPs.
 #[must_use]
 pub fn cluster_addresses(service: &Service) -> Vec<IpAddr> {
     let Some(spec) = &service.spec else { return Vec::new() };
@@ -93,13 +93,13 @@ pub fn cluster_addresses(service: &Service) -> Vec<IpAddr> {
     addresses(several.chain(&spec.cluster_ip))
 }
 
-/// The addresses outside the cluster that are sent to the service's nodes.
+/// The Service's external IPs.
 #[must_use]
 pub fn external_addresses(service: &Service) -> Vec<IpAddr> {
     addresses(service.spec.iter().flat_map(|spec| spec.external_ips.iter().flatten()))
 }
 
-/// The addresses that a load balancer sends on unchanged.
+/// The load balancer IPs in `VIP` mode.
 #[must_use]
 pub fn balancer_addresses(service: &Service) -> Vec<IpAddr> {
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
@@ -157,7 +157,7 @@ pub fn endpoints<'a>(
     found.into_iter().collect()
 }
 
-/// Which endpoints are near enough: hints count only if every ready endpoint has one,
+/// The topology filter: hints count only if every ready endpoint has one,
 /// and one of them is for this node or zone.
 fn near(endpoints: &[Endpoint]) -> fn(&Endpoint) -> bool {
     let ready = || endpoints.iter().filter(|one| one.ready);
@@ -173,9 +173,8 @@ fn near(endpoints: &[Endpoint]) -> fn(&Endpoint) -> bool {
     }
 }
 
-/// The endpoints to use: the ready ones, of which those that are for this node if only
-/// local ones are not asked for, or, where there is none, those that are leaving but
-/// still serve.
+/// The endpoints for new connections: the ready ones, local or by topology hints; failing those,
+/// the terminating ones that still serve.
 #[must_use]
 pub fn usable(endpoints: &[Endpoint], only_local: bool) -> Vec<Endpoint> {
     let near = if only_local { |_: &Endpoint| true } else { near(endpoints) };

@@ -1,5 +1,5 @@
-//! What load balancers ask nodes about services whose outside traffic stays on the node:
-//! whether there is an endpoint here (`healthCheckNodePort`).
+//! `healthCheckNodePort`: tells load balancers whether this node has endpoints of a Service with
+//! `externalTrafficPolicy: Local`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -21,8 +21,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-/// The port on which a service's endpoints here are told, and how many there are; `None`:
-/// nobody asks.
+/// A Service's health check port and its number of ready local endpoints.
 #[must_use]
 pub fn health_port(service: &Service, slices: &[&EndpointSlice], node: &str) -> Option<(u16, usize)> {
     let spec = service.spec.as_ref()?;
@@ -47,10 +46,11 @@ pub fn takes_new_traffic(node: &Node) -> bool {
         && !taints.any(|taint| taint.key == "ToBeDeletedByClusterAutoscaler")
 }
 
-/// The ports that are listened on.
+/// The health check listeners of all Services.
 #[derive(Debug, Default)]
 pub struct HealthCheckServers {
     listening: BTreeMap<ObjectKey, Listening>,
+    unbound: BTreeSet<ObjectKey>,
 }
 
 #[derive(Debug)]
@@ -67,8 +67,14 @@ impl Drop for Listening {
 }
 
 impl HealthCheckServers {
-    /// Takes what a service wants now.
+    /// The Services whose port could not be bound.
+    pub(crate) const fn unbound(&self) -> &BTreeSet<ObjectKey> {
+        &self.unbound
+    }
+
+    /// Starts, updates or stops a Service's listener.
     pub async fn set(&mut self, key: &ObjectKey, wanted: Option<(u16, usize)>) {
+        self.unbound.remove(key);
         let Some((port, count)) = wanted else {
             self.listening.remove(key);
             return;
@@ -90,6 +96,7 @@ impl HealthCheckServers {
                 self.listening.insert(key.clone(), Listening { port, count, task });
             }
             Err(error) => {
+                self.unbound.insert(key.clone());
                 let (namespace, name) = (&key.namespace, &key.name);
                 tracing::error!(kind = "Service", %namespace, %name, port, %error, "cannot listen for health checks");
             }
@@ -106,8 +113,8 @@ async fn serve(listener: TcpListener, key: ObjectKey, count: Arc<AtomicUsize>) {
             async move { Ok::<_, Infallible>(answer) }
         });
         let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), answering);
-        // Who hangs up has its answer, or does not want one.
-        tasks::spawn("health-check", async move { drop(connection.await) });
+        // An error only means that the client hung up.
+        tasks::spawn_contained("health-check", async move { drop(connection.await) });
     }
 }
 

@@ -3,4 +3,6 @@
 pub mod conntrack;
 pub mod endpoints;
 pub mod health_check;
+pub(crate) mod host_ports;
+pub(crate) mod local_dns;
 pub mod rules;

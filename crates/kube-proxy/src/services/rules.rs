@@ -1,256 +1,253 @@
-//! The rules of services as a value, and the difference of two such values.
+//! The nftables rules of a Service.
+//!
+//! A frontend (protocol, address, port) maps to a chain that draws a random index, and looks up
+//! frontend and index in an endpoint map. The chain depends only on the number of endpoints and the
+//! traffic policy, so Services share it. Only session affinity needs chains and sets per endpoint.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ObjectKey;
-use api::types::core::v1::{Service, ServicePort};
+use api::types::core::v1::{Service, ServicePort, ServiceSpec};
 use api::types::discovery::v1::EndpointSlice;
 use ipnet::IpNet;
 
-use crate::nftables::base::{MASQUERADE, REFUSE};
-use crate::nftables::ruleset::{Rules, hash};
-use crate::services::endpoints::{
+use super::endpoints::{
     Endpoint, NodeTopology, Protocol, balancer_addresses, cluster_addresses, endpoints, external_addresses,
     is_port, is_served, usable,
 };
+use crate::cidr;
+use crate::ip_family::IpFamily;
+use crate::nftables::base::{MASQUERADE, REFUSE};
+use crate::nftables::ruleset::{Rules, hash};
 
-/// What rules depend on besides the service.
+/// The node for which rules are computed.
 #[derive(Clone, Debug, Default)]
 pub struct NodeContext {
-    /// The node and its zone.
+    /// The node's name and zone.
     pub spot: NodeTopology,
-    /// Addresses of pods.
+    /// The cluster's pod CIDRs.
     pub cluster_cidr: Vec<IpNet>,
 }
 
-/// The rules of one service.
+/// The rules of one Service.
 #[must_use]
-pub fn compute(key: &ObjectKey, service: &Service, slices: &[&EndpointSlice], place: &NodeContext) -> Rules {
+pub fn compute(key: &ObjectKey, service: &Service, slices: &[&EndpointSlice], node: &NodeContext) -> Rules {
     let mut rules = Rules::default();
-    if !is_served(service) {
-        return rules;
+    let Some(spec) = service.spec.as_ref().filter(|_| is_served(service)) else { return rules };
+    for cluster_ip in cluster_addresses(service) {
+        let family = IpFamily::of(cluster_ip);
+        let pod_cidr = node.cluster_cidr.iter().find(|cidr| family.contains(cidr.addr())).map(IpNet::trunc);
+        rules.add_member(family.name("cluster-ips"), cluster_ip.to_string());
+        for port in spec.ports.iter().flatten().filter(|port| is_port(port.port)) {
+            let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else { continue };
+            let name = (port.name.as_deref(), protocol);
+            let endpoints = &endpoints(slices.iter().copied(), name, cluster_ip.is_ipv6(), &node.spot);
+            let mut port =
+                PortRules { key, spec, port, protocol, family, pod_cidr, endpoints, rules: &mut rules };
+            port.add_frontends(cluster_ip, service);
+        }
     }
-    let families: BTreeSet<bool> = cluster_addresses(service).iter().map(IpAddr::is_ipv6).collect();
-    for port in
-        service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()).filter(|port| is_port(port.port))
-    {
-        let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else { continue };
-        for &ipv6 in &families {
-            let found =
-                endpoints(slices.iter().copied(), (port.name.as_deref(), protocol), ipv6, &place.spot);
-            let front = Front { key, service, port, protocol, ipv6, place, endpoints: &found };
-            front.add(&mut rules);
+    add_hairpins(&mut rules, slices, &node.spot.node);
+    rules
+}
+
+/// Rules that open NodePorts only on the local addresses within `cidrs`.
+#[must_use]
+pub fn restrict_node_ports(cidrs: &[IpNet]) -> Rules {
+    let mut rules = Rules::default();
+    for family in IpFamily::BOTH {
+        for stem in ["nodeport", "emptyport"] {
+            let allowed = cidrs.iter().filter(|cidr| family.contains(cidr.addr()));
+            let lines =
+                allowed.map(|cidr| format!("{} daddr {} goto {stem}-lookup", family.ip(), cidr.trunc()));
+            rules.attach(
+                &format!("{stem}-addresses"),
+                family,
+                "goto",
+                lines.chain(["return".to_owned()]).collect(),
+            );
         }
     }
     rules
 }
 
-/// One port of a service in one family.
-struct Front<'a> {
-    key: &'a ObjectKey,
-    service: &'a Service,
-    port: &'a ServicePort,
-    protocol: Protocol,
-    ipv6: bool,
-    place: &'a NodeContext,
-    endpoints: &'a [Endpoint],
-}
-
-impl Front<'_> {
-    fn add(&self, rules: &mut Rules) {
-        let spec = self.service.spec.clone().unwrap_or_default();
-        let inside_local = spec.internal_traffic_policy.as_deref() == Some("Local");
-        let inside = self.inside(rules, inside_local);
-        for address in self.family(cluster_addresses(self.service)) {
-            self.address(rules, address, &inside);
-        }
-        let external = self.family(external_addresses(self.service));
-        let balancer = self.family(balancer_addresses(self.service));
-        let node_port = self.port.node_port.filter(|port| is_port(*port));
-        if external.is_empty() && balancer.is_empty() && node_port.is_none() {
-            return;
-        }
-        let outside = self.outside(rules, spec.external_traffic_policy.as_deref() == Some("Local"));
-        for address in external {
-            self.address(rules, address, &outside);
-        }
-        let guarded =
-            self.guarded(rules, &outside, spec.load_balancer_source_ranges.as_deref().unwrap_or_default());
-        for address in balancer {
-            self.address(rules, address, &guarded);
-        }
-        if let Some(port) = node_port {
-            let (normal, empty) =
-                if self.ipv6 { ("nodeports6", "emptyports6") } else { ("nodeports4", "emptyports4") };
-            let key = format!("{} . {port}", self.protocol.name());
-            outside.insert(rules, (normal, empty), key);
-        }
-    }
-
-    fn family(&self, addresses: Vec<IpAddr>) -> Vec<IpAddr> {
-        addresses.into_iter().filter(|address| address.is_ipv6() == self.ipv6).collect()
-    }
-
-    fn address(&self, rules: &mut Rules, address: IpAddr, target: &Target) {
-        let maps = if self.ipv6 { ("services6", "empty6") } else { ("services4", "empty4") };
-        let key = format!("{} . {address} . {}", self.protocol.name(), self.port.port);
-        target.insert(rules, maps, key);
-    }
-
-    /// Where connections to the cluster address go.
-    fn inside(&self, rules: &mut Rules, only_local: bool) -> Target {
-        let chosen = usable(self.endpoints, only_local);
-        if chosen.is_empty() {
-            return if usable(self.endpoints, false).is_empty() { Target::Refuse } else { Target::Drop };
-        }
-        let pick = self.pick(rules, &chosen);
-        let mut lines = Vec::new();
-        if let Some(pods) = self.pods() {
-            lines.push(format!("{} saddr != {pods} jump {MASQUERADE}", self.ip()));
-        }
-        lines.push(format!("goto {pick}"));
-        Target::Chain(self.chain(rules, "in", lines))
-    }
-
-    /// Where connections from outside the cluster go.
-    fn outside(&self, rules: &mut Rules, only_local: bool) -> Target {
-        let all = usable(self.endpoints, false);
-        if all.is_empty() {
-            return Target::Refuse;
-        }
-        let everywhere = self.pick(rules, &all);
-        if !only_local {
-            let lines = vec![format!("jump {MASQUERADE}"), format!("goto {everywhere}")];
-            return Target::Chain(self.chain(rules, "out", lines));
-        }
-        // Pods and the node itself reach every endpoint; others only local ones, unmasked.
-        let mut lines = Vec::new();
-        if let Some(pods) = self.pods() {
-            lines.push(format!("{} saddr {pods} goto {everywhere}", self.ip()));
-        }
-        lines.push(format!("fib saddr type local jump {MASQUERADE}"));
-        lines.push(format!("fib saddr type local goto {everywhere}"));
-        let here = usable(self.endpoints, true);
-        if here.is_empty() {
-            lines.push("drop".to_owned());
-        } else {
-            let pick = self.pick(rules, &here);
-            lines.push(format!("goto {pick}"));
-        }
-        Target::Chain(self.chain(rules, "out", lines))
-    }
-
-    /// The same for a load balancer's addresses, which may be for some clients only.
-    fn guarded(&self, rules: &mut Rules, outside: &Target, ranges: &[String]) -> Target {
-        let Target::Chain(chain) = outside else { return outside.clone() };
-        if ranges.is_empty() {
-            return outside.clone();
-        }
-        let ranges = ranges.iter().filter_map(|range| crate::cidr::parse(range));
-        let ranges: BTreeSet<String> = ranges
-            .filter(|range| matches!(range, IpNet::V6(_)) == self.ipv6)
-            .map(|range| range.trunc().to_string())
-            .collect();
-        let ranges = ranges.into_iter().map(|range| format!("{} saddr {range} goto {chain}", self.ip()));
-        let lines = ranges.chain(["drop".to_owned()]).collect();
-        Target::Chain(self.chain(rules, "guard", lines))
-    }
-
-    /// The chain that chooses one of the endpoints.
-    fn pick(&self, rules: &mut Rules, endpoints: &[Endpoint]) -> String {
-        let timeout = self.affinity();
-        let mut lines = Vec::new();
-        let mut targets = Vec::new();
-        for endpoint in endpoints {
-            let set = timeout.map(|timeout| self.clients(rules, endpoint, timeout));
-            let chain = self.endpoint(rules, endpoint, set.as_deref());
-            if let Some(set) = set {
-                lines.push(format!("{} saddr @{set} goto {chain}", self.ip()));
-            }
-            targets.push(chain);
-        }
-        if let [only] = targets.as_slice() {
-            lines.push(format!("goto {only}"));
-        } else {
-            let choices: Vec<String> = targets
-                .iter()
-                .enumerate()
-                .map(|(number, chain)| format!("{number} : goto {chain}"))
-                .collect();
-            lines.push(format!("numgen random mod {} vmap {{ {} }}", targets.len(), choices.join(", ")));
-        }
-        self.chain(rules, "pick", lines)
-    }
-
-    fn endpoint(&self, rules: &mut Rules, endpoint: &Endpoint, set: Option<&str>) -> String {
-        let (ip, address) = (self.ip(), endpoint.address);
-        // An endpoint that calls itself through the service.
-        let mut lines = vec![format!("{ip} saddr {} jump {MASQUERADE}", address.ip())];
-        if let Some(set) = set {
-            lines.push(format!("update @{set} {{ {ip} saddr }}"));
-        }
-        lines.push(format!("meta l4proto {} dnat {ip} to {address}", self.protocol.name()));
-        self.chain(rules, "ep", lines)
-    }
-
-    /// The set of clients that stay with an endpoint. Its name does not depend
-    /// on other endpoints, so that clients stay when those change.
-    fn clients(&self, rules: &mut Rules, endpoint: &Endpoint, timeout: i32) -> String {
-        let identity = format!("{} {} {} {timeout}", self.key, self.protocol.name(), self.port.port);
-        let name = format!("clients-{}", hash(&format!("{identity} {}", endpoint.address)));
-        let kind = if self.ipv6 { "ipv6_addr" } else { "ipv4_addr" };
-        let declared = format!("type {kind}; size 65536; flags dynamic,timeout; timeout {timeout}s;");
-        rules.sets.insert(name.clone(), declared);
-        name
-    }
-
-    fn affinity(&self) -> Option<i32> {
-        let spec = self.service.spec.as_ref()?;
-        (spec.session_affinity.as_deref() == Some("ClientIP")).then(|| {
-            let config = spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
-            config
-                .and_then(|config| config.timeout_seconds)
-                .filter(|seconds| (1..=86_400).contains(seconds))
-                .unwrap_or(10_800)
-        })
-    }
-
-    const fn ip(&self) -> &'static str {
-        if self.ipv6 { "ip6" } else { "ip" }
-    }
-
-    fn pods(&self) -> Option<IpNet> {
-        self.place
-            .cluster_cidr
-            .iter()
-            .find(|range| matches!(range, IpNet::V6(_)) == self.ipv6)
-            .map(IpNet::trunc)
-    }
-
-    fn chain(&self, rules: &mut Rules, role: &str, lines: Vec<String>) -> String {
-        let content = format!("{} {}\n{}", self.key, self.port.port, lines.join("\n"));
-        let name = format!("{role}-{}", hash(&content));
-        rules.chains.insert(name.clone(), lines);
-        name
+/// A Pod that reaches itself through a Service must be masqueraded. An endpoint without a node
+/// name may be local.
+fn add_hairpins(rules: &mut Rules, slices: &[&EndpointSlice], node: &str) {
+    let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().flatten());
+    let local = endpoints.filter(|endpoint| endpoint.node_name.as_deref().is_none_or(|name| name == node));
+    for address in local.flat_map(|endpoint| &endpoint.addresses).filter_map(|text| text.parse().ok()) {
+        rules.add_member(IpFamily::of(address).name("hairpin"), format!("{address} . {address}"));
     }
 }
 
-#[derive(Clone)]
-enum Target {
-    Chain(String),
-    Refuse,
+/// The destination that clients connect to.
+#[derive(Clone, Copy)]
+enum Frontend {
+    Address(IpAddr),
+    NodePort(i32),
+}
+
+enum Verdict {
+    Goto(String),
+    Reject,
     Drop,
 }
 
-impl Target {
-    fn insert(&self, rules: &mut Rules, (normal, empty): (&str, &str), key: String) {
-        let (map, verdict) = match self {
-            Self::Chain(chain) => (normal, format!("goto {chain}")),
-            Self::Refuse => (empty, format!("goto {REFUSE}")),
-            Self::Drop => (empty, "drop".to_owned()),
+/// Builds the rules of one Service port in one IP family.
+struct PortRules<'a> {
+    key: &'a ObjectKey,
+    spec: &'a ServiceSpec,
+    port: &'a ServicePort,
+    protocol: Protocol,
+    family: IpFamily,
+    pod_cidr: Option<IpNet>,
+    endpoints: &'a [Endpoint],
+    rules: &'a mut Rules,
+}
+
+impl PortRules<'_> {
+    fn add_frontends(&mut self, cluster_ip: IpAddr, service: &Service) {
+        let verdict = self.internal(Frontend::Address(cluster_ip));
+        self.insert(Frontend::Address(cluster_ip), verdict);
+        let balancers = balancer_addresses(service);
+        let mut addresses: BTreeSet<IpAddr> = external_addresses(service).into_iter().collect();
+        addresses.extend(&balancers);
+        addresses.retain(|address| self.family.contains(*address) && *address != cluster_ip);
+        for address in addresses {
+            let verdict = match self.external(Frontend::Address(address)) {
+                Verdict::Goto(chain) if balancers.contains(&address) => {
+                    Verdict::Goto(self.source_ranges(chain))
+                }
+                verdict => verdict,
+            };
+            self.insert(Frontend::Address(address), verdict);
+        }
+        if let Some(frontend) = self.port.node_port.filter(|port| is_port(*port)).map(Frontend::NodePort) {
+            let verdict = self.external(frontend);
+            self.insert(frontend, verdict);
+        }
+    }
+
+    fn insert(&mut self, frontend: Frontend, verdict: Verdict) {
+        let (nat, filter) = match frontend {
+            Frontend::Address(_) => ("services", "empty"),
+            Frontend::NodePort(_) => ("nodeports", "emptyports"),
         };
-        rules.elements.insert((map.to_owned(), key), verdict);
+        let (map, verdict) = match verdict {
+            Verdict::Goto(chain) => (nat, format!("goto {chain}")),
+            Verdict::Reject => (filter, format!("goto {REFUSE}")),
+            Verdict::Drop => (filter, "drop".to_owned()),
+        };
+        let key = format!("{} . {}", self.protocol.name(), self.destination(frontend));
+        self.rules.elements.insert((self.family.name(map), key), verdict);
+    }
+
+    fn destination(&self, frontend: Frontend) -> String {
+        match frontend {
+            Frontend::Address(address) => format!("{address} . {}", self.port.port),
+            Frontend::NodePort(port) => port.to_string(),
+        }
+    }
+
+    /// Applies `internalTrafficPolicy`.
+    fn internal(&mut self, frontend: Frontend) -> Verdict {
+        let chosen = usable(self.endpoints, self.spec.internal_traffic_policy.as_deref() == Some("Local"));
+        if chosen.is_empty() {
+            return if usable(self.endpoints, false).is_empty() { Verdict::Reject } else { Verdict::Drop };
+        }
+        let masquerade =
+            self.pod_cidr.map(|pods| format!("{} saddr != {pods} jump {MASQUERADE}", self.family.ip()));
+        let lines = masquerade.into_iter().chain([self.balance(frontend, &chosen, 0)]).collect();
+        Verdict::Goto(self.rules.add_chain("in", lines))
+    }
+
+    /// Applies `externalTrafficPolicy`.
+    fn external(&mut self, frontend: Frontend) -> Verdict {
+        let all = usable(self.endpoints, false);
+        if all.is_empty() {
+            return Verdict::Reject;
+        }
+        let to_any = self.balance(frontend, &all, 0);
+        if self.spec.external_traffic_policy.as_deref() != Some("Local") {
+            return Verdict::Goto(self.rules.add_chain("out", vec![format!("jump {MASQUERADE}"), to_any]));
+        }
+        // Pods and the node itself reach every endpoint; other clients only local ones, with their own address.
+        let mut lines =
+            Vec::from_iter(self.pod_cidr.map(|pods| format!("{} saddr {pods} {to_any}", self.family.ip())));
+        lines.push(format!("fib saddr type local jump {MASQUERADE}"));
+        lines.push(format!("fib saddr type local {to_any}"));
+        let local = usable(self.endpoints, true);
+        lines.push(if local.is_empty() {
+            "drop".to_owned()
+        } else {
+            self.balance(frontend, &local, all.len())
+        });
+        Verdict::Goto(self.rules.add_chain("out", lines))
+    }
+
+    /// Applies `loadBalancerSourceRanges` in front of a chain.
+    fn source_ranges(&mut self, chain: String) -> String {
+        let ranges = self.spec.load_balancer_source_ranges.as_deref().unwrap_or_default();
+        if ranges.is_empty() {
+            return chain;
+        }
+        let ranges: BTreeSet<IpNet> = ranges.iter().filter_map(|range| cidr::parse(range)).collect();
+        let ranges = ranges.into_iter().filter(|range| self.family.contains(range.addr()));
+        let lines = ranges.map(|range| format!("{} saddr {range} goto {chain}", self.family.ip()));
+        self.rules.add_chain("guard", lines.chain(["drop".to_owned()]).collect())
+    }
+
+    /// The statement that picks one of `endpoints`, which take the indexes from `offset` on.
+    fn balance(&mut self, frontend: Frontend, endpoints: &[Endpoint], offset: usize) -> String {
+        if let Some(timeout) = self.affinity_timeout() {
+            return format!("goto {}", self.affinity_chain(endpoints, timeout));
+        }
+        let (ip, protocol, destination) =
+            (self.family.ip(), self.protocol.name(), self.destination(frontend));
+        let (map, lookup) = match frontend {
+            Frontend::Address(_) => ("endpoints", format!("{ip} daddr . {protocol} dport")),
+            Frontend::NodePort(_) => ("nodeport-endpoints", format!("{protocol} dport")),
+        };
+        let map = self.family.name(&format!("{map}-{protocol}"));
+        for (index, Endpoint { address, .. }) in (offset..).zip(endpoints) {
+            let target = format!("{} . {}", address.ip(), address.port());
+            self.rules.elements.insert((map.clone(), format!("{destination} . {index}")), target);
+        }
+        let index = format!("numgen random mod {} offset {offset}", endpoints.len());
+        format!("meta l4proto {protocol} dnat {ip} to {lookup} . {index} map @{map}")
+    }
+
+    fn affinity_timeout(&self) -> Option<i32> {
+        (self.spec.session_affinity.as_deref() == Some("ClientIP")).then(|| {
+            let config =
+                self.spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
+            let seconds = config.and_then(|config| config.timeout_seconds);
+            seconds.filter(|seconds| (1..=86_400).contains(seconds)).unwrap_or(10_800)
+        })
+    }
+
+    /// Each endpoint has a set of its clients. The set's name does not depend on other endpoints,
+    /// so clients stay when those change.
+    fn affinity_chain(&mut self, endpoints: &[Endpoint], timeout: i32) -> String {
+        let (ip, protocol) = (self.family.ip(), self.protocol.name());
+        let declaration = format!(
+            "type {}_addr; size 65536; flags dynamic,timeout; timeout {timeout}s;",
+            self.family.name("ipv")
+        );
+        let (mut lines, mut choices) = (Vec::new(), Vec::new());
+        for (index, Endpoint { address, .. }) in endpoints.iter().enumerate() {
+            let identity = format!("{} {protocol} {} {timeout} {address}", self.key, self.port.port);
+            let set = format!("clients-{}", hash(&identity));
+            let dnat = format!("meta l4proto {protocol} dnat {ip} to {address}");
+            let chain = self.rules.add_chain("ep", vec![format!("update @{set} {{ {ip} saddr }}"), dnat]);
+            lines.push(format!("{ip} saddr @{set} goto {chain}"));
+            choices.push(format!("{index} : goto {chain}"));
+            self.rules.sets.insert(set, declaration.clone());
+        }
+        lines.push(format!("numgen random mod {} vmap {{ {} }}", choices.len(), choices.join(", ")));
+        self.rules.add_chain("pick", lines)
     }
 }
 

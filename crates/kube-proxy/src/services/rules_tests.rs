@@ -24,7 +24,7 @@ fn slice(endpoints: &[(&str, Value, &str)]) -> EndpointSlice {
 }
 
 fn rules(spec: Value, endpoints: &[(&str, Value, &str)]) -> Rules {
-    let place = Place { spot: spot("here"), cluster_cidr: vec!["10.244.0.0/16".parse().expect("a range")] };
+    let place = NodeContext { spot: spot("here"), cluster_cidr: vec!["10.244.0.0/16".parse().expect("a range")] };
     let mut full = json!({
         "clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"],
         "ports": [{"name": "web", "port": 80, "protocol": "TCP"}],
@@ -33,8 +33,8 @@ fn rules(spec: Value, endpoints: &[(&str, Value, &str)]) -> Rules {
     compute(&ObjectKey::new("ns", "s"), &service(full), &[&slice(endpoints)], &place)
 }
 
-fn spot(node: &str) -> Spot {
-    Spot { node: node.to_owned(), zone: "z".to_owned() }
+fn spot(node: &str) -> NodeTopology {
+    NodeTopology { node: node.to_owned(), zone: "z".to_owned() }
 }
 
 #[test]
@@ -94,13 +94,12 @@ fn a_cluster_address() {
     let text = golden(&rules(json!({}), &[("10.244.1.2", ready(), "here")]));
     assert_eq!(
         text,
-        "add element services4 { tcp . 10.96.0.5 . 80 : goto in#1 }\n\
-         add rule ep#1 ip saddr 10.244.1.2 jump mark-masquerade\n\
-         add rule ep#1 meta l4proto tcp dnat ip to 10.244.1.2:8080\n\
-         add rule in#1 goto pick#1\n\
-         add rule in#1 ip saddr != 10.244.0.0/16 jump mark-masquerade"
-            .to_owned()
-            + "\nadd rule pick#1 goto ep#1"
+        "add element cluster-ips4 { 10.96.0.5 }\n\
+         add element endpoints-tcp4 { 10.96.0.5 . 80 . 0 : 10.244.1.2 . 8080 }\n\
+         add element hairpin4 { 10.244.1.2 . 10.244.1.2 }\n\
+         add element services4 { tcp . 10.96.0.5 . 80 : goto in#1 }\n\
+         add rule in#1 ip saddr != 10.244.0.0/16 jump mark-masquerade\n\
+         add rule in#1 meta l4proto tcp dnat ip to ip daddr . tcp dport . numgen random mod 1 offset 0 map @endpoints-tcp4"
     );
 }
 
@@ -135,18 +134,18 @@ fn who_gets_the_traffic() {
     let cases: Vec<(Value, Vec<(&str, Value, &str)>, Vec<&str>, Vec<&str>)> = vec![
         (json!({}), vec![], vec!["empty4 { tcp . 10.96.0.5 . 80 : goto refuse }"], vec!["dnat"]),
         (json!({}), vec![(one, dead(), "here")], vec!["goto refuse"], vec!["dnat"]),
-        (json!({}), vec![(one, leaving(), "here")], vec!["dnat ip to 10.244.1.2:8080"], vec![]),
+        (json!({}), vec![(one, leaving(), "here")], vec![": 10.244.1.2 . 8080"], vec![]),
         (
             json!({}),
             vec![(one, leaving(), "here"), (two, ready(), "there")],
-            vec!["to 10.244.2.2"],
-            vec!["to 10.244.1.2"],
+            vec![": 10.244.2.2"],
+            vec![": 10.244.1.2"],
         ),
         (
             internal.clone(),
             vec![(one, ready(), "here"), (two, ready(), "there")],
-            vec!["to 10.244.1.2"],
-            vec!["to 10.244.2.2"],
+            vec![": 10.244.1.2"],
+            vec![": 10.244.2.2"],
         ),
         (
             internal.clone(),
@@ -158,7 +157,7 @@ fn who_gets_the_traffic() {
         (
             external.clone(),
             vec![(two, ready(), "there")],
-            vec!["add rule out#1 drop", "out#1 fib saddr type local goto pick#"],
+            vec!["add rule out#1 drop", "out#1 fib saddr type local meta l4proto tcp dnat"],
             vec![],
         ),
         (external, vec![], vec!["emptyports4 { tcp . 30080 : goto refuse }"], vec!["dnat"]),
@@ -196,7 +195,7 @@ fn a_balancer_for_some_clients() {
     object.status = serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "203.0.113.9"}]}}))
         .expect("a status");
     let slices = slice(&[("10.244.1.2", ready(), "here")]);
-    let text = golden(&compute(&ObjectKey::new("ns", "s"), &object, &[&slices], &Place::default()));
+    let text = golden(&compute(&ObjectKey::new("ns", "s"), &object, &[&slices], &NodeContext::default()));
     assert!(text.contains("services4 { tcp . 203.0.113.9 . 80 : goto guard#1 }"), "{text}");
     assert!(text.contains("add rule guard#1 ip saddr 198.51.100.0/24 goto out#1\n"), "{text}");
     assert!(text.contains("add rule guard#1 drop") && !text.contains("fd00"), "{text}");
@@ -210,10 +209,10 @@ fn differences_touch_only_what_changed() {
     assert_eq!(difference(&before, &before), "");
     let script = difference(&before, &after);
     let count = |start: &str| script.lines().filter(|line| line.starts_with(start)).count();
-    // A new endpoint, choice and entry; the old choice and entry go; the old endpoint stays.
-    assert_eq!((count("add chain"), count("delete chain")), (3, 2), "{script}");
-    assert_eq!((count("add element"), count("delete element")), (1, 1), "{script}");
-    assert!(!script.contains("dnat ip to 10.244.1.2"), "{script}");
+    // The frontend moves to the chain for two endpoints; the old endpoint stays.
+    assert_eq!((count("add chain"), count("delete chain")), (1, 1), "{script}");
+    assert_eq!((count("add element"), count("delete element")), (2, 1), "{script}");
+    assert!(!script.contains("10.244.1.2"), "{script}");
     let gone = difference(&after, &Rules::default());
     assert_eq!(gone.lines().filter(|line| line.starts_with("delete chain")).count(), after.chains.len());
     assert!(!gone.contains("add "));

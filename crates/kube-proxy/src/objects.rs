@@ -1,0 +1,48 @@
+//! The fields that kube-proxy reads of Nodes and Pods.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use api::types::core::v1::{ContainerPort, Node, NodeCondition, Pod};
+use ipnet::IpNet;
+
+use crate::cidr;
+
+/// A Node's first InternalIP of each family, the primary one first.
+pub(crate) fn node_ips(node: &Node) -> Vec<IpAddr> {
+    let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    let internal = addresses.filter(|address| address.type_ == "InternalIP");
+    let mut ips: Vec<IpAddr> = internal.filter_map(|address| address.address.parse().ok()).collect();
+    ips.dedup_by_key(|address| address.is_ipv4());
+    ips.truncate(2);
+    ips
+}
+
+pub(crate) fn pod_cidrs(node: &Node) -> Vec<IpNet> {
+    let texts = node.spec.iter().flat_map(|spec| spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()));
+    let mut cidrs: Vec<IpNet> = texts.filter_map(|text| cidr::parse(text)).collect();
+    cidrs.dedup();
+    cidrs
+}
+
+pub(crate) fn zone(node: &Node) -> Option<String> {
+    node.metadata.labels.as_ref()?.get("topology.kubernetes.io/zone").cloned()
+}
+
+pub(crate) fn condition<'a>(node: &'a Node, name: &str) -> Option<&'a NodeCondition> {
+    node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == name)
+}
+
+pub(crate) fn pod_ips(pod: &Pod) -> BTreeSet<IpAddr> {
+    let texts = pod
+        .status
+        .iter()
+        .flat_map(|status| status.pod_ips.iter().flatten().map(|entry| &entry.ip).chain(&status.pod_ip));
+    texts.filter_map(|text| text.parse().ok()).collect()
+}
+
+pub(crate) fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    let containers =
+        pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
+    containers.flat_map(|container| container.ports.iter().flatten())
+}
