@@ -1,4 +1,4 @@
-//! Puts kube-dns together; reads like the diagram in the architecture page.
+//! Wires kube-dns together from its flags.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,14 +10,15 @@ use tokio::task::JoinHandle;
 
 use crate::flags::Flags;
 use crate::forwarder::Forwarder;
-use crate::handler::Responder;
+use crate::handler::{QueryHandler, Responder};
 use crate::metrics::Metrics;
+use crate::reload::Reloader;
 use crate::server::{listen, serve_tcp, serve_udp};
 use crate::zone::Zone;
 
 /// A running kube-dns.
 pub struct Running {
-    /// Where it listens.
+    /// The bound addresses.
     pub addresses: Vec<SocketAddr>,
     serving: Vec<JoinHandle<()>>,
 }
@@ -30,31 +31,43 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let session = Session::from_file(&flags.kubeconfig)?;
     let client = Client::new(&session, "kube-dns").context("connect to the API server")?;
     let zone = Arc::new(Zone::start(&flags.cluster_domain, &client));
-    let forwarder = Arc::new(Forwarder::new(flags.upstream()?, Arc::clone(&shell.clock)));
-    let addresses: Vec<SocketAddr> =
-        flags.bind_address.iter().map(|address| SocketAddr::new(*address, flags.port)).collect();
-    start(Responder { zone, forwarder, metrics: Metrics::default() }, &addresses, shell).await
+    let forwarder = Arc::new(Forwarder::new(Vec::new(), Arc::clone(&shell.clock)));
+    let handler: Arc<QueryHandler> = Responder { zone, forwarder, metrics: Metrics::default() }.into();
+    let reloader = Reloader::start(flags, &client, Arc::clone(&handler), &shell.clock)?;
+    let shutdown = shell.shutdown.clone();
+    tasks::spawn("reload", async move {
+        tokio::select! {
+            () = shutdown.begun() => {}
+            () = reloader.run() => {}
+        }
+    });
+    start(handler, &flags.listen_addresses(), shell).await
 }
 
-/// Starts answering on some addresses.
+/// Starts serving on some addresses.
 ///
 /// # Errors
-/// An address cannot be listened on.
-pub async fn start(responder: Responder, addresses: &[SocketAddr], shell: &Shell) -> anyhow::Result<Running> {
+/// An address cannot be bound.
+pub async fn start(
+    handler: impl Into<Arc<QueryHandler>>,
+    addresses: &[SocketAddr],
+    shell: &Shell,
+) -> anyhow::Result<Running> {
+    let handler = handler.into();
     let mut running = Running { addresses: Vec::new(), serving: Vec::new() };
     for address in addresses {
         let (udp, tcp) = listen(*address).await.with_context(|| format!("listen on {address}"))?;
         running.addresses.push(tcp.local_addr().context("read the listening address")?);
         let shutdown = || shell.shutdown.clone();
-        running.serving.push(tasks::spawn("udp", serve_udp(udp, responder.clone(), shutdown())));
-        running.serving.push(tasks::spawn("tcp", serve_tcp(tcp, responder.clone(), shutdown())));
+        running.serving.push(tasks::spawn("udp", serve_udp(udp, Arc::clone(&handler), shutdown())));
+        running.serving.push(tasks::spawn("tcp", serve_tcp(tcp, Arc::clone(&handler), shutdown())));
     }
-    shell.health.metrics(|registry| responder.metrics.register(registry));
-    let zone = Arc::clone(&responder.zone);
+    shell.health.metrics(|registry| handler.metrics().register(registry));
+    let zone = Arc::clone(&handler.zone);
     shell.health.ready("zone", move || {
-        if zone.is_filled() { Ok(()) } else { Err("the cluster's names are not known yet".to_owned()) }
+        if zone.is_filled() { Ok(()) } else { Err("the informer caches are not synced".to_owned()) }
     });
-    let (zone, shell) = (responder.zone, shell.clone());
+    let (zone, shell) = (Arc::clone(&handler.zone), shell.clone());
     tasks::spawn("ready", async move {
         tokio::select! {
             () = shell.shutdown.begun() => {}
@@ -68,10 +81,10 @@ impl Running {
     /// Waits until everything has ended.
     ///
     /// # Errors
-    /// A socket's task ended badly.
+    /// A listener failed.
     pub async fn finished(self) -> anyhow::Result<()> {
         for serving in self.serving {
-            serving.await.context("a socket's task ended badly")?;
+            serving.await.context("a listener failed")?;
         }
         Ok(())
     }

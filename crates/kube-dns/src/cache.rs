@@ -1,4 +1,4 @@
-//! Answers of other name servers, for as long as they may be kept.
+//! The TTL cache of upstream responses.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,30 +7,30 @@ use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use parking_lot::Mutex;
 
-/// How many answers are kept at most.
+/// The limit of entries.
 const CAPACITY: usize = 10_000;
-/// How long an answer is kept at most.
-const LONGEST: u32 = 3600;
+/// The TTL limit in seconds, as in kubeadm's CoreDNS configuration.
+const MAX_TTL: u32 = 30;
 
-/// What was asked: the name in lower case, the type, and whether signatures are wanted.
+/// The name in lower case, the record type, and the DO bit.
 pub type CacheKey = (Name, RecordType, bool);
 
-struct Kept {
+struct Entry {
     message: Message,
     since: Instant,
     until: Instant,
 }
 
-/// The answers.
+/// Cached responses.
 #[derive(Default)]
-pub struct ResponseCache(Mutex<HashMap<CacheKey, Kept>>);
+pub struct ResponseCache(Mutex<HashMap<CacheKey, Entry>>);
 
 impl ResponseCache {
-    /// An answer that may still be given, with its times counted down.
+    /// An unexpired response, with its TTLs counted down.
     #[must_use]
-    pub fn get(&self, asked: &CacheKey, now: Instant) -> Option<Message> {
+    pub fn get(&self, key: &CacheKey, now: Instant) -> Option<Message> {
         let kept = self.0.lock();
-        let found = kept.get(asked).filter(|kept| kept.until > now)?;
+        let found = kept.get(key).filter(|kept| kept.until > now)?;
         let mut message = found.message.clone();
         let age = u32::try_from(now.duration_since(found.since).as_secs()).unwrap_or(u32::MAX);
         let sections = [&mut message.answers, &mut message.authorities, &mut message.additionals];
@@ -40,8 +40,8 @@ impl ResponseCache {
         Some(message)
     }
 
-    /// Keeps an answer for as long as it says.
-    pub fn keep(&self, asked: CacheKey, message: &Message, now: Instant) {
+    /// Caches a response for its TTL.
+    pub fn keep(&self, key: CacheKey, message: &Message, now: Instant) {
         let seconds = lifetime(message);
         if seconds == 0 {
             return;
@@ -54,11 +54,11 @@ impl ResponseCache {
             kept.clear();
         }
         let until = now + Duration::from_secs(u64::from(seconds));
-        kept.insert(asked, Kept { message: message.clone(), since: now, until });
+        kept.insert(key, Entry { message: message.clone(), since: now, until });
     }
 }
 
-/// How long an answer may be kept, seconds; RFC 2308 for that there is nothing.
+/// The cache lifetime in seconds; negative responses follow RFC 2308.
 fn lifetime(message: &Message) -> u32 {
     let code = message.metadata.response_code;
     if message.metadata.truncation || !matches!(code, ResponseCode::NoError | ResponseCode::NXDomain) {
@@ -72,7 +72,7 @@ fn lifetime(message: &Message) -> u32 {
     } else {
         message.answers.iter().map(|record| record.ttl).min()
     };
-    shortest.unwrap_or(0).min(LONGEST)
+    shortest.unwrap_or(0).min(MAX_TTL)
 }
 
 #[cfg(test)]
@@ -86,17 +86,17 @@ mod tests {
 
     #[test]
     fn answers_age_and_end() {
-        let (remembered, now) = (ResponseCache::default(), SystemClock.monotonic());
+        let (cache, now) = (ResponseCache::default(), SystemClock.monotonic());
         let name = Name::from_ascii("a.example.").expect("a name");
-        let asked = (name.clone(), RecordType::A, false);
+        let key = (name.clone(), RecordType::A, false);
         let mut message = Message::new(1, MessageType::Response, OpCode::Query);
-        remembered.keep(asked.clone(), &message, now);
-        assert!(remembered.get(&asked, now).is_none(), "nothing without an authority is not kept");
-        message.add_answer(Record::from_rdata(name, 30, RData::A(A::new(1, 2, 3, 4))));
-        remembered.keep(asked.clone(), &message, now);
-        let later = remembered.get(&asked, now + Duration::from_secs(10)).expect("kept");
-        assert_eq!(later.answers[0].ttl, 20);
-        assert!(remembered.get(&asked, now + Duration::from_secs(30)).is_none());
+        cache.keep(key.clone(), &message, now);
+        assert!(cache.get(&key, now).is_none(), "nothing without an authority is not kept");
+        message.add_answer(Record::from_rdata(name, 300, RData::A(A::new(1, 2, 3, 4))));
+        cache.keep(key.clone(), &message, now);
+        let later = cache.get(&key, now + Duration::from_secs(10)).expect("kept");
+        assert_eq!(later.answers[0].ttl, 290);
+        assert!(cache.get(&key, now + Duration::from_secs(30)).is_none());
         message.metadata.response_code = ResponseCode::ServFail;
         assert_eq!(lifetime(&message), 0);
     }

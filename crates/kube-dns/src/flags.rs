@@ -6,52 +6,78 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Parser;
 use daemon::shell::CommonFlags;
+use ipnet::IpNet;
 
-/// The port of name servers.
-const DNS: u16 = 53;
+use crate::config_map::{DNS_PORT, parse_server};
 
-/// Answers for names of the cluster, and forwards the rest.
+const EXAMPLES: &str = "\
+Stub domains, hosts and rewrites come from the ConfigMap kube-dns in kube-system.
+
+Examples:
+  # Serve this node's Pods, behind kube-proxy --local-dns-port 10053
+  kube-dns --kubeconfig /etc/kubernetes/kube-dns.conf --bind-address 0.0.0.0 --port 10053
+
+  # Forward to other servers than those in /etc/resolv.conf
+  kube-dns --kubeconfig /etc/kubernetes/kube-dns.conf --forward 192.0.2.53,192.0.2.54";
+const SERVING: &str = "Serving";
+const FORWARDING: &str = "Forwarding";
+
+/// Resolve the names of Services, Pods and Nodes, and forward other DNS queries.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kube-dns", version)]
+#[command(name = "kube-dns", version, after_help = EXAMPLES)]
 pub struct Flags {
-    /// What every daemon has.
-    #[command(flatten)]
-    pub common: CommonFlags,
-    /// How to reach the API server.
+    /// Kubeconfig file for connecting to the API server.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: PathBuf,
-    /// The cluster's domain.
+    /// DNS domain of the cluster.
     #[arg(long, default_value = "cluster.local", value_name = "NAME")]
     pub cluster_domain: String,
-    /// Addresses to listen on.
-    #[arg(long, default_value = "127.0.0.1", value_delimiter = ',', value_name = "ADDRESS")]
+    /// Directory that keeps the last valid ConfigMap across restarts.
+    #[arg(long, value_name = "DIR")]
+    pub cache_dir: Option<PathBuf>,
+    /// IP addresses to listen on.
+    #[arg(long, default_value = "127.0.0.1", value_delimiter = ',', value_name = "ADDRESS", help_heading = SERVING)]
     pub bind_address: Vec<IpAddr>,
-    /// Port to listen on, UDP and TCP.
-    #[arg(long, default_value_t = DNS)]
+    /// UDP and TCP port to listen on.
+    #[arg(long, default_value_t = DNS_PORT, help_heading = SERVING)]
     pub port: u16,
-    /// Name servers to ask about other names; by default those of --resolv-conf.
-    #[arg(long, value_delimiter = ',', value_parser = server, value_name = "ADDRESS[:PORT]")]
+    /// Additional addresses to listen on, each with its own port.
+    #[arg(long, value_delimiter = ',', value_name = "ADDRESS:PORT", help_heading = SERVING)]
+    pub extra_listen: Vec<SocketAddr>,
+    /// Clients to answer besides this host, the Nodes and their pod CIDRs. All others are refused.
+    #[arg(long, value_delimiter = ',', value_name = "CIDR", help_heading = SERVING)]
+    pub allowed_cidrs: Vec<IpNet>,
+    /// Upstream DNS servers for names outside the cluster, in order of preference.
+    #[arg(long, value_delimiter = ',', value_parser = parse_server, value_name = "ADDRESS[:PORT]", help_heading = FORWARDING)]
     pub forward: Vec<SocketAddr>,
-    /// File that names them.
-    #[arg(long, default_value = "/etc/resolv.conf", value_name = "FILE")]
+    /// Resolver file listing upstream DNS servers, used unless --forward is set.
+    #[arg(long, default_value = "/etc/resolv.conf", value_name = "FILE", help_heading = FORWARDING)]
     pub resolv_conf: PathBuf,
+    /// Flags of every daemon.
+    #[command(flatten)]
+    pub common: CommonFlags,
 }
 
 impl Flags {
-    /// The name servers to ask about other names, without ourselves.
+    /// The upstream servers, without this server's own addresses.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// The resolver file cannot be read.
     pub fn upstream(&self) -> anyhow::Result<Vec<SocketAddr>> {
-        let servers = if self.forward.is_empty() { read(&self.resolv_conf)? } else { self.forward.clone() };
-        let own =
-            |server: &SocketAddr| server.port() == self.port && self.bind_address.contains(&server.ip());
-        Ok(servers.into_iter().filter(|server| !own(server)).collect())
+        let mut servers =
+            if self.forward.is_empty() { read(&self.resolv_conf)? } else { self.forward.clone() };
+        servers.retain(|server| !self.listen_addresses().contains(server));
+        Ok(servers)
+    }
+
+    pub(crate) fn listen_addresses(&self) -> Vec<SocketAddr> {
+        let bound = self.bind_address.iter().map(|address| SocketAddr::new(*address, self.port));
+        bound.chain(self.extra_listen.iter().copied()).collect()
     }
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<SocketAddr>> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    let text = api::yaml::read_text(path).with_context(|| format!("read {}", path.display()))?;
     Ok(name_servers(&text))
 }
 
@@ -60,16 +86,12 @@ fn name_servers(text: &str) -> Vec<SocketAddr> {
     for line in text.lines() {
         let mut words = line.split_whitespace();
         if words.next() == Some("nameserver") {
-            servers
-                .extend(words.next().and_then(|address| Some(SocketAddr::new(address.parse().ok()?, DNS))));
+            servers.extend(
+                words.next().and_then(|address| Some(SocketAddr::new(address.parse().ok()?, DNS_PORT))),
+            );
         }
     }
     servers
-}
-
-fn server(text: &str) -> Result<SocketAddr, String> {
-    let address = text.parse::<IpAddr>().map(|address| SocketAddr::new(address, DNS));
-    address.or_else(|_| text.parse()).map_err(|_| "expected ADDRESS or ADDRESS:PORT".to_owned())
 }
 
 #[cfg(test)]

@@ -1,75 +1,127 @@
-//! Asks other name servers, over UDP, and over TCP where an answer was cut.
+//! Forwards queries to upstream servers over UDP, and over TCP after a truncated response.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use daemon::Clock;
+use daemon::{Clock, tasks};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
 use crate::cache::ResponseCache;
+use crate::metrics::ForwardMetrics;
 
-/// How long one server may take.
+/// The timeout of one exchange.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How many questions may be open at once.
-const OPEN: usize = 1000;
-/// The largest answer over UDP that servers are asked for.
+const HEALTH_CHECK_PERIOD: Duration = Duration::from_millis(500);
+const MAX_CONCURRENT: usize = 1000;
+/// The EDNS payload size offered to upstream servers.
 const PAYLOAD: u16 = 1232;
 
-/// Why there is no answer.
+/// A query that could not be forwarded.
 #[derive(Debug, thiserror::Error)]
 pub enum ForwardError {
-    /// Nobody to ask.
-    #[error("no name servers are configured for names outside the cluster")]
+    /// There is no upstream server.
+    #[error("no upstream name servers are configured")]
     NoServers,
-    /// Too many open questions.
-    #[error("too many questions are open")]
+    /// The concurrency limit is reached.
+    #[error("too many concurrent queries")]
     Busy,
-    /// All failed; the last one's error.
-    #[error("no name server answered: {0}")]
+    /// Every server failed; the last error.
+    #[error("no upstream name server answered: {0}")]
     Failed(String),
 }
 
-/// The way to other name servers.
+/// A list of upstream servers, with a cache of their responses.
 pub struct Forwarder {
-    servers: Vec<SocketAddr>,
-    remembered: ResponseCache,
-    open: Semaphore,
+    upstreams: Vec<Arc<Upstream>>,
+    cache: ResponseCache,
+    permits: Semaphore,
     clock: Arc<dyn Clock>,
+    metrics: ForwardMetrics,
+}
+
+struct Upstream {
+    address: SocketAddr,
+    /// 0 from a failure until a health check passes.
+    healthy: Gauge,
 }
 
 impl Forwarder {
-    /// A way to some servers, the first being asked first.
+    /// A forwarder that tries the healthy servers in order, then the others.
     #[must_use]
     pub fn new(servers: Vec<SocketAddr>, clock: Arc<dyn Clock>) -> Self {
-        Self { servers, remembered: ResponseCache::default(), open: Semaphore::new(OPEN), clock }
+        Self::with_metrics(&servers, clock, ForwardMetrics::default())
     }
 
-    /// Asks; `signed`: signatures are wanted along.
+    pub(crate) fn with_metrics(
+        servers: &[SocketAddr],
+        clock: Arc<dyn Clock>,
+        metrics: ForwardMetrics,
+    ) -> Self {
+        let upstream = |address: &SocketAddr| {
+            let healthy = metrics.healthy.get_or_create(&[("server", address.to_string())]).clone();
+            healthy.set(1);
+            Arc::new(Upstream { address: *address, healthy })
+        };
+        let upstreams = servers.iter().map(upstream).collect();
+        Self {
+            upstreams,
+            cache: ResponseCache::default(),
+            permits: Semaphore::new(MAX_CONCURRENT),
+            clock,
+            metrics,
+        }
+    }
+
+    /// Resolves a name from the cache or upstream. `signed` is the DO bit.
     ///
     /// # Errors
-    /// Nobody answers.
+    /// No server responds.
     pub async fn ask(&self, name: &Name, kind: RecordType, signed: bool) -> Result<Message, ForwardError> {
-        let asked = (name.to_lowercase(), kind, signed);
-        if let Some(message) = self.remembered.get(&asked, self.clock.monotonic()) {
+        let (key, began) = ((name.to_lowercase(), kind, signed), self.clock.monotonic());
+        if let Some(message) = self.cache.get(&key, began) {
+            self.metrics.cache_hits.inc();
             return Ok(message);
         }
-        let _permit = self.open.try_acquire().map_err(|_| ForwardError::Busy)?;
+        let _permit = self.permits.try_acquire().map_err(|_| ForwardError::Busy)?;
+        let (healthy, unhealthy): (Vec<_>, Vec<_>) =
+            self.upstreams.iter().partition(|upstream| upstream.healthy.get() == 1);
         let mut last = ForwardError::NoServers;
-        for server in self.servers.iter().chain(&self.servers) {
-            match exchange(*server, name, kind, signed).await {
+        for upstream in healthy.iter().chain(&unhealthy).chain(&healthy) {
+            match exchange(upstream.address, name, kind, signed).await {
                 Ok(message) => {
-                    self.remembered.keep(asked, &message, self.clock.monotonic());
+                    let now = self.clock.monotonic();
+                    self.metrics.duration.observe(now.duration_since(began).as_secs_f64());
+                    self.cache.keep(key, &message, now);
                     return Ok(message);
                 }
-                Err(error) => last = ForwardError::Failed(format!("{server}: {error}")),
+                Err(error) => {
+                    self.metrics.failures.inc();
+                    if upstream.healthy.set(0) == 1 {
+                        tracing::warn!(server = %upstream.address, %error, "upstream name server is unhealthy");
+                        tasks::spawn("upstream-health", check_until_healthy(Arc::downgrade(upstream)));
+                    }
+                    last = ForwardError::Failed(format!("{}: {error}", upstream.address));
+                }
             }
         }
         Err(last)
+    }
+}
+
+/// As in CoreDNS, any response to `. NS` counts as healthy.
+async fn check_until_healthy(upstream: Weak<Upstream>) {
+    while let Some(upstream) = upstream.upgrade() {
+        tokio::time::sleep(HEALTH_CHECK_PERIOD).await;
+        if exchange(upstream.address, &Name::root(), RecordType::NS, false).await.is_ok() {
+            upstream.healthy.set(1);
+            return tracing::info!(server = %upstream.address, "upstream name server is healthy");
+        }
     }
 }
 
@@ -99,7 +151,7 @@ fn question(name: &Name, kind: RecordType, signed: bool) -> Message {
     message
 }
 
-/// The socket's port and the id are chance: hard to guess for who sends false answers.
+/// A random source port and ID make responses hard to spoof.
 async fn over_udp(server: SocketAddr, bytes: &[u8], question: &Message) -> std::io::Result<Message> {
     let any: SocketAddr = if server.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0_u16; 8], 0).into() };
     let socket = UdpSocket::bind(any).await?;
@@ -120,10 +172,10 @@ async fn over_tcp(server: SocketAddr, bytes: &[u8], question: &Message) -> std::
     stream.write_all(&[&length.to_be_bytes(), bytes].concat()).await?;
     let mut buffer = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut buffer).await?;
-    accept(&buffer, question).ok_or_else(|| std::io::Error::other("the answer is to another question"))
+    accept(&buffer, question).ok_or_else(|| std::io::Error::other("the response does not match the query"))
 }
 
-/// An answer to this question and no other.
+/// Parses a response if it matches the query.
 fn accept(bytes: &[u8], question: &Message) -> Option<Message> {
     let message = Message::from_vec(bytes).ok()?;
     let same = message.metadata.id == question.metadata.id

@@ -1,89 +1,186 @@
-//! Bytes in, bytes out: what a client gets for what it sent. Never panics,
-//! whatever comes.
+//! The query pipeline: access control, rewrites, hosts, the cluster zone, Node names, forwarding.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use arc_swap::{ArcSwap, ArcSwapOption};
+use daemon::Clock;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{DNSClass, Record};
+use hickory_proto::rr::{DNSClass, Name, Record};
 
+use crate::config_map::DnsConfig;
 use crate::forwarder::Forwarder;
-use crate::metrics::{Metrics, Outcome};
-use crate::records::{Question, answer};
+use crate::metrics::{Metrics, Outcome, ServerMetrics};
+use crate::nodes::NodeIndex;
+use crate::records::{self, Question};
 use crate::zone::Zone;
 
-/// The largest answer to a client that does not say how large it may be.
-const CLASSIC: usize = 512;
-/// The largest answer over UDP at all: larger ones would be cut into fragments.
-const LARGEST_UDP: u16 = 1232;
-/// How many names in a row may stand for another.
-const LONGEST_CHAIN: usize = 8;
+/// The UDP size limit without EDNS.
+const CLASSIC_UDP_SIZE: u16 = 512;
+/// The UDP size limit with EDNS, which avoids fragmentation.
+const MAX_UDP_SIZE: u16 = 1232;
+const MAX_CNAME_CHAIN: usize = 8;
 
-/// Who answers. Clones share everything.
+/// The sources of a handler that has no ConfigMap and serves any client.
 #[derive(Clone)]
 pub struct Responder {
-    /// The cluster.
+    /// The cluster zone.
     pub zone: Arc<Zone>,
-    /// The rest of the world.
+    /// The upstream servers.
     pub forwarder: Arc<Forwarder>,
-    /// Counters.
+    /// Response counters.
     pub metrics: Metrics,
 }
 
-/// How a question came.
+/// The transport of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// One packet, with a limit.
+    /// UDP.
     Udp,
-    /// A stream.
+    /// TCP.
     Tcp,
 }
 
+/// Answers queries. Its settings can be replaced while it runs.
+pub struct QueryHandler {
+    pub(crate) zone: Arc<Zone>,
+    settings: ArcSwap<Settings>,
+    nodes: ArcSwapOption<NodeIndex>,
+    metrics: ServerMetrics,
+}
+
+/// Each reload makes new forwarders, so no cached response outlives its configuration.
+struct Settings {
+    config: DnsConfig,
+    stub_domains: Vec<(Name, Forwarder)>,
+    upstream: Arc<Forwarder>,
+}
+
 impl Responder {
-    /// The answer to a message; `None`: it deserves none.
+    /// Answers one message, as [`QueryHandler::respond`] does for a local client.
     pub async fn respond(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        Arc::<QueryHandler>::from(self.clone()).respond(bytes, Ipv4Addr::LOCALHOST.into(), transport).await
+    }
+}
+
+impl From<Responder> for Arc<QueryHandler> {
+    fn from(Responder { zone, forwarder, metrics }: Responder) -> Self {
+        let settings =
+            Settings { config: DnsConfig::default(), stub_domains: Vec::new(), upstream: forwarder };
+        let metrics = ServerMetrics { totals: metrics, ..ServerMetrics::default() };
+        Self::new(QueryHandler {
+            zone,
+            settings: ArcSwap::from_pointee(settings),
+            nodes: ArcSwapOption::empty(),
+            metrics,
+        })
+    }
+}
+
+impl QueryHandler {
+    /// Replaces the settings. `upstreams` are used unless the ConfigMap names others.
+    pub fn configure(&self, config: DnsConfig, upstreams: &[SocketAddr], clock: &Arc<dyn Clock>) {
+        self.metrics.forwarding.healthy.clear();
+        let forwarder = |servers: &[SocketAddr]| {
+            Forwarder::with_metrics(servers, Arc::clone(clock), self.metrics.forwarding.clone())
+        };
+        let upstream =
+            Arc::new(forwarder(if config.upstreams.is_empty() { upstreams } else { &config.upstreams }));
+        let stub_domains = config
+            .stub_domains
+            .iter()
+            .map(|(domain, servers)| (domain.clone(), forwarder(servers)))
+            .collect();
+        self.settings.store(Arc::new(Settings { config, stub_domains, upstream }));
+    }
+
+    /// Replaces the Node names, and refuses the clients that `nodes` does not allow.
+    pub fn set_nodes(&self, nodes: NodeIndex) {
+        self.nodes.store(Some(Arc::new(nodes)));
+    }
+
+    /// The response to a message; `None` if it is not a query.
+    pub async fn respond(&self, bytes: &[u8], client: IpAddr, transport: Transport) -> Option<Vec<u8>> {
         let Ok(request) = Message::from_vec(bytes) else { return malformed(bytes) };
         if request.metadata.message_type != MessageType::Query {
             return None;
         }
         let mut response = Message::response(request.metadata.id, request.metadata.op_code);
         response.metadata.recursion_desired = request.metadata.recursion_desired;
-        response.metadata.recursion_available = true;
-        response.add_queries(request.queries.iter().cloned());
+        response.metadata.recursion_available = self.admit(client);
+        response.add_queries(request.queries.first().cloned());
+        if let Some(offered) = &request.edns {
+            let mut edns = Edns::new();
+            edns.set_max_payload(MAX_UDP_SIZE).set_dnssec_ok(offered.flags().dnssec_ok);
+            response.set_edns(edns);
+        }
         response.metadata.response_code = match (request.metadata.op_code, request.queries.as_slice()) {
+            _ if !response.metadata.recursion_available => ResponseCode::Refused,
+            _ if request.edns.as_ref().is_some_and(|edns| edns.version() > 0) => ResponseCode::BADVERS,
             (OpCode::Query, [query]) if matches!(query.query_class(), DNSClass::IN | DNSClass::ANY) => {
-                let signed = request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
-                self.fill(&mut response, query, signed).await
+                self.metrics.count_query(query.query_type(), transport == Transport::Tcp);
+                self.answer(&mut response, query, client).await
             }
             (OpCode::Query, [_]) => ResponseCode::Refused,
+            // kube-proxy's readiness probe is a query without a question.
+            (OpCode::Query, []) if !self.zone.is_filled() => ResponseCode::ServFail,
             (OpCode::Query, _) => ResponseCode::FormErr,
             _ => ResponseCode::NotImp,
         };
-        let source = if response.metadata.authoritative { "cluster" } else { "forwarded" };
-        let rcode = u16::from(response.metadata.response_code);
-        self.metrics.responses.get_or_create(&Outcome { rcode, source }).inc();
-        let limit = match (transport, &request.edns) {
-            (Transport::Tcp, _) => usize::from(u16::MAX),
-            (Transport::Udp, None) => CLASSIC,
-            (Transport::Udp, Some(edns)) => usize::from(edns.max_payload().min(LARGEST_UDP)).max(CLASSIC),
-        };
-        if request.edns.is_some() {
-            let mut edns = Edns::new();
-            edns.set_max_payload(LARGEST_UDP);
-            response.set_edns(edns);
-        }
-        fit(response, limit)
+        let udp_size =
+            request.edns.as_ref().map_or(0, Edns::max_payload).clamp(CLASSIC_UDP_SIZE, MAX_UDP_SIZE);
+        fit(response, if transport == Transport::Udp { udp_size } else { u16::MAX }.into())
     }
 
-    async fn fill(&self, response: &mut Message, query: &Query, signed: bool) -> ResponseCode {
-        let mut question = Question { name: query.name().clone(), kind: query.query_type() };
-        for _ in 0..LONGEST_CHAIN {
-            let Some(mut found) = answer(&question, &self.zone) else {
-                return self.forward(response, &question, signed).await;
-            };
-            if !self.zone.is_filled() {
-                // Better no answer than a wrong one.
-                return ResponseCode::ServFail;
+    /// Whether a client may send queries. Counts refusals.
+    pub(crate) fn admit(&self, client: IpAddr) -> bool {
+        let is_allowed = self.nodes.load().as_ref().is_none_or(|nodes| nodes.allows(client.to_canonical()));
+        if !is_allowed && self.metrics.refused.inc() == 0 {
+            tracing::warn!(%client, "refusing a client that is neither a Pod nor a Node; see --allowed-cidrs (logged once)");
+        }
+        is_allowed
+    }
+
+    pub(crate) const fn metrics(&self) -> &ServerMetrics {
+        &self.metrics
+    }
+
+    async fn answer(&self, response: &mut Message, query: &Query, client: IpAddr) -> ResponseCode {
+        let (settings, name, kind) = (self.settings.load_full(), query.name(), query.query_type());
+        let rewritten = settings.config.rewrite(name);
+        let question = Question { name: rewritten.as_ref().unwrap_or(name).clone(), kind };
+        let code = self.resolve(response, question, &settings).await;
+        // Resolvers discard records of another name than the one in their question.
+        for record in response.answers.iter_mut().filter(|record| Some(&record.name) == rewritten.as_ref()) {
+            record.name = name.clone();
+        }
+        let source = if response.metadata.authoritative { "cluster" } else { "forwarded" };
+        self.metrics.totals.responses.get_or_create(&Outcome { rcode: code.into(), source }).inc();
+        if settings.config.logs_queries {
+            tracing::info!(client = %client.to_canonical(), name = name.to_ascii(), r#type = %kind, rcode = ?code, source, "query");
+        }
+        code
+    }
+
+    async fn resolve(
+        &self,
+        response: &mut Message,
+        mut question: Question,
+        settings: &Settings,
+    ) -> ResponseCode {
+        for _ in 0..MAX_CNAME_CHAIN {
+            let mut local = records::from_hosts(&question, &settings.config.hosts);
+            if local.is_none() {
+                local = records::answer(&question, &self.zone);
+                if local.is_some() && !self.zone.is_filled() {
+                    // Clients would cache a false NXDOMAIN.
+                    return ResponseCode::ServFail;
+                }
             }
+            let from_nodes = || records::from_hosts(&question, &self.nodes.load().as_ref()?.names);
+            let Some(mut found) = local.or_else(from_nodes) else {
+                return Box::pin(forward(response, &question, settings)).await;
+            };
             response.metadata.authoritative = true;
             rotate(&mut found.answers);
             response.answers.extend(found.answers);
@@ -96,33 +193,37 @@ impl Responder {
         }
         ResponseCode::ServFail
     }
+}
 
-    async fn forward(&self, response: &mut Message, question: &Question, signed: bool) -> ResponseCode {
-        match self.forwarder.ask(&question.name, question.kind, signed).await {
-            Ok(found) => {
-                response.answers.extend(found.answers);
-                response.authorities.extend(found.authorities);
-                response.additionals.extend(found.additionals);
-                response.metadata.authentic_data =
-                    found.metadata.authentic_data && !response.metadata.authoritative;
-                found.metadata.response_code
-            }
-            Err(error) => {
-                tracing::debug!(name = %question.name, %error, "not answered");
-                ResponseCode::ServFail
-            }
+async fn forward(response: &mut Message, question: &Question, settings: &Settings) -> ResponseCode {
+    let stubs = settings.stub_domains.iter().filter(|(domain, _)| domain.zone_of(&question.name));
+    let forwarder =
+        stubs.max_by_key(|(domain, _)| domain.num_labels()).map_or(&*settings.upstream, |(_, stub)| stub);
+    let dnssec_ok = response.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
+    match forwarder.ask(&question.name, question.kind, dnssec_ok).await {
+        Ok(found) => {
+            response.answers.extend(found.answers);
+            response.authorities.extend(found.authorities);
+            response.additionals.extend(found.additionals);
+            response.metadata.authentic_data =
+                found.metadata.authentic_data && !response.metadata.authoritative;
+            found.metadata.response_code
+        }
+        Err(error) => {
+            tracing::debug!(name = %question.name, %error, "cannot forward a query");
+            ResponseCode::ServFail
         }
     }
 }
 
-/// Many clients take the first address: let it be another each time.
+/// Spreads the load of clients that always take the first address.
 fn rotate(records: &mut [Record]) {
     if records.len() > 1 {
         records.rotate_left(rand::random_range(0..records.len()));
     }
 }
 
-/// A message that cannot be read, but has an id and is a question.
+/// FORMERR for a query that cannot be parsed.
 fn malformed(bytes: &[u8]) -> Option<Vec<u8>> {
     let header = bytes.get(..12)?;
     if header[2] & 0x80 != 0 {
@@ -134,8 +235,7 @@ fn malformed(bytes: &[u8]) -> Option<Vec<u8>> {
     response.to_vec().ok()
 }
 
-/// The bytes of a message that must not be longer than a limit. What is nice to
-/// have goes first; if answers must go, the client is told.
+/// Encodes a message within a size limit. Additional records are dropped first; dropping others sets TC.
 fn fit(mut message: Message, limit: usize) -> Option<Vec<u8>> {
     loop {
         let bytes = message.to_vec().ok()?;

@@ -1,19 +1,23 @@
-//! kube-dns: names of the cluster, and the way to all others.
+//! kube-dns: cluster DNS, on every node.
 //!
-//! [`records::answer`] is pure: a question and the [`zone::Zone`] in, an answer
-//! out, as the Kubernetes DNS specification has it. [`handler`] makes messages
-//! of it and asks [`forwarder`] about other names; [`server`] owns the sockets.
+//! [`server`] owns the sockets and passes queries to [`handler`], where reading starts. [`records`]
+//! answers for the cluster [`zone`], as a pure function; [`forwarder`] resolves all other names.
+//! [`config_map`] holds the operator's stub domains, hosts and rewrites.
 //!
-//! It does not know who makes endpoints, and keeps no state but its caches.
+//! Queries never wait for the API server: they are answered from informer caches.
 
 pub mod app;
 pub mod cache;
+pub mod config_map;
 pub mod flags;
 pub mod forwarder;
 pub mod handler;
 pub mod metrics;
+pub mod nodes;
 pub mod records;
+mod reload;
 pub mod server;
+mod udp;
 pub mod zone;
 
 pub use app::assemble;

@@ -1,6 +1,7 @@
-//! The answer to a question about the cluster: pure. Follows the Kubernetes DNS
-//! specification, version 1.1.0; where that is silent, what CoreDNS does.
+//! The records of the cluster zone. Pure. Follows the Kubernetes DNS specification, version 1.1.0,
+//! and CoreDNS where that is silent.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::str::FromStr as _;
 
@@ -13,14 +14,14 @@ use crate::zone::{Zone, addresses, is_headless, labels};
 
 /// The version of the specification.
 const VERSION: &str = "1.1.0";
-/// How long an answer may be kept, seconds.
+/// The TTL of records, in seconds.
 const TTL: u32 = 5;
-/// How long it may be kept that there is nothing, seconds.
+/// The TTL of negative responses.
 const NEGATIVE_TTL: u32 = 5;
-/// How long the version may be kept, seconds.
+/// The TTL of the version record.
 const VERSION_TTL: u32 = 30;
 
-/// What is asked.
+/// The question of a query.
 #[derive(Clone, Debug)]
 pub struct Question {
     /// The name.
@@ -29,16 +30,16 @@ pub struct Question {
     pub kind: RecordType,
 }
 
-/// What is answered.
+/// The sections of a response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     /// Success, or no such name.
     pub code: ResponseCode,
-    /// What was asked for.
+    /// The answer section.
     pub answers: Vec<Record>,
-    /// The start of authority, where there is nothing.
+    /// The SOA record of a negative response.
     pub authorities: Vec<Record>,
-    /// What will be asked next.
+    /// The addresses of SRV targets.
     pub additionals: Vec<Record>,
     /// A name outside the cluster that must be looked up to complete the answer.
     pub chase: Option<Name>,
@@ -78,6 +79,29 @@ pub fn answer(question: &Question, zone: &Zone) -> Option<Answer> {
     Some(answer)
 }
 
+/// Answers an A, AAAA or PTR question from a table of hosts; `None` leaves it to the next source.
+pub(crate) fn from_hosts(question: &Question, hosts: &BTreeMap<Name, Vec<IpAddr>>) -> Option<Answer> {
+    let data = match question.kind {
+        RecordType::A | RecordType::AAAA => {
+            let all = hosts.get(&question.name)?.iter().copied().map(address_data);
+            all.filter(|data| data.record_type() == question.kind).collect()
+        }
+        RecordType::PTR => {
+            let address = reverse_address(&question.name)?;
+            vec![RData::PTR(PTR(hosts.iter().find(|(_, addresses)| addresses.contains(&address))?.0.clone()))]
+        }
+        _ => return None,
+    };
+    let answers = data.into_iter().map(|data| record(&question.name, TTL, data)).collect();
+    Some(Answer {
+        code: ResponseCode::NoError,
+        answers,
+        authorities: Vec::new(),
+        additionals: Vec::new(),
+        chase: None,
+    })
+}
+
 enum Found {
     /// No such name.
     Nothing,
@@ -107,7 +131,11 @@ impl Lookup<'_> {
                 let text = RData::TXT(TXT::new(vec![VERSION.to_owned()]));
                 self.only(RecordType::TXT, VERSION_TTL, text)
             }
-            ["svc" | "pod"] => Found::no_records(),
+            ["ns", "dns"] => {
+                let service = self.zone.services.get("kube-system", "kube-dns");
+                self.addresses(service.iter().flat_map(|service| addresses(service)))
+            }
+            ["svc" | "pod" | "dns"] => Found::no_records(),
             [namespace, "svc" | "pod"] => self.in_namespace(namespace, Found::no_records),
             [address, namespace, "pod"] => match pod_address(address) {
                 Some(address) => self.in_namespace(namespace, || self.addresses([address])),
@@ -156,8 +184,7 @@ impl Lookup<'_> {
     }
 
     fn endpoint(&self, label: &str, service: &str, namespace: &str) -> Found {
-        let Some(object) = self.zone.services.get(namespace, service) else { return Found::Nothing };
-        if !is_headless(&object) {
+        if self.zone.services.get(namespace, service).is_none() {
             return Found::Nothing;
         }
         let endpoints = self.zone.endpoints(namespace, service);

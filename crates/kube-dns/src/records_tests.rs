@@ -109,7 +109,21 @@ fn names_and_types() {
 }
 
 #[test]
-fn what_comes_along() {
+fn the_name_server_and_the_endpoints_of_any_service_have_names() {
+    let zone = zone();
+    for (namespace, name) in [("kube-system", "kube-dns"), ("ns", "heads")] {
+        let service =
+            json!({"metadata": {"namespace": namespace, "name": name}, "spec": {"clusterIP": "10.96.0.10"}});
+        zone.services.insert(serde_json::from_value(service).expect("a Service"));
+    }
+    for (name, expected) in [("ns.dns", "10.96.0.10"), ("10-244-0-2.heads.ns.svc", "10.244.0.2")] {
+        let question = Question { name: full_name(&zone, name).expect("a name"), kind: RecordType::A };
+        assert_eq!(answer(&question, &zone).expect("ours").answers[0].data.to_string(), expected);
+    }
+}
+
+#[test]
+fn additional_records_and_aliases() {
     let services = ask("_web._tcp.heads.ns.svc.cluster.local.", RecordType::SRV).expect("ours");
     assert_eq!(services.additionals.len(), 2);
     let outside = ask("outside.ns.svc.cluster.local.", RecordType::A).expect("ours");

@@ -1,22 +1,25 @@
-//! The sockets.
+//! The UDP and TCP listeners.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
+use daemon::panics::contain_future;
 use daemon::{Shutdown, tasks};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
-use crate::handler::{Responder, Transport};
+use crate::handler::{QueryHandler, Transport};
+use crate::udp;
 
-/// How many packets may be in work for one socket.
+/// The limit of pending queries per UDP socket.
 const PACKETS: usize = 4096;
-/// How many connections there may be to one socket.
+/// The limit of TCP connections per listener.
 const CONNECTIONS: usize = 256;
-/// How long a connection may be silent.
+/// The idle timeout of TCP connections.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Listens on an address, UDP and TCP on the same port; port 0: a free one.
@@ -27,7 +30,7 @@ pub async fn listen(address: SocketAddr) -> std::io::Result<(UdpSocket, TcpListe
     let mut attempts = 0;
     loop {
         let tcp = TcpListener::bind(address).await?;
-        match UdpSocket::bind(tcp.local_addr()?).await {
+        match udp::bind(tcp.local_addr()?).await {
             Ok(udp) => return Ok((udp, tcp)),
             // A free port for TCP may be taken for UDP.
             Err(error) if error.kind() == ErrorKind::AddrInUse && address.port() == 0 && attempts < 20 => {
@@ -39,33 +42,40 @@ pub async fn listen(address: SocketAddr) -> std::io::Result<(UdpSocket, TcpListe
 }
 
 /// Answers packets until shutdown.
-pub async fn serve_udp(socket: UdpSocket, responder: Responder, shutdown: Shutdown) {
-    let (socket, permits) = (Arc::new(socket), Arc::new(Semaphore::new(PACKETS)));
-    let mut buffer = vec![0; 65_535];
+pub async fn serve_udp(socket: UdpSocket, handler: impl Into<Arc<QueryHandler>>, shutdown: Shutdown) {
+    tokio::select! {
+        () = shutdown.begun() => {}
+        () = receive_queries(Arc::new(socket), handler.into()) => {}
+    }
+}
+
+async fn receive_queries(socket: Arc<UdpSocket>, handler: Arc<QueryHandler>) {
+    let (permits, mut buffer) = (Arc::new(Semaphore::new(PACKETS)), vec![0; 65_535]);
     loop {
-        let received = tokio::select! {
-            () = shutdown.begun() => return,
-            received = socket.recv_from(&mut buffer) => received,
-        };
-        // An error is about an earlier answer whose client has left.
-        let Ok((length, client)) = received else { continue };
-        // Under such a flood clients ask again.
+        // An error concerns an earlier response whose client has left.
+        let Ok((length, path)) = udp::receive(&socket, &mut buffer).await else { continue };
+        // Clients retry what is dropped under overload.
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
-        let (request, responder, socket) =
-            (buffer[..length].to_vec(), responder.clone(), Arc::clone(&socket));
-        tasks::spawn("answer", async move {
-            if let Some(response) = responder.respond(&request, Transport::Udp).await
-                && let Err(error) = socket.send_to(&response, client).await
+        let (request, handler, socket) =
+            (buffer[..length].to_vec(), Arc::clone(&handler), Arc::clone(&socket));
+        let mut query = Box::pin(contain_future("query", async move {
+            if let Some(response) = handler.respond(&request, path.client.ip(), Transport::Udp).await
+                && let Err(error) = udp::send(&socket, &response, &path).await
             {
-                tracing::debug!(%client, %error, "cannot answer");
+                tracing::debug!(client = %path.client, %error, "cannot send a response");
             }
             drop(permit);
-        });
+        }));
+        // Only a query that waits for an upstream server needs a task.
+        if query.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            tasks::spawn("query", query);
+        }
     }
 }
 
 /// Answers connections until shutdown.
-pub async fn serve_tcp(listener: TcpListener, responder: Responder, shutdown: Shutdown) {
+pub async fn serve_tcp(listener: TcpListener, handler: impl Into<Arc<QueryHandler>>, shutdown: Shutdown) {
+    let handler = handler.into();
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         let accepted = tokio::select! {
@@ -76,12 +86,16 @@ pub async fn serve_tcp(listener: TcpListener, responder: Responder, shutdown: Sh
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
+        // Outside clients must not use up the connections.
+        if !handler.admit(client.ip()) {
+            continue;
+        }
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
-        let (responder, shutdown) = (responder.clone(), shutdown.clone());
-        tasks::spawn("connection", async move {
+        let (handler, shutdown) = (Arc::clone(&handler), shutdown.clone());
+        tasks::spawn_contained("connection", async move {
             let served = tokio::select! {
                 () = shutdown.begun() => Ok(()),
-                served = serve_connection(stream, &responder) => served,
+                served = serve_connection(stream, client.ip(), &handler) => served,
             };
             if let Err(error) = served {
                 tracing::debug!(%client, %error, "connection ended");
@@ -91,7 +105,11 @@ pub async fn serve_tcp(listener: TcpListener, responder: Responder, shutdown: Sh
     }
 }
 
-async fn serve_connection(mut stream: TcpStream, responder: &Responder) -> std::io::Result<()> {
+async fn serve_connection(
+    mut stream: TcpStream,
+    client: IpAddr,
+    handler: &QueryHandler,
+) -> std::io::Result<()> {
     loop {
         let request = match tokio::time::timeout(IDLE, read(&mut stream)).await {
             Ok(Ok(request)) => request,
@@ -99,7 +117,7 @@ async fn serve_connection(mut stream: TcpStream, responder: &Responder) -> std::
             Ok(Err(error)) => return Err(error),
             Err(_) => return Ok(()),
         };
-        let Some(response) = responder.respond(&request, Transport::Tcp).await else { return Ok(()) };
+        let Some(response) = handler.respond(&request, client, Transport::Tcp).await else { return Ok(()) };
         let length = u16::try_from(response.len()).map_err(std::io::Error::other)?;
         let bytes = [&length.to_be_bytes(), response.as_slice()].concat();
         tokio::time::timeout(IDLE, stream.write_all(&bytes)).await??;

@@ -1,5 +1,4 @@
-//! What is known of the cluster: services, endpoints, namespaces, as the caches
-//! hold them.
+//! The cluster zone: informer caches of Services, EndpointSlices and Namespaces.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,7 +6,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Namespace, Service};
 use api::types::discovery::v1::EndpointSlice;
-use client::{Cache, Client, Scope};
+use client::{Client, Informer, Scope};
 
 const BY_ADDRESS: &str = "address";
 const BY_SERVICE: &str = "service";
@@ -17,14 +16,14 @@ pub struct Zone {
     /// The domain's labels, in lower case.
     pub domain: Vec<String>,
     /// Services.
-    pub services: Arc<Cache<Service>>,
+    pub services: Arc<Informer<Service>>,
     /// Endpoint slices.
-    pub slices: Arc<Cache<EndpointSlice>>,
+    pub slices: Arc<Informer<EndpointSlice>>,
     /// Namespaces.
-    pub namespaces: Arc<Cache<Namespace>>,
+    pub namespaces: Arc<Informer<Namespace>>,
 }
 
-/// An endpoint of a service without an address of its own.
+/// A ready endpoint of a Service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     /// Its label below the service's name.
@@ -41,13 +40,17 @@ impl Zone {
     pub fn start(domain: &str, client: &Client) -> Self {
         Self {
             domain: labels(domain),
-            services: Cache::start_indexed(client, Scope::default(), vec![(BY_ADDRESS, service_addresses)]),
-            slices: Cache::start_indexed(
+            services: Informer::start_indexed(
+                client,
+                Scope::default(),
+                vec![(BY_ADDRESS, service_addresses)],
+            ),
+            slices: Informer::start_indexed(
                 client,
                 Scope::default(),
                 vec![(BY_SERVICE, slice_service), (BY_ADDRESS, slice_addresses)],
             ),
-            namespaces: Cache::start(client, Scope::default()),
+            namespaces: Informer::start(client, Scope::default()),
         }
     }
 
@@ -56,9 +59,12 @@ impl Zone {
     pub fn empty(domain: &str) -> Self {
         Self {
             domain: labels(domain),
-            services: Arc::new(Cache::empty(vec![(BY_ADDRESS, service_addresses)])),
-            slices: Arc::new(Cache::empty(vec![(BY_SERVICE, slice_service), (BY_ADDRESS, slice_addresses)])),
-            namespaces: Arc::new(Cache::empty(Vec::new())),
+            services: Arc::new(Informer::empty(vec![(BY_ADDRESS, service_addresses)])),
+            slices: Arc::new(Informer::empty(vec![
+                (BY_SERVICE, slice_service),
+                (BY_ADDRESS, slice_addresses),
+            ])),
+            namespaces: Arc::new(Informer::empty(Vec::new())),
         }
     }
 
@@ -111,7 +117,7 @@ pub fn labels(name: &str) -> Vec<String> {
     name.split('.').filter(|label| !label.is_empty()).map(str::to_lowercase).collect()
 }
 
-/// Whether a service has no address of its own.
+/// Whether a Service is headless.
 #[must_use]
 pub fn is_headless(service: &Service) -> bool {
     service.spec.as_ref().and_then(|spec| spec.cluster_ip.as_deref()) == Some("None")

@@ -9,9 +9,11 @@ use daemon::{Shell, SystemClock};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use kube_dns::app::{Running, start};
+use kube_dns::config_map::DnsConfig;
 use kube_dns::forwarder::Forwarder;
-use kube_dns::handler::{Responder, Transport};
+use kube_dns::handler::{QueryHandler, Responder, Transport};
 use kube_dns::metrics::Metrics;
+use kube_dns::nodes::NodeIndex;
 use kube_dns::zone::Zone;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -137,6 +139,99 @@ async fn a_client_gets_its_answers() {
     shell.shutdown.begin();
     running.finished().await.expect("ends");
     other.finished().await.expect("ends");
+}
+
+async fn respond(handler: &QueryHandler, client: &str, query: &Message) -> Message {
+    let (bytes, client) = (query.to_vec().expect("encodes"), client.parse().expect("an address"));
+    Message::from_vec(&handler.respond(&bytes, client, Transport::Udp).await.expect("a response"))
+        .expect("a message")
+}
+
+#[tokio::test]
+async fn only_pods_and_nodes_are_answered() {
+    let handler: Arc<QueryHandler> = responder("cluster.local", vec![]).into();
+    let node = json!({
+        "metadata": {"name": "node1"}, "spec": {"podCIDRs": ["10.244.1.0/24", "fd00:1::/64"]},
+        "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]},
+    });
+    let nodes = [Arc::new(serde_json::from_value(node).expect("a Node"))];
+    handler.set_nodes(NodeIndex::new(&nodes, vec!["172.16.0.0/16".parse().expect("a CIDR")]));
+    for client in ["10.244.1.9", "::ffff:10.244.1.9", "fd00:1::9", "192.0.2.1", "172.16.3.3", "127.0.0.1"] {
+        assert_eq!(
+            respond(&handler, client, &question("node1.", None)).await.answers[0].data.to_string(),
+            "192.0.2.1"
+        );
+    }
+    for client in ["10.0.0.1", "10.244.2.9", "192.0.2.2", "fd00:2::9"] {
+        let response = respond(&handler, client, &question("node1.", None)).await;
+        assert_eq!(
+            (response.metadata.response_code, response.answers.len()),
+            (ResponseCode::Refused, 0),
+            "{client}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn edns_echoes_the_do_bit_and_rejects_newer_versions() {
+    let handler: Arc<QueryHandler> = responder("cluster.local", vec![]).into();
+    for (version, expected) in [(0, 0), (1, 16)] {
+        let mut query = question("plain.ns.svc.cluster.local.", Some(1232));
+        query.edns.as_mut().expect("EDNS").set_version(version).set_dnssec_ok(true);
+        let response = respond(&handler, "127.0.0.1", &query).await;
+        assert_eq!(u16::from(response.metadata.response_code), expected);
+        assert!(response.edns.is_some_and(|edns| edns.flags().dnssec_ok && edns.version() == 0));
+    }
+}
+
+#[tokio::test]
+async fn stub_domains_hosts_and_rewrites_apply_until_they_are_removed() {
+    let shell = Shell::quiet();
+    let (_stub, stub) = server(&shell, "corp.test", vec![]).await;
+    let handler: Arc<QueryHandler> = responder("cluster.local", vec![]).into();
+    let data = json!({
+        "stubDomains": format!("corp.test: ['{stub}']"), "hosts": "10.96.0.5 printer.corp.test",
+        "rewrites": "*.apps.test *.ns.svc.cluster.local",
+    });
+    let config = DnsConfig::parse(&serde_json::from_value(data).expect("strings")).expect("valid");
+    for name in ["plain.ns.svc.corp.test.", "printer.corp.test.", "plain.apps.test."] {
+        handler.configure(config.clone(), &[], &shell.clock);
+        let record = respond(&handler, "127.0.0.1", &question(name, None)).await.answers.remove(0);
+        assert_eq!([record.name.to_ascii(), record.data.to_string()], [name, "10.96.0.5"]);
+        handler.configure(DnsConfig::default(), &[], &shell.clock);
+        assert!(respond(&handler, "127.0.0.1", &question(name, None)).await.answers.is_empty(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_silent_upstream_gets_only_health_checks_until_it_responds() {
+    let shell = Shell::quiet();
+    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
+    let (_working, working) = server(&shell, "other.test", vec![]).await;
+    let (_server, server) =
+        server(&shell, "cluster.local", vec![silent.local_addr().expect("an address"), working]).await;
+    let client = async {
+        for number in 0_u32.. {
+            let response = ask(server, &format!("n{number}.other.test.")).await;
+            assert_eq!(response.metadata.response_code, ResponseCode::NXDomain);
+        }
+    };
+    let upstream = async {
+        let mut buffer = [0; 512];
+        for expected in [RecordType::A, RecordType::NS, RecordType::A] {
+            let (length, sender) = silent.recv_from(&mut buffer).await.expect("a query");
+            let mut message = Message::from_vec(&buffer[..length]).expect("a message");
+            assert_eq!(message.queries[0].query_type(), expected);
+            if expected == RecordType::NS {
+                message.metadata.message_type = MessageType::Response;
+                silent.send_to(&message.to_vec().expect("encodes"), sender).await.expect("sent");
+            }
+        }
+    };
+    tokio::select! {
+        () = client => {}
+        recovered = tokio::time::timeout(Duration::from_secs(60), upstream) => recovered.expect("it is used again"),
+    }
 }
 
 proptest! {
