@@ -1,10 +1,11 @@
-//! What the verbs that write share: dry runs, what is said about a written
-//! object, and patches made from an object before and after.
+//! Shared by commands that write: dry runs, field validation, reporting and patch calculation.
 
+use crate::connection::transport::WriteOptions;
 use api::Object;
-use clap::{ArgAction, Args, ValueEnum};
-use client::{Patch, WriteOptions};
+use clap::Args;
+use client::Patch;
 use serde_json::{Value, json};
+use wire::objects::FieldValidation;
 
 use crate::connection::discovery::Resource;
 use crate::error::Error;
@@ -13,10 +14,9 @@ use crate::printers::{self, Style};
 use crate::resource_info::Info;
 use crate::three_way::{self, LAST_APPLIED};
 
-/// What the server says before the fields that a kind does not have.
-const STRICT: &str = "strict decoding error: ";
+pub(crate) const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
-/// How far a write goes.
+/// The value of `--dry-run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DryRun {
     None,
@@ -27,10 +27,16 @@ pub(crate) enum DryRun {
 impl DryRun {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         match text {
-            "none" | "false" => Ok(Self::None),
+            "" | "none" | "false" => Ok(Self::None),
             "client" => Ok(Self::Client),
             "server" => Ok(Self::Server),
-            "unchanged" => Err(Error::message("a value is needed: --dry-run=client or --dry-run=server")),
+            "unchanged" | "true" => {
+                static WARNING: std::sync::Once = std::sync::Once::new();
+                WARNING.call_once(|| {
+                    eprintln!("Warning: --dry-run is deprecated and can be replaced with --dry-run=client.")
+                });
+                Ok(Self::Client)
+            }
             other => Err(Error::message(format!(
                 "Invalid dry-run value ({other}). Must be \"none\", \"server\", or \"client\"."
             ))),
@@ -51,36 +57,46 @@ impl DryRun {
     }
 }
 
-/// What is done about fields that a kind does not have.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Validation {
-    /// The object is refused.
-    #[default]
-    #[value(alias = "true")]
-    Strict,
-    /// They are dropped, and that is said.
-    Warn,
-    /// They are dropped.
-    #[value(alias = "false")]
-    Ignore,
+#[derive(Args, Clone, Default)]
+pub(crate) struct ValidateFlag {
+    /// Handling of unknown fields: strict rejects them, warn and ignore drop them
+    #[arg(long, value_name = "MODE", default_value = "strict", num_args = 0..=1, require_equals = true, default_missing_value = "strict")]
+    validate: String,
 }
 
-/// `--dry-run`, `-o`, and what else all verbs that write have.
+impl ValidateFlag {
+    pub(crate) fn options(&self, dry_run: DryRun) -> Result<WriteOptions, Error> {
+        let validation = match self.validate.as_str() {
+            "strict" | "true" => FieldValidation::Strict,
+            "warn" => FieldValidation::Warn,
+            "ignore" | "false" => FieldValidation::Ignore,
+            other => {
+                return Err(Error::message(format!(
+                    "invalid - validate option {other:?}; must be one of: strict (or true), warn, ignore (or false)"
+                )));
+            }
+        };
+        Ok(WriteOptions { validation, ..dry_run.options() })
+    }
+}
+
 #[derive(Args, Clone, Default)]
 pub(crate) struct WriteFlags {
-    /// none, client, or server
-    #[arg(long, default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "unchanged")]
+    /// Persist nothing: client only prints, server also runs admission and validation
+    #[arg(long, default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "unchanged", value_name = "MODE")]
     pub(crate) dry_run: String,
-    /// json, yaml, name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     pub(crate) output: String,
     #[command(flatten)]
     pub(crate) style: Style,
-    /// What is done about fields that a kind does not have
-    #[arg(long, value_enum, default_value = "strict", num_args = 0..=1, require_equals = true, default_missing_value = "strict")]
-    pub(crate) validate: Validation,
-    /// Note what is written in the annotation that apply uses
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false", action = ArgAction::Set)]
+    #[command(flatten)]
+    pub(crate) validate: ValidateFlag,
+    /// Record the command line in the kubernetes.io/change-cause annotation (deprecated)
+    #[arg(long, hide = true)]
+    pub(crate) record: bool,
+    /// Store the object in its last-applied-configuration annotation
+    #[arg(long)]
     pub(crate) save_config: bool,
     /// No server is asked: the object in the file is changed, and printed.
     #[arg(skip)]
@@ -117,9 +133,7 @@ impl WriteFlags {
         if format.is_table() {
             printers::line(format!("{label} {done}{}", self.dry_run()?.suffix()))
         } else {
-            let mut value = object.into_value();
-            self.style.trim(&mut value);
-            printers::write(&format.print(&value, true)?)
+            self.style.print(&format, object.into_value(), true)
         }
     }
 
@@ -129,8 +143,9 @@ impl WriteFlags {
         kube: &Kube,
         info: &Info,
         before: &Object,
-        after: Object,
+        mut after: Object,
     ) -> Result<Object, Error> {
+        record(kube, &mut after);
         if self.is_client_side()? {
             return Ok(after);
         }
@@ -141,6 +156,7 @@ impl WriteFlags {
     /// Creates an object, and gives what was made.
     pub(crate) async fn create(&self, kube: &Kube, info: &Info) -> Result<Object, Error> {
         let mut object = info.object.clone().unwrap_or_default();
+        record(kube, &mut object);
         if self.save_config {
             object = annotated(&object);
         }
@@ -148,28 +164,27 @@ impl WriteFlags {
             return Ok(object);
         }
         let target = info.resource.target(&info.namespace, "");
-        self.write(async |options| kube.create(target.clone(), &object, options).await).await
+        kube.create(target, &object, &self.options()?).await
     }
 
-    /// Writes as `--dry-run` and `--validate` say.
-    pub(crate) async fn write<T>(
-        &self,
-        write: impl AsyncFn(&WriteOptions) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let lax = self.dry_run()?.options();
-        let strict = WriteOptions { strict: true, ..lax.clone() };
-        match self.validate {
-            Validation::Strict => write(&strict).await,
-            Validation::Ignore => write(&lax).await,
-            Validation::Warn => match write(&strict).await {
-                Err(Error::Server { status, .. }) if status.message.contains(STRICT) => {
-                    let (_, fields) = status.message.split_once(STRICT).unwrap_or_default();
-                    fields.split(", ").for_each(|field| eprintln!("Warning: {field}"));
-                    write(&lax).await
-                }
-                other => other,
-            },
+    pub(crate) fn options(&self) -> Result<WriteOptions, Error> {
+        self.validate.options(self.dry_run()?)
+    }
+
+    /// Implements `--record` with a patch of its own.
+    pub(crate) async fn record(&self, kube: &Kube, info: &Info) -> Result<(), Error> {
+        if self.record && !self.is_client_side()? {
+            let patch = json!({"metadata": {"annotations": {CHANGE_CAUSE: kube.request_flags.change_cause}}});
+            kube.patch(info.target(), &Patch::Merge(patch), &self.dry_run()?.options()).await?;
         }
+        Ok(())
+    }
+}
+
+/// Implements `--record` on an object that is about to be written.
+pub(crate) fn record(kube: &Kube, object: &mut Object) {
+    if let Some(cause) = &kube.request_flags.change_cause {
+        object.set_at(&["metadata", "annotations", CHANGE_CAUSE], cause.as_str());
     }
 }
 
@@ -188,6 +203,10 @@ pub(crate) async fn change_each(
             Ok(before) => {
                 let mut value = before.clone().into_value();
                 let outcome = match change(&mut value, info) {
+                    // In a pipeline, unchanged objects must not disappear from the output.
+                    Ok(None) if how.is_local && !how.output.is_empty() => {
+                        how.report(&info.label(), before, "")
+                    }
                     Ok(None) => continue,
                     Ok(Some(done)) => write(kube, info, how, (&before, value), &done).await,
                     Err(error) => Err(error),
@@ -206,7 +225,7 @@ async fn write(
     (before, after): (&Object, Value),
     done: &str,
 ) -> Result<(), Error> {
-    let after = Object::from_value(after).map_err(|error| Error::message(error.to_string()))?;
+    let after = crate::kube::object(after)?;
     let after = how.change(kube, info, before, after).await?;
     how.report(&info.label(), after, done)
 }
@@ -248,9 +267,7 @@ pub(crate) async fn three_way_patch(
     let schema = kube.schema(&resource.group, &resource.version).await?;
     let found = schema.as_ref().and_then(|schema| {
         let kind = schema.kind(&resource.group, &resource.version, &resource.kind)?;
-        // Custom resources have no strategic merge; their shapes carry no builtin names.
-        (kind.get("x-kubernetes-preserve-unknown-fields").is_none() && !is_custom(&resource.group))
-            .then_some((schema, kind))
+        schema.supports_strategic_merge(&resource.kind).then_some((schema, kind))
     });
     Ok(match found {
         Some((schema, kind)) => {
@@ -260,12 +277,7 @@ pub(crate) async fn three_way_patch(
     })
 }
 
-/// Groups with a dot that are not Kubernetes' own hold custom resources.
-fn is_custom(group: &str) -> bool {
-    group.contains('.') && (!group.ends_with(".k8s.io") || group == "apiextensions.k8s.io")
-}
-
-/// What a file says, without what an earlier apply noted.
+/// The manifest without its last-applied-configuration annotation.
 pub(crate) fn unannotated(wanted: &Object) -> Object {
     let mut plain = wanted.clone();
     if let Some(annotations) = plain.as_map_mut().get_mut("metadata").and_then(|m| m.get_mut("annotations"))
@@ -280,10 +292,10 @@ pub(crate) fn unannotated(wanted: &Object) -> Object {
     plain
 }
 
-/// The object with what the file says noted in its annotation.
+/// The manifest with its last-applied-configuration annotation.
 pub(crate) fn annotated(wanted: &Object) -> Object {
     let mut noted = unannotated(wanted);
-    let text = format!("{}\n", noted.clone().into_value());
+    let text = format!("{}\n", api::json::escape_html(noted.clone().into_value().to_string()));
     noted.set_at(&["metadata", "annotations", LAST_APPLIED], text);
     noted
 }

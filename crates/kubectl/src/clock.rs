@@ -30,8 +30,20 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, Error> {
     if text.is_empty() {
         return Ok(Duration::ZERO);
     }
-    let read = text.parse().map(Duration::from_secs).ok().or_else(|| api::duration::parse(text));
-    read.ok_or_else(|| Error::message(format!("invalid duration {text:?}")))
+    api::duration::parse_lenient_flag(text).map_err(Error::message)
+}
+
+/// Waits for a condition. A zero timeout is unlimited.
+pub(crate) async fn within(
+    timeout: Duration,
+    wait: impl Future<Output = Result<(), Error>>,
+) -> Result<(), Error> {
+    if timeout.is_zero() {
+        return wait.await;
+    }
+    tokio::time::timeout(timeout, wait)
+        .await
+        .map_err(|_| Error::message("timed out waiting for the condition"))?
 }
 
 #[cfg(test)]

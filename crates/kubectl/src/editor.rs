@@ -30,10 +30,18 @@ pub(crate) struct Results {
     gone: bool,
 }
 
+#[derive(clap::Args, Clone, Copy)]
+pub(crate) struct EditorFlags {
+    /// Use CRLF line endings in the edited file
+    #[arg(long)]
+    windows_line_endings: bool,
+}
+
 /// Objects to edit.
 pub(crate) struct Session<'a> {
     pub(crate) infos: &'a [Info],
     pub(crate) is_json: bool,
+    pub(crate) flags: EditorFlags,
     /// Comments above the objects; JSON has none.
     pub(crate) header: &'static str,
 }
@@ -61,6 +69,9 @@ impl Session<'_> {
         let mut text = format!("{header}{shown}");
         let mut last: Option<String> = None;
         loop {
+            if self.flags.windows_line_endings {
+                text = text.replace('\n', "\r\n");
+            }
             let (edited, file) = open(&text, if self.is_json { "json" } else { "yaml" })?;
             if last.as_ref().is_some_and(|last| stripped(last) == stripped(&edited)) {
                 return Err(preserved(&file, "Edit cancelled, no valid changes were saved."));
@@ -76,10 +87,7 @@ impl Session<'_> {
                 return Ok(());
             }
             let results = match read(&edited) {
-                Ok(objects) => send(objects).await.map_err(|error| {
-                    let why = error.to_string();
-                    preserved(&file, why.strip_prefix("error: ").unwrap_or(&why))
-                })?,
+                Ok(objects) => send(objects).await.map_err(|error| preserved(&file, &error.text()))?,
                 Err(why) => Results {
                     reasons: commented(&format!("The edited file had a syntax error: {why}")),
                     again: true,
@@ -146,15 +154,7 @@ fn shown(infos: &[Info], is_json: bool) -> Result<String, Error> {
 }
 
 fn read(text: &str) -> Result<Vec<Object>, String> {
-    let value = api::yaml::parse(text).map_err(|error| {
-        let mut why = error.to_string();
-        let mut source = std::error::Error::source(&error);
-        while let Some(cause) = source {
-            let _ = write!(why, ": {cause}");
-            source = cause.source();
-        }
-        why
-    })?;
+    let value = api::yaml::parse(text).map_err(|error| api::text::chain(&error))?;
     let items = match value["kind"].as_str() {
         Some("List") => value["items"].as_array().cloned().unwrap_or_default(),
         _ => vec![value],
@@ -168,9 +168,9 @@ fn commented(reason: &str) -> String {
     format!("{}#\n", lines.concat())
 }
 
-/// The text without lines that are comments, and without blanks around.
+/// The text without top-level comments. An indented `#` may be part of a block scalar.
 fn stripped(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
+    let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let text = lines.join("\n");
     if text.trim().is_empty() { String::new() } else { format!("{}\n", text.trim_end()) }
 }
@@ -190,7 +190,7 @@ fn open(text: &str, ending: &str) -> Result<(String, PathBuf), Error> {
         .arg(&path)
         .status();
     match ended {
-        Ok(status) if status.success() => Ok((std::fs::read_to_string(&path)?, path)),
+        Ok(status) if status.success() => Ok((api::yaml::read_text(&path)?, path)),
         Ok(status) => {
             Err(preserved(&path, &format!("there was a problem with the editor {editor:?}: {status}")))
         }

@@ -1,11 +1,11 @@
-//! What goes wrong in a command, in the words that kubectl uses for it.
+//! Command errors, formatted as upstream's kubectl prints them.
 
 use std::fmt;
 
 use api::{Reason, Status};
 
 /// Why a command failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Error {
     /// The server refused.
     Server {
@@ -14,19 +14,42 @@ pub(crate) enum Error {
         /// The server's answer.
         status: Status,
     },
-    /// The command line, a file, or the cluster's state does not allow it.
+    /// The server at this `host:port` refused the connection.
+    ConnectionRefused(String),
+    /// The server is unreachable, or the connection broke.
+    Connection(String),
+    /// Printed after `error: `.
     Message(String),
+    /// Printed without a prefix.
+    Bare(String),
     /// Several, one line each.
     Many(Vec<Error>),
     /// A remote command ended with this code.
     Ended(u8),
-    /// All is said already; only the exit code is left.
+    /// An exit code, for a failure that has been reported already.
     Exit(u8),
 }
 
 impl Error {
     pub(crate) fn message(text: impl Into<String>) -> Self {
         Self::Message(text.into())
+    }
+
+    pub(crate) fn connection(cause: &dyn std::error::Error) -> Self {
+        Self::Connection(api::text::chain(cause))
+    }
+
+    /// The message without a prefix, for use inside another.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Server { status, .. } => status.message.clone(),
+            Self::Message(text) | Self::Connection(text) => text.clone(),
+            other => other.to_string(),
+        }
+    }
+
+    pub(crate) fn is(&self, reason: Reason) -> bool {
+        matches!(self, Self::Server { status, .. } if status.reason == reason)
     }
 
     /// Adds what was being done to a server's answer.
@@ -38,15 +61,15 @@ impl Error {
     }
 
     pub(crate) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Server { status, .. } if status.reason == Reason::NotFound)
+        self.is(Reason::NotFound)
     }
 
     pub(crate) fn is_expired(&self) -> bool {
-        matches!(self, Self::Server { status, .. } if status.reason == Reason::Expired)
+        self.is(Reason::Expired)
     }
 
     pub(crate) fn is_conflict(&self) -> bool {
-        matches!(self, Self::Server { status, .. } if status.reason == Reason::Conflict)
+        self.is(Reason::Conflict)
     }
 
     pub(crate) const fn code(&self) -> u8 {
@@ -74,7 +97,10 @@ impl From<Status> for Error {
 
 impl From<tonic::Status> for Error {
     fn from(status: tonic::Status) -> Self {
-        client::of_grpc(&status).into()
+        match std::error::Error::source(&status) {
+            Some(cause) => cause.downcast_ref().cloned().unwrap_or_else(|| Self::connection(cause)),
+            None => client::of_grpc(&status).into(),
+        }
     }
 }
 
@@ -102,29 +128,32 @@ impl From<serde_json::Error> for Error {
 
 impl From<client::kubeconfig::KubeconfigError> for Error {
     fn from(error: client::kubeconfig::KubeconfigError) -> Self {
-        let mut text = error.to_string();
-        let mut source = std::error::Error::source(&error);
-        while let Some(cause) = source {
-            text = format!("{text}: {cause}");
-            source = cause.source();
-        }
-        Self::Message(text)
+        Self::Message(api::text::chain(&error))
     }
 }
+
+impl std::error::Error for Error {}
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Server { doing, status } => write_status(f, doing, status),
             Self::Message(text) => write!(f, "error: {text}"),
+            Self::Bare(text) => f.write_str(text),
+            Self::Connection(cause) => write!(f, "Unable to connect to the server: {cause}"),
+            Self::ConnectionRefused(server) => write!(
+                f,
+                "The connection to the server {server} was refused - did you specify the right host or port?"
+            ),
             Self::Many(errors) => {
-                for (index, error) in errors.iter().enumerate() {
-                    if index > 0 {
-                        writeln!(f)?;
-                    }
-                    write!(f, "{error}")?;
-                }
-                Ok(())
+                let line = |error: &Self| match error {
+                    Self::Message(text) => text.clone(),
+                    Self::Server { doing, status } => server_message(doing, status),
+                    other => other.to_string(),
+                };
+                f.write_str(
+                    &errors.iter().map(line).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n"),
+                )
             }
             Self::Ended(code) => write!(f, "command terminated with exit code {code}"),
             Self::Exit(_) => Ok(()),
@@ -132,10 +161,17 @@ impl fmt::Display for Error {
     }
 }
 
-/// Why nobody answered, where that is what a status means: it was made here then.
-pub(crate) fn no_answer(status: &Status) -> Option<&str> {
-    let cause = status.message.strip_suffix(": transport error")?;
-    (status.reason == Reason::ServiceUnavailable && status.details.is_none()).then_some(cause)
+fn server_message(doing: &str, status: &Status) -> String {
+    let reason = if status.reason == Reason::Unknown {
+        String::new()
+    } else {
+        format!(" ({})", status.reason.as_str())
+    };
+    format!(
+        "Error from server{reason}: {doing}{}{}",
+        if doing.is_empty() { "" } else { ": " },
+        status.message
+    )
 }
 
 fn write_status(f: &mut fmt::Formatter<'_>, doing: &str, status: &Status) -> fmt::Result {
@@ -145,7 +181,11 @@ fn write_status(f: &mut fmt::Formatter<'_>, doing: &str, status: &Status) -> fmt
             write!(f, "error: You must be logged in to the server ({})", status.message)
         }
         (Reason::Invalid, Some(details)) if !details.causes.is_empty() => {
-            write!(f, "The {} {:?} is invalid", details.kind, details.name)?;
+            if details.kind.is_empty() && details.name.is_empty() {
+                f.write_str("The request is invalid")?;
+            } else {
+                write!(f, "The {} {:?} is invalid", details.kind, details.name)?;
+            }
             let line = |cause: &api::status::Cause| {
                 if cause.field.is_empty() {
                     cause.message.clone()
@@ -162,26 +202,8 @@ fn write_status(f: &mut fmt::Formatter<'_>, doing: &str, status: &Status) -> fmt
                 }
             }
         }
-        (Reason::ServiceUnavailable, None) if status.message.contains("refused") => {
-            let server = status.message.split("connect to ").nth(1).and_then(|rest| rest.split(": ").next());
-            write!(
-                f,
-                "The connection to the server {} was refused - did you specify the right host or port?",
-                server.unwrap_or_default()
-            )
-        }
-        _ if let Some(cause) = no_answer(status) => write!(f, "Unable to connect to the server: {cause}"),
-        _ => {
-            f.write_str("Error from server")?;
-            if status.reason != Reason::Unknown {
-                write!(f, " ({})", status.reason.as_str())?;
-            }
-            if doing.is_empty() {
-                write!(f, ": {}", status.message)
-            } else {
-                write!(f, ": {doing}: {}", status.message)
-            }
-        }
+        (Reason::Invalid, _) => write!(f, "The request is invalid: {}", status.message),
+        _ => f.write_str(&server_message(doing, status)),
     }
 }
 

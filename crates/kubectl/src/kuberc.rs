@@ -63,7 +63,7 @@ struct Setting {
 /// A file that is asked for and cannot be read, or that names what there is not.
 pub(crate) fn apply(args: Vec<String>, root: &Command) -> Result<Vec<String>, Error> {
     let named = named_file(&args)?;
-    if args.len() < 2 {
+    if args.len() < 2 || std::env::var("KUBECTL_KUBERC").as_deref() == Ok("false") {
         return Ok(args);
     }
     match load(named.as_deref())? {
@@ -105,7 +105,7 @@ fn load(named: Option<&str>) -> Result<Option<Preferences>, Error> {
     if !is_asked_for && !path.exists() {
         return Ok(None);
     }
-    let read = std::fs::read_to_string(&path).map_err(|error| error.to_string()).and_then(|text| {
+    let read = api::yaml::read_text(&path).map_err(|error| error.to_string()).and_then(|text| {
         let value = api::yaml::parse(&text).map_err(|error| api::text::chain(&error))?;
         Preferences::parse(value).map_err(|error| error.to_string())
     });
@@ -151,8 +151,9 @@ fn named_file(args: &[String]) -> Result<Option<String>, Error> {
     Ok(None)
 }
 
-/// The places of the words that name a command, and the command.
-fn locate<'c>(args: &[String], root: &'c Command) -> (Vec<usize>, &'c Command) {
+/// The positions of the arguments that name a command, and that command. As in cobra, an unknown
+/// flag is assumed to take a value.
+pub(crate) fn locate<'c>(args: &[String], root: &'c Command) -> (Vec<usize>, &'c Command) {
     let (mut found, mut command) = (Vec::new(), root);
     let mut at = 1;
     while let Some(arg) = args.get(at).filter(|arg| *arg != "--") {
@@ -164,7 +165,9 @@ fn locate<'c>(args: &[String], root: &'c Command) -> (Vec<usize>, &'c Command) {
                 Some(long) => one.get_long() == Some(long),
                 None => one.get_short().is_some_and(|short| flag == short.to_string()),
             });
-            at += if known.is_some_and(takes_next) { 2 } else { 1 };
+            let may_take_value =
+                !matches!(flag, "h" | "-help") && !flag.contains('=') && (long.is_some() || flag.len() == 1);
+            at += if known.map_or(may_take_value, takes_next) { 2 } else { 1 };
             continue;
         }
         let Some(below) = command.find_subcommand(arg) else { break };
@@ -290,7 +293,7 @@ aliases:
   appendArgs: [--, arg]
 ";
         let preferences = Preferences::parse(api::yaml::parse(text).expect("yaml")).expect("preferences");
-        let root = crate::command();
+        let root = crate::cli::command();
         for (line, expected) in [
             ("kubectl get pods", "kubectl get pods"),
             ("kubectl -n a apply -f x", "kubectl -n a apply --server-side=true -f x"),

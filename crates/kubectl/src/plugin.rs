@@ -1,27 +1,24 @@
-//! Commands that others add: programs called `kubectl-NAME` on the path. `kubectl a b c`
-//! runs the one with the longest name that fits, with the words that are left.
+//! Plugins: executables named `kubectl-NAME` on `$PATH`. The longest matching name wins.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::commands;
 use crate::error::Error;
 
 const PREFIX: &str = "kubectl-";
 
 /// Runs the plugin that a command line means, in place of this process. Returns only if
 /// it means none, or if that one cannot be run.
-pub(crate) fn run(arguments: &[OsString]) -> Result<(), Error> {
+pub(crate) fn run(arguments: &[OsString], root: &clap::Command) -> Result<(), Error> {
     let words: Vec<&str> = arguments.iter().skip(1).map_while(|word| word.to_str()).collect();
-    let is_own = |word: &&str| commands::TABLE.iter().any(|verb| verb.name == *word) || *word == "help";
-    if words.first().is_none_or(is_own) {
+    if is_builtin(root, &words) {
         return Ok(());
     }
     let names: Vec<String> =
         words.iter().take_while(|word| !word.starts_with('-')).map(|word| word.replace('-', "_")).collect();
-    for length in (1..=names.len()).rev() {
+    for length in (1 + usize::from(words[0] == "create")..=names.len()).rev() {
         let name = format!("{PREFIX}{}", names[..length].join("-"));
         if let Some(program) = folders().map(|folder| folder.join(&name)).find(|path| is_program(path)) {
             let error = Command::new(&program).args(&arguments[length + 1..]).exec();
@@ -32,7 +29,7 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<(), Error> {
 }
 
 /// All plugins, in the order in which they are found, with what keeps one from running.
-pub(crate) fn all() -> Vec<(PathBuf, Option<String>)> {
+pub(crate) fn all(root: &clap::Command) -> Vec<(PathBuf, Option<String>)> {
     let mut found: Vec<(PathBuf, Option<String>)> = Vec::new();
     for folder in folders() {
         let mut names: Vec<OsString> = std::fs::read_dir(&folder)
@@ -45,17 +42,33 @@ pub(crate) fn all() -> Vec<(PathBuf, Option<String>)> {
         names.sort();
         for name in names {
             let path = folder.join(&name);
-            let trouble = trouble(&path, &name, &found);
-            found.push((path, trouble));
+            let warning = warning(root, &path, &name, &found);
+            found.push((path, warning));
         }
     }
     found
 }
 
-fn trouble(path: &Path, name: &OsStr, before: &[(PathBuf, Option<String>)]) -> Option<String> {
+/// Plugins may add top-level commands, and subcommands of `create`.
+fn is_builtin(root: &clap::Command, words: &[&str]) -> bool {
+    match words {
+        [] | ["help", ..] => true,
+        ["create", kind, ..] => {
+            root.find_subcommand("create").and_then(|create| create.find_subcommand(kind)).is_some()
+        }
+        [name, ..] => root.find_subcommand(name).is_some(),
+    }
+}
+
+fn warning(
+    root: &clap::Command,
+    path: &Path,
+    name: &OsStr,
+    before: &[(PathBuf, Option<String>)],
+) -> Option<String> {
     let words = name.to_string_lossy();
     let command = words.trim_start_matches(PREFIX).replace('-', " ").replace('_', "-");
-    if commands::TABLE.iter().any(|verb| Some(verb.name) == command.split(' ').next()) {
+    if is_builtin(root, &command.split(' ').collect::<Vec<_>>()) {
         return Some(format!("{words} overwrites existing command: \"kubectl {command}\""));
     }
     if !is_program(path) {
@@ -75,8 +88,10 @@ pub(crate) fn find(name: &str) -> Option<PathBuf> {
 
 fn folders() -> impl Iterator<Item = PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<PathBuf> =
-        std::env::split_paths(&path).filter(|one| !one.as_os_str().is_empty()).collect();
+    let mut seen = std::collections::HashSet::new();
+    let folders: Vec<PathBuf> = std::env::split_paths(&path)
+        .filter(|entry| !entry.as_os_str().is_empty() && seen.insert(entry.clone()))
+        .collect();
     folders.into_iter()
 }
 

@@ -1,5 +1,6 @@
 //! From what a command line names to one pod, and to one of its containers.
 
+use futures::TryStreamExt as _;
 use std::time::Duration;
 
 use api::Object;
@@ -30,8 +31,9 @@ pub(crate) async fn of_object(kube: &Kube, object: &Object, limit: Duration) -> 
         return Ok(object.clone());
     }
     let pods = kube.discovery().await?.of_kind("v1", "Pod")?;
-    let selector = selector_of(object)
-        .ok_or_else(|| Error::message(format!("cannot attach to *{}: selector not found", object.kind())))?;
+    let selector = selector_of(object).ok_or_else(|| {
+        Error::message(format!("cannot attach to {0}: selector for {0} not implemented", object.kind()))
+    })?;
     let until = crate::clock::deadline(limit);
     loop {
         let found = kube.list(pods.target(object.namespace(), ""), &selector, "").await?;
@@ -46,18 +48,21 @@ pub(crate) async fn of_object(kube: &Kube, object: &Object, limit: Duration) -> 
     }
 }
 
-/// Prints what a container has said so far.
-pub(crate) async fn print_log(kube: &Kube, pod: &Object, container: &str) -> Result<(), Error> {
-    let request = LogsRequest { pod: Some(reference(pod, container.to_owned())), ..LogsRequest::default() };
-    let mut chunks = kube.client().await?.node().logs(request).await?.into_inner();
-    while let Some(chunk) = chunks.message().await? {
-        printers::write_bytes(&chunk.data)?;
+/// Prints a container's log.
+pub(crate) async fn print_log(kube: &Kube, pod: &Object, container: &str, follow: bool) -> Result<(), Error> {
+    let request =
+        LogsRequest { pod: Some(reference(pod, container.to_owned())), follow, ..LogsRequest::default() };
+    let mut chunks = kube.transport().await?.logs(request).await?;
+    while let Some(chunk) = chunks.try_next().await? {
+        printers::write_bytes(&chunk)?;
     }
     Ok(())
 }
 
 /// Orders pods: on a node, running, ready, few restarts, old.
-fn liveliness(pod: &Object) -> (bool, u8, bool, std::cmp::Reverse<i64>, std::cmp::Reverse<String>) {
+pub(crate) fn liveliness(
+    pod: &Object,
+) -> (bool, u8, bool, std::cmp::Reverse<i64>, std::cmp::Reverse<String>) {
     let phase = match pod.text(&["status", "phase"]) {
         "Running" => 2,
         "Unknown" => 1,
@@ -183,7 +188,11 @@ pub(crate) fn container(pod: &Object, wanted: Option<&str>, quiet: bool) -> Resu
         return if plain.iter().chain(&init).chain(&ephemeral).any(|name| *name == wanted) {
             Ok(wanted.to_owned())
         } else {
-            Err(Error::message(format!("container {wanted} not found in pod {}", pod.name())))
+            Err(Error::message(format!(
+                "container {wanted} is not valid for pod {} out of: {}",
+                pod.name(),
+                all_containers(pod).join(", ")
+            )))
         };
     }
     if let Some(name) = pod.annotation("kubectl.kubernetes.io/default-container") {
@@ -204,6 +213,12 @@ pub(crate) fn container(pod: &Object, wanted: Option<&str>, quiet: bool) -> Resu
         eprintln!("Defaulted container {first:?} out of: {}", all.join(", "));
     }
     Ok((*first).to_owned())
+}
+
+/// The value of a downward API `resourceFieldRef`: the amount in units of the divisor, rounded up.
+pub(crate) fn resource_field_value(amount: &str, divisor: &str) -> u64 {
+    let millis = |text: &str| text.parse::<api::Quantity>().unwrap_or_default().millis().unsigned_abs();
+    millis(amount).div_ceil(Some(millis(divisor)).filter(|divisor| *divisor > 0).unwrap_or(1000))
 }
 
 #[cfg(test)]

@@ -1,18 +1,17 @@
 //! Safeguards for `replace --force` and `apply --force`, which delete an object before they
 //! create its replacement.
 
+use crate::connection::transport::WriteOptions;
 use api::{Object, Reason};
-use client::WriteOptions;
 
-use crate::changes::{Validation, WriteFlags};
+use crate::changes::{DryRun, WriteFlags};
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::resource_info::Info;
 
 /// Checks with a server-side dry run that the replacement could be created.
 pub(crate) async fn validate(kube: &Kube, how: &WriteFlags, info: &Info, new: &Object) -> Result<(), Error> {
-    let strict = how.validate == Validation::Strict;
-    let options = WriteOptions { dry_run: true, strict, ..WriteOptions::default() };
+    let options = how.validate.options(DryRun::Server)?;
     let Err(error) = kube.create(info.resource.target(&info.namespace, ""), new, &options).await else {
         return Ok(());
     };
@@ -35,7 +34,7 @@ pub(crate) async fn create_or_restore(
     old: Option<&Object>,
 ) -> Result<Object, Error> {
     let target = info.resource.target(&info.namespace, "");
-    let created = how.write(async |options| kube.create(target.clone(), new, options).await).await;
+    let created = kube.create(target.clone(), new, &how.options()?).await;
     let (Err(error), Some(old)) = (&created, old) else { return created };
     let mut old = old.clone();
     for field in ["uid", "creationTimestamp", "generation", "managedFields"] {

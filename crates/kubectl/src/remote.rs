@@ -1,16 +1,17 @@
-//! The client's side of commands in containers: exec and attach over the node
-//! service, with the local terminal or with streams of a caller's.
+//! Exec and attach sessions, connected to the terminal or to a caller's streams.
 
+use futures::TryStreamExt as _;
 use std::io::Read as _;
+use wire::node::exec_input::Input;
+use wire::node::exec_output::Output;
 
-use bytes::Bytes;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
-use wire::node::{ExecInput, ExecOutput, ExecStart, exec_input, exec_output};
+use wire::node::ExecStart;
 
+use crate::connection::transport::Responses;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::{printers, terminal};
@@ -20,64 +21,62 @@ const QUEUE: usize = 16;
 /// Bytes of one message.
 const CHUNK: usize = 32 * 1024;
 
-/// Whether a new process is started or the container's own is joined.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Call {
-    Exec,
-    Attach,
-}
-
 /// A running remote command.
 pub(crate) struct Remote {
-    pub(crate) inputs: mpsc::Sender<ExecInput>,
-    pub(crate) outputs: Streaming<ExecOutput>,
+    pub(crate) inputs: mpsc::Sender<Input>,
+    outputs: Responses<Output>,
 }
 
-fn input(input: exec_input::Input) -> ExecInput {
-    ExecInput { input: Some(input) }
+impl Remote {
+    /// The next output. The last one is a status; without it, the command's result is unknown.
+    pub(crate) async fn next(&mut self) -> Result<Output, Error> {
+        self.outputs
+            .try_next()
+            .await?
+            .ok_or_else(|| Error::Connection("the connection closed before the command finished".into()))
+    }
 }
 
-/// One piece of standard input.
-pub(crate) fn stdin(bytes: impl Into<Vec<u8>>) -> ExecInput {
-    input(exec_input::Input::Stdin(Bytes::from(bytes.into())))
-}
-
-/// The end of standard input.
-pub(crate) fn end_of_stdin() -> ExecInput {
-    input(exec_input::Input::CloseStdin(true))
-}
-
-/// Starts a command.
-pub(crate) async fn open(kube: &Kube, call: Call, start: ExecStart) -> Result<Remote, Error> {
+/// Starts a command, or attaches if `start` has none.
+pub(crate) async fn open(kube: &Kube, start: ExecStart) -> Result<Remote, Error> {
     let (inputs, queue) = mpsc::channel(QUEUE);
-    // The queue is empty and its receiver is held.
-    inputs
-        .try_send(input(exec_input::Input::Start(start)))
-        .map_err(|error| Error::message(error.to_string()))?;
-    let mut node = kube.client().await?.node();
-    let queue = ReceiverStream::new(queue);
-    let answer = match call {
-        Call::Exec => node.exec(queue).await?,
-        Call::Attach => node.attach(queue).await?,
-    };
-    Ok(Remote { inputs, outputs: answer.into_inner() })
+    let outputs = kube.transport().await?.exec(start, Box::pin(ReceiverStream::new(queue))).await?;
+    Ok(Remote { inputs, outputs })
+}
+
+/// Parses a key sequence such as `ctrl-p,ctrl-q`.
+pub(crate) fn parse_detach_keys(keys: &str) -> Result<Vec<u8>, Error> {
+    keys.split_terminator(',')
+        .map(|key| match (key.as_bytes(), key.strip_prefix("ctrl-").map(str::as_bytes)) {
+            ([byte], _) => Ok(*byte),
+            (_, Some([byte @ (b'@'..=b'_' | b'a'..=b'z')])) => Ok(byte & 0x1f),
+            _ => {
+                Err(Error::message(format!("invalid detach key {key:?}: use a character or ctrl-CHARACTER")))
+            }
+        })
+        .collect()
 }
 
 /// Runs a command with this process's streams until it ends. A command that
 /// ends with another code than zero is an error that carries it.
-pub(crate) async fn run(kube: &Kube, call: Call, start: ExecStart) -> Result<(), Error> {
+pub(crate) async fn run(kube: &Kube, start: ExecStart, detach_keys: Vec<u8>) -> Result<(), Error> {
     let (with_stdin, tty) = (start.stdin, start.tty);
     let raw = if tty { Some(terminal::Raw::enter()?) } else { None };
     let outcome = async {
-        let mut remote = open(kube, call, start).await?;
+        let mut remote = open(kube, start).await?;
         if tty {
             client::spawn_task(follow_size(remote.inputs.clone()));
         }
-        if with_stdin {
-            let inputs = remote.inputs.clone();
-            tokio::task::spawn_blocking(move || send_stdin(&inputs));
+        if !with_stdin {
+            return show(&mut remote).await;
         }
-        show(&mut remote.outputs).await
+        let inputs = remote.inputs.clone();
+        let detached =
+            tokio::task::spawn_blocking(move || send_stdin(std::io::stdin(), &inputs, &detach_keys));
+        tokio::select! {
+            outcome = show(&mut remote) => outcome,
+            Ok(true) = detached => Err(Error::Exit(0)),
+        }
     };
     let outcome = if tty {
         tokio::select! {
@@ -91,25 +90,31 @@ pub(crate) async fn run(kube: &Kube, call: Call, start: ExecStart) -> Result<(),
     outcome
 }
 
-/// Blocks its thread for as long as there may be input.
-fn send_stdin(inputs: &mpsc::Sender<ExecInput>) {
-    let mut source = std::io::stdin();
-    let mut buffer = vec![0; CHUNK];
-    // Input that cannot be read any more has ended.
+/// Forwards input until it ends. Returns whether the user typed the detach sequence.
+fn send_stdin(mut source: impl std::io::Read, inputs: &mpsc::Sender<Input>, detach_keys: &[u8]) -> bool {
+    let (mut buffer, mut pending) = (vec![0; CHUNK], bytes::BytesMut::new());
     while let Ok(length @ 1..) = source.read(&mut buffer) {
-        if inputs.blocking_send(stdin(&buffer[..length])).is_err() {
-            return;
+        pending.extend_from_slice(&buffer[..length]);
+        // A possible start of the sequence is held back.
+        let held = (1..=detach_keys.len()).rev().find(|length| pending.ends_with(&detach_keys[..*length]));
+        let ready = pending.split_to(pending.len() - held.unwrap_or(0)).freeze();
+        if !ready.is_empty() && inputs.blocking_send(Input::Stdin(ready)).is_err() {
+            return false;
+        }
+        if held == Some(detach_keys.len()) {
+            return true;
         }
     }
-    // The command may have ended before its input.
-    inputs.blocking_send(end_of_stdin()).ok();
+    // The command may have exited already.
+    inputs.blocking_send(Input::CloseStdin(true)).ok();
+    false
 }
 
-async fn follow_size(inputs: mpsc::Sender<ExecInput>) {
+async fn follow_size(inputs: mpsc::Sender<Input>) {
     let Ok(mut changes) = signal(SignalKind::window_change()) else { return };
     loop {
         if let Some(size) = terminal::size()
-            && inputs.send(input(exec_input::Input::Resize(size))).await.is_err()
+            && inputs.send(Input::Resize(size)).await.is_err()
         {
             return;
         }
@@ -117,19 +122,17 @@ async fn follow_size(inputs: mpsc::Sender<ExecInput>) {
     }
 }
 
-async fn show(outputs: &mut Streaming<ExecOutput>) -> Result<(), Error> {
-    while let Some(message) = outputs.message().await? {
-        match message.output {
-            Some(exec_output::Output::Stdout(bytes)) => printers::write_bytes(&bytes)?,
-            Some(exec_output::Output::Stderr(bytes)) => printers::error_bytes(&bytes)?,
-            Some(exec_output::Output::Status(json)) => return outcome(&json),
-            None => {}
+async fn show(remote: &mut Remote) -> Result<(), Error> {
+    loop {
+        match remote.next().await? {
+            Output::Stdout(bytes) => printers::write_bytes(&bytes)?,
+            Output::Stderr(bytes) => printers::error_bytes(&bytes)?,
+            Output::Status(json) => return outcome(&json),
         }
     }
-    Ok(())
 }
 
-/// What the last message of a command says about it.
+/// Converts a command's final Status to its exit code.
 pub(crate) fn outcome(json: &[u8]) -> Result<(), Error> {
     let status: Value = serde_json::from_slice(json)?;
     if status["status"] == "Success" {
@@ -153,6 +156,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_detach_sequence_is_not_forwarded() {
+        use std::io::Read as _;
+        let (inputs, mut sent) = mpsc::channel(QUEUE);
+        let typed = b"a\x10".chain(&b"b\x10"[..]).chain(&b"\x11"[..]);
+        assert!(send_stdin(typed, &inputs, &parse_detach_keys("ctrl-p,ctrl-q").expect("valid")));
+        let sent: Vec<_> = std::iter::from_fn(|| sent.try_recv().ok()).collect();
+        assert_eq!(sent, [Input::Stdin("a".into()), Input::Stdin("\x10b".into())]);
+    }
 
     #[test]
     fn exit_codes_are_passed_on() {

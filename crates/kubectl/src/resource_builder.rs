@@ -1,64 +1,25 @@
-//! From the words, files and selectors of a command line to the objects that
-//! it means.
+//! Resolves arguments, files and selectors to objects, like cli-runtime's `resource.Builder`.
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::Object;
 use api::selector::LabelSelector as Labels;
-use api::text::chain;
 use clap::Args;
 use serde_json::Value;
 
 use crate::connection::discovery::{Discovery, Resource};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::resource_info::Info;
-use kustomize::download;
 
-/// `-f`, `-k` and `-R`.
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct Files {
-    /// Files, directories or URLs with objects; - is standard input
-    #[arg(short = 'f', long = "filename", value_name = "FILE")]
-    pub(crate) filenames: Vec<String>,
-    /// A folder with a kustomization, or one in a git repository
-    #[arg(short = 'k', long, value_name = "DIR", default_value = "", hide_default_value = true)]
-    pub(crate) kustomize: String,
-    /// Descend into directories
-    #[arg(short = 'R', long)]
-    pub(crate) recursive: bool,
-}
-
-impl Files {
-    /// Whether none are named.
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.filenames.is_empty() && self.kustomize.is_empty()
-    }
-
-    fn check(&self) -> Result<(), Error> {
-        if self.kustomize.is_empty() {
-            return Ok(());
-        }
-        if !self.filenames.is_empty() {
-            return Err(Error::message("only one of -f or -k can be specified"));
-        }
-        if self.recursive {
-            return Err(Error::message("the -k flag can't be used with -f or -R"));
-        }
-        Ok(())
-    }
-}
-
-/// `-l` and `--field-selector`.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Selectors {
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     pub(crate) selector: String,
-    /// Only objects with these fields
-    #[arg(long, default_value = "")]
+    /// Field selector, such as status.phase=Running
+    #[arg(long, default_value = "", value_name = "SELECTOR")]
     pub(crate) field_selector: String,
 }
 
@@ -98,6 +59,11 @@ pub(crate) fn parse_args(discovery: &Discovery, words: &[String]) -> Result<Vec<
             },
         }
     }
+    if names.iter().any(String::is_empty) {
+        return Err(Error::message("resource name may not be empty"));
+    }
+    let mut seen = std::collections::HashSet::new();
+    resources.retain(|resource| seen.insert(Arc::as_ptr(resource)));
     let mut wanted = Vec::new();
     for resource in resources {
         if names.is_empty() {
@@ -111,19 +77,21 @@ pub(crate) fn parse_args(discovery: &Discovery, words: &[String]) -> Result<Vec<
     Ok(wanted)
 }
 
-/// The objects in files, lists taken apart, with where each belongs.
+/// The objects in files. Errors of single files and objects are deferred.
 pub(crate) async fn from_files(kube: &Kube, files: &Files) -> Result<Vec<Info>, Error> {
-    let mut found = Vec::new();
-    for (source, object) in objects_of(files).await? {
-        found.push(locate(kube, object, &source).await?);
+    let manifests = files.read().await?;
+    kube.discovery().await?;
+    let mut infos = Vec::new();
+    for (source, object) in manifests.into_iter().filter_map(|manifest| kube.defer(manifest)) {
+        infos.extend(kube.defer(locate(kube, object, &source).await));
     }
-    if found.is_empty() {
-        return Err(Error::message("no objects passed to apply"));
+    if infos.is_empty() {
+        kube.check_deferred()?;
     }
-    Ok(found)
+    Ok(infos)
 }
 
-/// The objects in files, without a server that would know their types.
+/// The objects in files, for `--local`.
 pub(crate) async fn from_local_files(words: &[String], files: &Files) -> Result<Vec<Info>, Error> {
     if !words.is_empty() || files.is_empty() {
         return Err(Error::message(
@@ -131,41 +99,14 @@ pub(crate) async fn from_local_files(words: &[String], files: &Files) -> Result<
              '-f rsrc.yaml'\n   '--filename=rsrc.json'",
         ));
     }
-    let info = |(source, object): (String, Object)| {
-        let (group, version) = object.api_version().split_once('/').unwrap_or(("", object.api_version()));
-        let resource = Resource {
-            group: group.to_owned(),
-            version: version.to_owned(),
-            plural: format!("{}s", object.kind().to_lowercase()),
-            kind: object.kind().to_owned(),
-            ..Resource::default()
-        };
-        Info {
-            resource: Arc::new(resource),
-            namespace: object.namespace().to_owned(),
-            name: object.name().to_owned(),
-            object: Some(object),
-            source: Some(source),
-        }
+    let info = |(source, object): (String, Object)| Info {
+        source: Some(source),
+        ..Info::new(Arc::new(Resource::guess(&object)), object)
     };
-    Ok(objects_of(files).await?.into_iter().map(info).collect())
+    files.read().await?.into_iter().map(|manifest| manifest.map(info)).collect()
 }
 
-/// The objects in files, each with the file's name.
-async fn objects_of(files: &Files) -> Result<Vec<(String, Object)>, Error> {
-    let mut found = Vec::new();
-    for (source, text) in read_files(files).await? {
-        let documents = api::yaml::parse_all(&text)
-            .map_err(|error| Error::message(format!("error parsing {source}: {}", chain(&error))))?;
-        for document in documents {
-            let objects = objects(document).map_err(|why| Error::message(format!("{source}: {why}")))?;
-            found.extend(objects.into_iter().map(|object| (source.clone(), object)));
-        }
-    }
-    Ok(found)
-}
-
-/// Those whose objects have some labels.
+/// Filters by a label selector.
 pub(crate) fn labelled(infos: Vec<Info>, selector: &str) -> Result<Vec<Info>, Error> {
     let selector = Labels::parse(selector).map_err(|error| Error::message(error.to_string()))?;
     let is_meant = |info: &Info| {
@@ -175,30 +116,8 @@ pub(crate) fn labelled(infos: Vec<Info>, selector: &str) -> Result<Vec<Info>, Er
     Ok(infos.into_iter().filter(is_meant).collect())
 }
 
-fn objects(document: Value) -> Result<Vec<Object>, String> {
-    let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
-    match document {
-        Value::Object(mut map) if is_list && map.get("items").is_some_and(Value::is_array) => {
-            let Some(Value::Array(items)) = map.remove("items") else { return Ok(Vec::new()) };
-            let nested: Result<Vec<_>, _> = items.into_iter().map(objects).collect();
-            Ok(nested?.into_iter().flatten().collect())
-        }
-        other => Object::from_value(other).map(|object| vec![object]).map_err(|error| error.to_string()),
-    }
-}
-
-/// An object with where it belongs; `source` is where it was read.
+/// Resolves the resource and namespace of an object from `source`.
 pub(crate) async fn locate(kube: &Kube, mut object: Object, source: &str) -> Result<Info, Error> {
-    if object.kind().is_empty() {
-        return Err(Error::message(format!(
-            "error validating {source:?}: error validating data: kind not set"
-        )));
-    }
-    if object.api_version().is_empty() {
-        return Err(Error::message(format!(
-            "error validating {source:?}: error validating data: apiVersion not set"
-        )));
-    }
     let resource = kube.discovery().await?.of_kind(object.api_version(), object.kind()).map_err(|_| {
         Error::message(format!(
             "resource mapping not found for name: {:?} namespace: {:?} from {source:?}: no matches for kind {:?} in \
@@ -224,71 +143,14 @@ pub(crate) async fn locate(kube: &Kube, mut object: Object, source: &str) -> Res
             }
             (_, own) => namespace = own.to_owned(),
         }
+    } else {
+        object.remove_at(&["metadata", "namespace"]);
     }
     let name = object.name().to_owned();
     Ok(Info { resource, namespace, name, object: Some(object), source: Some(source.to_owned()) })
 }
 
-async fn read_files(files: &Files) -> Result<Vec<(String, String)>, Error> {
-    files.check()?;
-    let mut texts = Vec::new();
-    if !files.kustomize.is_empty() {
-        let options =
-            kustomize::Options { order: Some(kustomize::SortOptions::legacy()), ..Default::default() };
-        let built = kustomize::build(&files.kustomize, options).await?;
-        built.warnings.iter().for_each(|warning| eprintln!("{warning}"));
-        texts.push((files.kustomize.clone(), kustomize::text(&built.objects)));
-    }
-    for name in &files.filenames {
-        if name == "-" {
-            let mut text = String::new();
-            std::io::stdin().read_to_string(&mut text)?;
-            texts.push(("STDIN".to_owned(), text));
-        } else if download::is_url(name) {
-            texts.push((
-                name.clone(),
-                api::yaml::decode_text(
-                    &download::fetch(name).await.map_err(|error| Error::message(error.to_string()))?,
-                )
-                .into_owned(),
-            ));
-        } else {
-            let path = Path::new(name);
-            let absent = || Error::message(format!("the path {name:?} does not exist"));
-            let about = std::fs::metadata(path).map_err(|_| absent())?;
-            let mut paths = Vec::new();
-            if about.is_dir() {
-                walk(path, files.recursive, &mut paths)?;
-            } else {
-                paths.push(path.to_owned());
-            }
-            for path in paths {
-                let text = std::fs::read_to_string(&path)
-                    .map_err(|error| Error::message(format!("read {}: {error}", path.display())))?;
-                texts.push((path.display().to_string(), text));
-            }
-        }
-    }
-    Ok(texts)
-}
-
-fn walk(folder: &Path, deep: bool, found: &mut Vec<PathBuf>) -> Result<(), Error> {
-    let mut entries: Vec<PathBuf> =
-        std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<_, std::io::Error>>()?;
-    entries.sort();
-    for path in entries {
-        if path.is_dir() {
-            if deep {
-                walk(&path, deep, found)?;
-            }
-        } else if path.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|one| end == *one)) {
-            found.push(path);
-        }
-    }
-    Ok(())
-}
-
-/// What a verb on existing objects acts on.
+/// The arguments and flags that select existing objects.
 pub(crate) struct Selection<'a> {
     pub(crate) words: &'a [String],
     pub(crate) files: &'a Files,
@@ -367,13 +229,7 @@ pub(crate) async fn resolve(kube: &Kube, selection: &Selection<'_>) -> Result<Ve
                 }
                 let objects =
                     kube.list(resource.target(&namespace, ""), selection.labels, selection.fields).await?;
-                found.extend(objects.into_iter().map(|object| Info {
-                    resource: resource.clone(),
-                    namespace: object.namespace().to_owned(),
-                    name: object.name().to_owned(),
-                    object: Some(object),
-                    source: None,
-                }));
+                found.extend(objects.into_iter().map(|object| Info::new(resource.clone(), object)));
             }
             None => return Err(Error::message("resource(s) were provided, but no name was specified")),
         }
@@ -406,13 +262,5 @@ mod tests {
         assert!(read(&["pod/a", "b"]).is_err_and(|text| text.contains("resource/name form")));
         assert!(read(&["pod/"]).is_err());
         assert!(read(&["nonsense"]).is_err());
-    }
-
-    #[test]
-    fn lists_are_taken_apart() {
-        let list = serde_json::json!({"kind": "List", "items": [{"kind": "A"}, {"kind": "BList", "items": [{"kind": "B"}]}]});
-        let kinds: Vec<_> = objects(list).expect("objects").iter().map(|one| one.kind().to_owned()).collect();
-        assert_eq!(kinds, ["A", "B"]);
-        assert!(objects(serde_json::json!([1])).is_err());
     }
 }

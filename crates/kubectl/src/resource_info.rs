@@ -5,12 +5,13 @@ use std::sync::Arc;
 use api::Object;
 use client::Target;
 
+use crate::connection::discovery::Resource;
 use crate::error::Error;
 
 /// An object's resource type, name and origin, like cli-runtime's `resource.Info`.
 #[derive(Clone, Debug)]
 pub(crate) struct Info {
-    pub(crate) resource: Arc<crate::connection::discovery::Resource>,
+    pub(crate) resource: Arc<Resource>,
     pub(crate) namespace: String,
     pub(crate) name: String,
     /// The object as a file has it, or as the server had it.
@@ -20,6 +21,16 @@ pub(crate) struct Info {
 }
 
 impl Info {
+    pub(crate) fn new(resource: Arc<Resource>, object: Object) -> Self {
+        Self {
+            resource,
+            namespace: object.namespace().to_owned(),
+            name: object.name().to_owned(),
+            object: Some(object),
+            source: None,
+        }
+    }
+
     pub(crate) fn target(&self) -> Target {
         self.resource.target(&self.namespace, &self.name)
     }

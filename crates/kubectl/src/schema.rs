@@ -33,7 +33,17 @@ impl Schema {
         })
     }
 
-    /// What a reference is to.
+    /// Whether PATCH accepts a strategic merge patch for the kind. Custom resources never do.
+    pub(crate) fn supports_strategic_merge(&self, kind: &str) -> bool {
+        self.document["paths"].as_object().into_iter().flatten().map(|(_, path)| &path["patch"]).any(
+            |patch| {
+                patch["x-kubernetes-group-version-kind"]["kind"] == kind
+                    && patch["requestBody"]["content"].get("application/strategic-merge-patch+json").is_some()
+            },
+        )
+    }
+
+    /// The target of a `$ref`.
     pub(crate) fn referred(&self, reference: &str) -> Option<&Value> {
         let name = reference.strip_prefix("#/components/schemas/")?;
         self.document.pointer("/components/schemas")?.get(name)

@@ -73,14 +73,12 @@ fn diff_map(
         let before = original.get(key).unwrap_or(&Value::Null);
         let (below, how) = shape.field(key);
         match (wanted, have) {
-            (Value::Object(now), Value::Object(_)) if !how.replace || how.merge => {
+            (Value::Object(_), Value::Object(_)) if !how.replace || how.merge => {
                 let mut change = diff_map(below, before, wanted, have, strategic);
+                if how.retain_keys {
+                    retain_keys(&mut change, wanted, have);
+                }
                 if !change.is_empty() {
-                    if strategic && how.retain_keys {
-                        let mut keys: Vec<&String> = now.keys().collect();
-                        keys.sort();
-                        change.insert("$retainKeys".into(), json!(keys));
-                    }
                     patch.insert(key.clone(), Value::Object(change));
                 }
             }
@@ -141,6 +139,9 @@ fn diff_list(
             Some(have) => {
                 let before = same(original, key).unwrap_or(Value::Null);
                 let mut change = diff_map(element, &before, wanted, &have, true);
+                if how.retain_keys {
+                    retain_keys(&mut change, wanted, &have);
+                }
                 if !change.is_empty() {
                     change.insert(merge_key.clone(), key.clone());
                     changes.push(Value::Object(change));
@@ -156,12 +157,18 @@ fn diff_list(
             changes.push(json!({"$patch": "delete", merge_key.as_str(): key}));
         }
     }
-    if !changes.is_empty() {
+    let keys =
+        |list: &[Value]| list.iter().filter_map(|item| item.get(merge_key).cloned()).collect::<Vec<_>>();
+    let (wanted_order, mut live_order) = (keys(modified), keys(current));
+    live_order.retain(|key| wanted_order.contains(key));
+    if !changes.is_empty() || wanted_order != live_order {
         let order: Vec<Value> = modified
             .iter()
             .filter_map(|one| Some(json!({merge_key.as_str(): one.get(merge_key)?})))
             .collect();
         patch.insert(format!("$setElementOrder/{field}"), Value::Array(order));
+    }
+    if !changes.is_empty() {
         patch.insert(field.to_owned(), Value::Array(changes));
     }
 }
@@ -175,6 +182,39 @@ fn without_nulls(value: &Value) -> Value {
                 .collect(),
         ),
         other => other.clone(),
+    }
+}
+
+/// Makes the server clear the other members of a union, such as a defaulted `emptyDir`.
+fn retain_keys(change: &mut Map<String, Value>, modified: &Value, current: &Value) {
+    let keys = |value: &Value| {
+        value
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, field)| !field.is_null())
+            .map(|(key, _)| key.clone())
+            .collect::<Vec<_>>()
+    };
+    let retained = keys(modified);
+    if !retained.is_empty() && (!change.is_empty() || retained != keys(current)) {
+        change.insert("$retainKeys".into(), json!(retained));
+    }
+}
+
+/// The path of a field that was changed since the last apply and that this apply would overwrite.
+pub(crate) fn conflict(original: &Value, modified: &Value, current: &Value) -> Option<String> {
+    match (original, modified, current) {
+        _ if current == original || current == modified || (original.is_null() && modified.is_null()) => None,
+        (_, _, Value::Object(fields)) => {
+            fields.iter().filter(|(name, _)| *name != LAST_APPLIED).find_map(|(name, field)| {
+                Some(format!(".{name}{}", conflict(&original[name], &modified[name], field)?))
+            })
+        }
+        (_, _, Value::Array(items)) => items.iter().enumerate().find_map(|(index, item)| {
+            Some(format!("[{index}]{}", conflict(&original[index], &modified[index], item)?))
+        }),
+        _ => Some(String::new()),
     }
 }
 

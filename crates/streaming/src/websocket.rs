@@ -21,14 +21,14 @@ use tokio_util::io::{CopyToBytes, SinkWriter, StreamReader};
 /// The largest message taken from a client.
 const MAX_MESSAGE: usize = 1 << 20;
 /// v5 of the channel protocol: the next byte is the channel to close.
-const CLOSE: u8 = 255;
+pub(crate) const CLOSE: u8 = 255;
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
-async fn accept(upgraded: Upgraded) -> Socket {
+pub(crate) async fn open(upgraded: Upgraded, role: Role) -> Socket {
     let config =
         WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE));
-    WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await
+    WebSocketStream::from_raw_socket(TokioIo::new(upgraded), role, Some(config)).await
 }
 
 /// Message encoding of a subprotocol.
@@ -95,7 +95,7 @@ pub struct Sender {
 /// Opens the channels of a connection.
 pub async fn channels(upgraded: Upgraded, protocol: &str) -> (Sender, Receiver) {
     let coding = Coding::of(protocol);
-    let (sink, stream) = accept(upgraded).await.split();
+    let (sink, stream) = open(upgraded, Role::Server).await.split();
     let can_close = protocol.starts_with("v5.");
     (Sender { socket: sink, coding }, Receiver { socket: stream, coding, can_close })
 }
@@ -147,7 +147,11 @@ impl Sender {
 
 /// The connection as plain bytes both ways, for a protocol inside it.
 pub async fn tunnel(upgraded: Upgraded) -> impl AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    let (sink, stream) = accept(upgraded).await.split();
+    byte_stream(open(upgraded, Role::Server).await)
+}
+
+pub(crate) fn byte_stream(socket: Socket) -> impl AsyncRead + AsyncWrite + Send + Unpin + 'static {
+    let (sink, stream) = socket.split();
     let pieces = stream.filter_map(|message| async {
         match message {
             Ok(Message::Binary(data)) => Some(Ok(data)),

@@ -1,8 +1,10 @@
 //! `api-resources`.
 
 use clap::Args;
+use serde_json::{Value, json};
 
 use super::Verb;
+use crate::connection::discovery::Resource;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers;
@@ -10,36 +12,39 @@ use crate::printers::table::Lines;
 
 #[derive(Args)]
 pub(crate) struct ApiResources {
-    /// Only this group
-    #[arg(long)]
+    /// List only this API group
+    #[arg(long, value_name = "GROUP")]
     api_group: Option<String>,
-    /// Only namespaced ones, or only others
+    /// List only namespaced resources; false lists cluster-scoped ones
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     namespaced: Option<bool>,
-    /// Only those with all of these verbs
-    #[arg(long, value_delimiter = ',')]
+    /// List only resources that support these verbs
+    #[arg(long, value_delimiter = ',', value_name = "VERB")]
     verbs: Vec<String>,
-    /// Only those in all of these categories
-    #[arg(long, value_delimiter = ',')]
+    /// List only resources in these categories
+    #[arg(long, value_delimiter = ',', value_name = "CATEGORY")]
     categories: Vec<String>,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
-    /// wide, or name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: wide, name, json or yaml
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
-    /// The column that orders them: name, or kind
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// Sort by name or kind
+    #[arg(long, default_value = "", value_name = "COLUMN")]
     sort_by: String,
     /// Take what was learnt earlier; it is always asked anew
     #[arg(long, hide = true)]
     cached: bool,
+    /// Ignored: resource types have no managed fields
+    #[arg(long, hide = true)]
+    show_managed_fields: bool,
 }
 
 impl Verb for ApiResources {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         let wide = match self.output.as_str() {
-            "" | "name" => false,
+            "json" | "yaml" | "" | "name" => false,
             "wide" => true,
             other => return Err(Error::message(format!("--output {other} is not available"))),
         };
@@ -57,6 +62,11 @@ impl Verb for ApiResources {
             "name" => found.sort_by(|a, b| a.plural.cmp(&b.plural)),
             "kind" => found.sort_by(|a, b| a.kind.cmp(&b.kind)),
             _ => return Err(Error::message("--sort-by accepts only name or kind")),
+        }
+        if let "json" | "yaml" = self.output.as_str() {
+            let resources: Vec<_> = found.into_iter().map(|resource| api_resource(resource)).collect();
+            let list = json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": "", "resources": resources});
+            return printers::write(&printers::Format::parse(&self.output)?.print(&list, true)?);
         }
         let mut lines = Lines::default();
         if !self.no_headers && self.output != "name" {
@@ -85,4 +95,19 @@ impl Verb for ApiResources {
         }
         printers::write(&lines.take())
     }
+}
+
+fn api_resource(resource: &Resource) -> Value {
+    let fields = [
+        ("name", json!(resource.plural)),
+        ("singularName", json!(resource.singular)),
+        ("namespaced", json!(resource.namespaced)),
+        ("group", json!(resource.group)),
+        ("version", json!(resource.version)),
+        ("kind", json!(resource.kind)),
+        ("verbs", json!(resource.verbs)),
+        ("shortNames", json!(resource.short_names)),
+        ("categories", json!(resource.categories)),
+    ];
+    fields.into_iter().filter(|(_, value)| *value != "" && *value != json!([])).collect()
 }

@@ -13,7 +13,9 @@ use crate::clock::parse_duration;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::pods;
-use crate::remote::{self, Call};
+use crate::remote;
+
+pub(super) const DETACH_KEYS: &str = "ctrl-p,ctrl-q";
 
 #[derive(Args)]
 pub(crate) struct Attach {
@@ -21,6 +23,9 @@ pub(crate) struct Attach {
     words: Vec<String>,
     #[command(flatten)]
     streams: Streams,
+    /// Key sequence that detaches from a container with a TTY
+    #[arg(long, value_name = "KEYS", default_value = DETACH_KEYS)]
+    detach_keys: String,
 }
 
 impl Verb for Attach {
@@ -37,12 +42,17 @@ impl Verb for Attach {
             }
         };
         let pod = pods::of_word(kube, &word, limit).await?;
-        join(kube, &pod, &self.streams).await
+        join(kube, &pod, &self.streams, &self.detach_keys).await
     }
 }
 
 /// Joins the container of a pod.
-pub(super) async fn join(kube: &Kube, pod: &Object, streams: &Streams) -> Result<(), Error> {
+pub(super) async fn join(
+    kube: &Kube,
+    pod: &Object,
+    streams: &Streams,
+    detach_keys: &str,
+) -> Result<(), Error> {
     let phase = pod.text(&["status", "phase"]);
     if phase == "Succeeded" || phase == "Failed" {
         return Err(Error::message(format!(
@@ -67,7 +77,7 @@ pub(super) async fn join(kube: &Kube, pod: &Object, streams: &Streams) -> Result
         stderr: !has_tty,
         tty,
     };
-    remote::run(kube, Call::Attach, start).await
+    remote::run(kube, start, remote::parse_detach_keys(if tty { detach_keys } else { "" })?).await
 }
 
 fn spec_of<'a>(pod: &'a Object, container: &str) -> Option<&'a Value> {

@@ -1,14 +1,14 @@
 //! `autoscale`: a horizontal pod autoscaler for a workload.
 
-use api::Object;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::Verb;
 use crate::changes::WriteFlags;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::resource_builder::{self, Files, Selection};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -17,22 +17,22 @@ pub(crate) struct Autoscale {
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// The fewest replicas; less than 1 for the server's default
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Minimum number of replicas; -1 uses the server's default
+    #[arg(long, default_value_t = -1, value_name = "COUNT")]
     min: i64,
-    /// The most replicas
-    #[arg(long)]
+    /// Maximum number of replicas
+    #[arg(long, value_name = "COUNT")]
     max: i64,
-    /// The wanted use of processors, in percent of what is requested
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Target CPU utilization (deprecated: use --cpu)
+    #[arg(long, default_value_t = -1, value_name = "PERCENT")]
     cpu_percent: i64,
-    /// The wanted use of processors: 80% of requests, or an amount such as 500m
-    #[arg(long, default_value = "", conflicts_with = "cpu_percent")]
+    /// Target CPU usage: a percentage of requests (80%) or a quantity (500m)
+    #[arg(long, default_value = "", conflicts_with = "cpu_percent", value_name = "TARGET")]
     cpu: String,
-    /// The wanted use of memory: 80% of requests, or an amount such as 200Mi
-    #[arg(long, default_value = "")]
+    /// Target memory usage: a percentage of requests (80%) or a quantity (200Mi)
+    #[arg(long, default_value = "", value_name = "TARGET")]
     memory: String,
-    /// The autoscaler's name
+    /// Name of the new object; defaults to the name of its target
     #[arg(long, default_value = "")]
     name: String,
     #[command(flatten)]
@@ -54,7 +54,6 @@ impl Verb for Autoscale {
             )));
         }
         let selection = Selection::new(&self.words, &self.files);
-        let resource = kube.discovery().await?.of_kind("autoscaling/v2", "HorizontalPodAutoscaler")?;
         for info in resource_builder::resolve(kube, &selection).await? {
             if !info.resource.subresources.iter().any(|one| one == "scale") {
                 return Err(Error::message(format!(
@@ -62,16 +61,14 @@ impl Verb for Autoscale {
                     info.resource.kind, info.name
                 )));
             }
-            // What is not there cannot be scaled.
-            kube.get(info.target()).await?;
-            let object = Object::from_value(self.autoscaler(&info)?)
-                .map_err(|error| Error::message(error.to_string()))?;
-            let info = Info {
-                resource: resource.clone(),
-                name: object.name().to_owned(),
-                object: Some(object),
-                ..info
-            };
+            if info.source.is_none() {
+                kube.get(info.target()).await?;
+            }
+            let mut autoscaler = self.autoscaler(&info)?;
+            if info.namespace != kube.namespace()? {
+                autoscaler["metadata"]["namespace"] = info.namespace.into();
+            }
+            let info = crate::generated::info(kube, &self.how, autoscaler).await?;
             let made = self.how.create(kube, &info).await?;
             self.how.report(&info.label(), made, "autoscaled")?;
         }
@@ -114,7 +111,15 @@ fn metric(resource: &str, wanted: &str) -> Result<Value, Error> {
             json!({"type": "Utilization", "averageUtilization": percent})
         }
         None => {
-            wanted.parse::<api::Quantity>().map_err(|error| bad(&error))?;
+            // A bare number counts millicores or mebibytes.
+            let unit = if wanted.parse::<f64>().is_err() {
+                ""
+            } else if resource == "cpu" {
+                "m"
+            } else {
+                "Mi"
+            };
+            let wanted = api::Quantity::canonical(&format!("{wanted}{unit}")).map_err(|error| bad(&error))?;
             json!({"type": "AverageValue", "averageValue": wanted})
         }
     };

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use super::Verb;
 use crate::changes::WriteFlags;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -20,9 +21,9 @@ pub(crate) struct Certificate {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Approve signing requests
+    /// Approve CertificateSigningRequests
     Approve(Which),
-    /// Deny signing requests
+    /// Deny CertificateSigningRequests
     Deny(Which),
 }
 
@@ -32,12 +33,14 @@ struct Which {
     names: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// Update also what is decided already
+    /// Update a request that already has this decision
     #[arg(long)]
     force: bool,
-    /// json, yaml, name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Verb for Certificate {
@@ -93,14 +96,18 @@ impl Which {
             if !changed && !self.force {
                 break now;
             }
-            let after = api::Object::from_value(value).map_err(|error| Error::message(error.to_string()))?;
-            match kube.update(target.clone(), &after, &client::WriteOptions::default()).await {
+            let after = crate::kube::object(value)?;
+            match kube
+                .update(target.clone(), &after, &crate::connection::transport::WriteOptions::default())
+                .await
+            {
                 Ok(after) => break after,
                 Err(error) if error.is_conflict() && tries < TRIES => tries += 1,
                 Err(error) => return Err(error),
             }
         };
-        let how = WriteFlags { dry_run: "none".into(), output: self.output.clone(), ..WriteFlags::default() };
+        let how =
+            WriteFlags { style: self.style.clone(), output: self.output.clone(), ..WriteFlags::default() };
         how.report(&info.label(), object, if approve { "approved" } else { "denied" })
     }
 }

@@ -1,5 +1,6 @@
 //! `cluster-info`: where the control plane is, and all there is to say about it.
 
+use futures::TryStreamExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -9,7 +10,7 @@ use wire::node::{LogsRequest, PodRef};
 use super::Verb;
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::printers::{self, Format};
+use crate::printers::{self};
 
 #[derive(Args)]
 pub(crate) struct ClusterInfo {
@@ -19,24 +20,29 @@ pub(crate) struct ClusterInfo {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Print the state of the cluster, for debugging
+    /// Dump Nodes, workloads, Events and logs
     Dump(Dump),
 }
 
 #[derive(Args)]
 struct Dump {
-    /// Of all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Of these namespaces; by default the current one and kube-system
-    #[arg(long, value_delimiter = ',')]
+    /// Namespaces to dump instead of kube-system and the current one
+    #[arg(long, value_delimiter = ',', value_name = "NAMESPACE")]
     namespaces: Vec<String>,
-    /// A folder to write files to; - is standard output
-    #[arg(long, default_value = "")]
+    /// Directory to write to instead of standard output
+    #[arg(long, default_value = "", value_name = "DIR")]
     output_directory: String,
-    /// json, or yaml
-    #[arg(short = 'o', long, default_value = "json")]
+    /// Ignored: a dump does not wait for Pods
+    #[arg(long, hide = true)]
+    pod_running_timeout: Option<String>,
+    /// Output format: json or yaml
+    #[arg(short = 'o', long, default_value = "json", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Verb for ClusterInfo {
@@ -87,7 +93,7 @@ fn link(server: &str, service: &Value) -> String {
 
 impl Dump {
     async fn run(&self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
+        let format = self.style.format(&self.output)?;
         let (ending, discovery) =
             (if self.output == "yaml" { "yaml" } else { "json" }, kube.discovery().await?);
         let list = async |api_version: &str, kind: &str, namespace: &str| {
@@ -148,15 +154,14 @@ impl Dump {
             let request = LogsRequest { pod: Some(reference), ..LogsRequest::default() };
             let mut log = Vec::new();
             // A container that never ran has no log, which the dump says.
-            match kube.client().await?.node().logs(request).await {
-                Ok(chunks) => {
-                    let mut chunks = chunks.into_inner();
-                    while let Ok(Some(chunk)) = chunks.message().await {
-                        log.extend_from_slice(&chunk.data);
+            match kube.transport().await?.logs(request).await {
+                Ok(mut chunks) => {
+                    while let Ok(Some(chunk)) = chunks.try_next().await {
+                        log.extend_from_slice(&chunk);
                     }
                 }
                 Err(error) => {
-                    log.extend_from_slice(format!("Request log error: {}\n", error.message()).as_bytes())
+                    log.extend_from_slice(format!("Request log error: {}\n", error.text()).as_bytes())
                 }
             }
             let body = format!(

@@ -20,11 +20,11 @@ pub(super) struct Nodes {
     /// The nodes
     #[arg(value_name = "NODE")]
     pub(super) nodes: Vec<String>,
-    /// Nodes with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     pub(super) selector: String,
-    /// none, client, or server
-    #[arg(long, default_value = "none")]
+    /// Persist nothing: client only prints, server also runs admission and validation
+    #[arg(long, default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "unchanged", value_name = "MODE")]
     pub(super) dry_run: String,
 }
 
@@ -62,7 +62,7 @@ impl Nodes {
             return Err(Error::message(format!("USAGE: {verb} NODE [flags]")));
         }
         if !self.nodes.is_empty() && !self.selector.is_empty() {
-            return Err(Error::message("error: cannot specify both a node name and a --selector option"));
+            return Err(Error::message("cannot specify both a node name and a --selector option"));
         }
         let resource: Arc<Resource> = kube.discovery().await?.of_kind("v1", "Node")?;
         let mut objects = Vec::new();
@@ -74,13 +74,7 @@ impl Nodes {
         } else {
             objects = kube.list(resource.target("", ""), &self.selector, "").await?;
         }
-        let info = |object: api::Object| Info {
-            resource: resource.clone(),
-            namespace: String::new(),
-            name: object.name().to_owned(),
-            object: Some(object),
-            source: None,
-        };
+        let info = |object| Info::new(resource.clone(), object);
         Ok(objects.into_iter().map(info).collect())
     }
 }

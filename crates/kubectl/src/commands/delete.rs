@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::Object;
 use clap::Args;
 use client::DeleteOptions;
 
@@ -10,10 +9,11 @@ use super::Verb;
 use crate::changes::DryRun;
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
 use crate::raw;
-use crate::resource_builder::{self, Files, Selection, Selectors};
+use crate::resource_builder::{self, Selection, Selectors};
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -24,45 +24,45 @@ pub(crate) struct Delete {
     files: Files,
     #[command(flatten)]
     selectors: Selectors,
-    /// Delete all objects of the types
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
     /// Wait until the objects are gone
-    #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+    #[arg(long, default_value_t = true,
           action = clap::ArgAction::Set)]
     wait: bool,
-    /// How long to wait; 0 for ever
-    #[arg(long, default_value = "0s")]
+    /// Time to wait; 0 for no limit
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
     timeout: String,
-    /// Delete at once, without waiting for the node
+    /// Remove the object immediately, without graceful termination
     #[arg(long)]
     force: bool,
-    /// The shortest grace period
+    /// Same as --grace-period=1
     #[arg(long)]
     now: bool,
-    /// Seconds for a graceful end; -1 for the object's own
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Time for graceful termination when deleting; -1 uses the object's own
+    #[arg(long, default_value_t = -1, value_name = "SECONDS")]
     grace_period: i64,
-    /// background, foreground, or orphan
+    /// Deletion of dependents: background, foreground or orphan
     #[arg(long, default_value = "background", num_args = 0..=1, require_equals = true,
-          default_missing_value = "background")]
+          default_missing_value = "background", value_name = "POLICY")]
     cascade: String,
-    /// Do not fail where an object is not there
+    /// Succeed if an object does not exist
     #[arg(long)]
     ignore_not_found: bool,
-    /// none, client, or server
-    #[arg(long, default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "unchanged")]
+    /// Persist nothing: client only prints, server also runs admission and validation
+    #[arg(long, default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "unchanged", value_name = "MODE")]
     dry_run: String,
-    /// name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: name
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
-    /// Ask before anything is deleted
+    /// Ask for confirmation
     #[arg(short = 'i', long)]
     interactive: bool,
-    /// Delete what is at this path of the server
+    /// Send the request to this API path and print the response
     #[arg(long, value_name = "PATH")]
     raw: Option<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Delete {
 impl Verb for Delete {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         if let Some(path) = &self.raw {
-            return raw::raw(kube, http::Method::DELETE, path, &self.files).await;
+            return raw::send(kube, http::Method::DELETE, path, &self.files).await;
         }
         let options = self.options()?;
         let dry_run = DryRun::parse(&self.dry_run)?;
@@ -98,6 +98,9 @@ impl Verb for Delete {
         if self.interactive && dry_run == DryRun::None && !confirmed(&infos)? {
             return Ok(());
         }
+        if kube.explicit_namespace().is_some() && infos.iter().any(|info| !info.resource.namespaced) {
+            eprintln!("Warning: deleting cluster-scoped resources, not scoped to the provided namespace");
+        }
         for info in infos {
             if dry_run == DryRun::Client {
                 // What is not there cannot be deleted.
@@ -109,10 +112,14 @@ impl Verb for Delete {
                 continue;
             }
             match kube.delete(info.target(), &options).await {
-                Ok(answer) => {
+                Ok(object) => {
                     self.report(&info)?;
-                    let object = Object::from_value(answer).unwrap_or_default();
-                    waiting.push((info, object.uid().to_owned()));
+                    let uid = if object.kind() == "Status" {
+                        object.text(&["details", "uid"])
+                    } else {
+                        object.uid()
+                    };
+                    waiting.push((info, uid.to_owned()));
                 }
                 Err(error) if error.is_not_found() && lenient => {}
                 Err(error) => errors.push(info.add_source("deleting", error)),
@@ -126,13 +133,7 @@ impl Verb for Delete {
                 }
                 Ok::<(), Error>(())
             };
-            if limit.is_zero() {
-                gone.await?;
-            } else if let Ok(done) = tokio::time::timeout(limit, gone).await {
-                done?;
-            } else {
-                return Err(Error::message("timed out waiting for the condition"));
-            }
+            errors.extend(crate::clock::within(limit, gone).await.err());
         }
         Error::aggregate(errors)
     }
@@ -169,6 +170,18 @@ pub(super) fn propagation(cascade: &str) -> Result<&'static str, Error> {
 impl Delete {
     fn options(&self) -> Result<DeleteOptions, Error> {
         let policy = propagation(&self.cascade)?;
+        if !["", "name"].contains(&self.output.as_str()) {
+            return Err(Error::message(format!(
+                "unexpected -o output mode: {}. We only support '-o name'",
+                self.output
+            )));
+        }
+        if self.force && self.grace_period > 0 {
+            return Err(Error::message(
+                "--force and --grace-period greater than 0 cannot be specified together",
+            ));
+        }
+        parse_duration(&self.timeout)?;
         let grace = match (self.force, self.now, self.grace_period) {
             (true, _, -1) => Some(0),
             (false, true, -1) => Some(1),
@@ -211,7 +224,12 @@ pub(super) fn said(info: &Info, how: &str) -> String {
 pub(super) async fn until_gone(kube: &Kube, info: &Info, uid: &str) -> Result<(), Error> {
     let mut pause = Duration::from_millis(20);
     loop {
-        match kube.find(info.target()).await? {
+        let current = match kube.find(info.target()).await {
+            // A role may allow delete without get.
+            Err(error) if error.is(api::Reason::Forbidden) || error.is(api::Reason::MethodNotAllowed) => None,
+            result => result?,
+        };
+        match current {
             None => return Ok(()),
             Some(object) if !uid.is_empty() && object.uid() != uid => return Ok(()),
             Some(_) => tokio::time::sleep(pause).await,

@@ -3,17 +3,20 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::connection::transport::WriteOptions;
 use api::Object;
 use clap::Args;
-use client::{Patch, WriteOptions};
+use client::Patch;
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 
 use super::Verb;
 use super::apply;
 use crate::changes::unannotated;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::resource_info::Info;
 use api::yaml;
 
@@ -21,18 +24,30 @@ use api::yaml;
 pub(crate) struct Diff {
     #[command(flatten)]
     files: Files,
-    /// Let the server merge
+    /// Use server-side apply
     #[arg(long)]
     server_side: bool,
-    /// Take fields over from other managers (server-side)
+    /// With --server-side: take over fields from other field managers
     #[arg(long)]
     force_conflicts: bool,
-    /// Keep managedFields
+    /// Include managedFields in JSON and YAML
     #[arg(long)]
     show_managed_fields: bool,
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
+    /// Include the objects that apply --prune would delete
+    #[arg(long)]
+    prune: bool,
+    /// Kind to consider for --prune, such as core/v1/ConfigMap
+    #[arg(long, value_name = "GROUP/VERSION/KIND")]
+    prune_allowlist: Vec<String>,
+    /// Number of objects to compare in parallel
+    #[arg(long, default_value_t = 1)]
+    concurrency: usize,
+    /// Show the values of Secrets instead of masking them
+    #[arg(long)]
+    show_secrets: bool,
 }
 
 impl Verb for Diff {
@@ -54,24 +69,16 @@ impl Diff {
         if self.files.is_empty() {
             return Err(Error::message("must specify one of -f and -k"));
         }
-        let selector = api::LabelSelector::parse(&self.selector)
-            .map_err(|error| Error::message(format!("unable to parse the selector: {error}")))?;
+
         let folder = tempfile::tempdir()?;
         let names =
             ["LIVE", "MERGED"].map(|name| folder.path().join(format!("{name}-{}", std::process::id())));
         for name in &names {
             std::fs::create_dir(name)?;
         }
-        for info in resource_builder::from_files(kube, &self.files).await? {
-            let labels = info.object.as_ref().and_then(Object::labels).cloned().unwrap_or_default();
-            if !selector.matches(&labels) {
-                continue;
-            }
-            let live = kube.find(info.target()).await?;
-            let merged = self.merged(kube, &info, live.as_ref()).await?;
-            let sides = [live.map(Object::into_value).unwrap_or(Value::Null), merged.into_value()];
+        for (info, sides) in self.pairs(kube).await? {
             let mut sides = sides.map(|side| self.tidy(side));
-            if info.resource.kind == "Secret" && info.resource.group.is_empty() {
+            if !self.show_secrets && info.resource.kind == "Secret" && info.resource.group.is_empty() {
                 mask(&mut sides);
             }
             for (name, side) in names.iter().zip(&sides) {
@@ -81,12 +88,38 @@ impl Diff {
         }
         compare(&names[0], &names[1])
     }
-}
 
-impl Diff {
+    /// The live and the merged state of each object; null if it does not exist.
+    async fn pairs(&self, kube: &Kube) -> Result<Vec<(Info, [Value; 2])>, Error> {
+        let infos = resource_builder::labelled(
+            resource_builder::from_files(kube, &self.files).await?,
+            &self.selector,
+        )?;
+        kube.check_deferred()?;
+        let pair = async |info: Info| {
+            let live = kube.find(info.target()).await?;
+            let merged = self.merged(kube, &info, live.as_ref()).await?;
+            let sides = [live.map(Object::into_value).unwrap_or_default(), merged.clone().into_value()];
+            Ok::<_, Error>(((info.clone(), sides), (info, merged)))
+        };
+        let (mut pairs, applied): (Vec<_>, Vec<_>) =
+            futures::stream::iter(infos).map(pair).buffered(self.concurrency.max(1)).try_collect().await?;
+        if self.prune {
+            for (resource, mut objects) in
+                apply::prune::candidates(kube, &applied, &self.prune_allowlist, &self.selector).await?
+            {
+                objects.retain(|object| applied.iter().all(|(_, kept)| kept.uid() != object.uid()));
+                pairs.extend(objects.into_iter().map(|object| {
+                    (Info::new(resource.clone(), object.clone()), [object.into_value(), Value::Null])
+                }));
+            }
+        }
+        Ok(pairs)
+    }
+
     /// The object as `apply` would leave it.
     async fn merged(&self, kube: &Kube, info: &Info, live: Option<&Object>) -> Result<Object, Error> {
-        let options = WriteOptions { dry_run: true, strict: false, force: self.force_conflicts };
+        let options = WriteOptions { dry_run: true, force: self.force_conflicts, ..WriteOptions::default() };
         let wanted = info.object.clone().unwrap_or_default();
         if self.server_side {
             let patch = Patch::Apply(wanted.into_value());
@@ -123,6 +156,13 @@ fn mask(sides: &mut [Value; 2]) {
     let before = live["data"].as_object().cloned().unwrap_or_default();
     let after = merged["data"].as_object().cloned().unwrap_or_default();
     for (side, other, word) in [(live, &after, "before"), (merged, &before, "after")] {
+        // The annotation repeats the values.
+        if let Some(applied) = side
+            .pointer_mut("/metadata/annotations")
+            .and_then(|annotations| annotations.get_mut(crate::three_way::LAST_APPLIED))
+        {
+            *applied = "***".into();
+        }
         for (key, value) in side.get_mut("data").and_then(Value::as_object_mut).into_iter().flatten() {
             *value = match other.get(key) {
                 Some(other) if other != value => json!(format!("*** ({word})")),

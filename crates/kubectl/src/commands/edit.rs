@@ -8,9 +8,10 @@ use super::Verb;
 use crate::changes;
 use crate::editor::{HEADER, Results, Session, is_json};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
-use crate::resource_builder::{self, Files, Selection};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -19,25 +20,38 @@ pub(crate) struct Edit {
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// yaml, or json
-    #[arg(short = 'o', long, default_value = "yaml")]
+    /// Output format: json or yaml
+    #[arg(short = 'o', long, default_value = "yaml", value_name = "FORMAT")]
     output: String,
     /// Print the patch that was sent
     #[arg(long)]
     output_patch: bool,
-    /// The subresource to edit
-    #[arg(long, default_value = "")]
+    /// Subresource to use, such as status or scale
+    #[arg(long, default_value = "", value_name = "NAME")]
     subresource: String,
+    /// Store the object in its last-applied-configuration annotation
+    #[arg(long)]
+    save_config: bool,
+    /// Record the command line in the kubernetes.io/change-cause annotation (deprecated)
+    #[arg(long, hide = true)]
+    record: bool,
+    #[command(flatten)]
+    validate: changes::ValidateFlag,
+    #[command(flatten)]
+    editor: crate::editor::EditorFlags,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Verb for Edit {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         let is_json = is_json(&self.output)?;
         let infos = self.infos(kube).await?;
+        kube.check_deferred()?;
         if infos.is_empty() {
             return Err(Error::message("edit cancelled, no objects found"));
         }
-        let session = Session { infos: &infos, is_json, header: HEADER };
+        let session = Session { infos: &infos, is_json, header: HEADER, flags: self.editor };
         session.run(async |objects| self.send(kube, &infos, &objects).await).await
     }
 }
@@ -77,7 +91,11 @@ impl Edit {
                     before.namespace()
                 )));
             }
-            let patch = changes::between(kube, &info.resource, &before, after).await?;
+            let mut after = if self.save_config { changes::annotated(after) } else { after.clone() };
+            if after != before {
+                changes::record(kube, &mut after);
+            }
+            let patch = changes::between(kube, &info.resource, &before, &after).await?;
             if changes::is_empty(&patch) {
                 printers::line(format!("{} skipped", info.label()))?;
                 continue;
@@ -87,7 +105,7 @@ impl Edit {
                 printers::line(format!("Patch: {body}"))?;
             }
             let target = Target { subresource: self.subresource.clone(), ..info.target() };
-            match kube.patch(target, &patch, &client::WriteOptions::default()).await {
+            match kube.patch(target, &patch, &self.validate.options(changes::DryRun::None)?).await {
                 Ok(_) => printers::line(format!("{} edited", info.label()))?,
                 Err(Error::Server { status, .. }) => results.add(info, &status),
                 Err(error) => return Err(error),

@@ -1,12 +1,13 @@
 //! `events`: what happened, in order, or as it happens.
 
 use clap::Args;
+use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use wire::objects as pb;
 
 use super::Verb;
 use super::describe::interval;
+use crate::connection::transport::{EventType, Query};
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers::table::Lines;
@@ -14,32 +15,34 @@ use crate::printers::{self, Format};
 
 #[derive(Args)]
 pub(crate) struct Events {
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Only about TYPE/NAME
-    #[arg(long = "for", default_value = "")]
+    /// Show only the Events of this object
+    #[arg(long = "for", default_value = "", value_name = "TYPE/NAME")]
     about: String,
-    /// Follow
+    /// Keep watching for changes
     #[arg(short = 'w', long)]
     watch: bool,
-    /// Only these types: Normal, Warning
-    #[arg(long, value_delimiter = ',')]
+    /// Show only these Event types: Normal, Warning
+    #[arg(long, value_delimiter = ',', value_name = "TYPE")]
     types: Vec<String>,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
-    /// Read lists in chunks of this size
-    #[arg(long, default_value_t = 500)]
+    /// Number of objects per list request; 0 disables pagination
+    #[arg(long, default_value_t = 500, value_name = "COUNT")]
     chunk_size: u64,
-    /// json, yaml, name, jsonpath=...
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Verb for Events {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
+        let format = self.style.format(&self.output)?;
         if self.types.iter().any(|one| !["normal", "warning"].contains(&one.to_lowercase().as_str())) {
             return Err(Error::message("valid --types are Normal or Warning"));
         }
@@ -67,10 +70,9 @@ impl Verb for Events {
         }
         found.sort_by_key(time_of);
         if !format.is_table() {
-            let items: Vec<Value> = found.into_iter().map(tidy).collect();
-            let list = json!({"apiVersion": "v1", "items": items, "kind": "EventList",
+            let list = json!({"apiVersion": "v1", "items": found, "kind": "EventList",
                 "metadata": {"resourceVersion": ""}});
-            return printers::write(&format.print(&list, !self.no_headers)?);
+            return self.style.print(&format, list, !self.no_headers);
         }
         let now = crate::clock::now();
         for event in &found {
@@ -120,7 +122,7 @@ impl Events {
             cells.push(text(&event["metadata"]["namespace"]));
         }
         cells.extend([
-            interval(event, now),
+            interval(&crate::typed::decode(event).unwrap_or_default(), now),
             text(&event["type"]),
             text(&event["reason"]),
             format!("{}/{}", text(&about["kind"]), text(&about["name"])),
@@ -136,39 +138,21 @@ impl Events {
         fields: String,
         (format, mut lines): (&Format, Lines),
     ) -> Result<(), Error> {
-        let request = pb::WatchRequest { target: Some(target), field_selector: fields, ..Default::default() };
-        let mut batches = kube.watch(request).await?;
-        while let Some(batch) = batches.message().await? {
-            for event in batch.events {
-                match event.r#type() {
-                    pb::watch_event::Type::Added | pb::watch_event::Type::Modified => {}
-                    pb::watch_event::Type::Error => return Err(client::watch::failure(&event.json).into()),
-                    // Events are deleted when they are old, which is no news.
-                    _ => continue,
-                }
-                let event: Value = api::nesting::decode(&event.json)?;
-                if !self.is_wanted(&event) {
-                    continue;
-                }
-                if format.is_table() {
-                    lines.push(self.cells(&event, crate::clock::now()));
-                    printers::write(&lines.take())?;
-                } else {
-                    printers::write(&format.print(&tidy(event), false)?)?;
-                }
+        let mut events = kube.watch(Query { fields, ..Query::new(target) }).await?;
+        while let Some((change, event)) = events.try_next().await? {
+            // A deleted Event has merely expired.
+            if change == EventType::Deleted || !self.is_wanted(&event) {
+                continue;
+            }
+            if format.is_table() {
+                lines.push(self.cells(&event, crate::clock::now()));
+                printers::write(&lines.take())?;
+            } else {
+                self.style.print(format, event, false)?;
             }
         }
         Ok(())
     }
-}
-
-fn tidy(mut event: Value) -> Value {
-    event["apiVersion"] = "v1".into();
-    event["kind"] = "Event".into();
-    if let Some(metadata) = event["metadata"].as_object_mut() {
-        metadata.remove("managedFields");
-    }
-    event
 }
 
 /// When an event was last seen.

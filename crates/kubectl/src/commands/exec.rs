@@ -6,28 +6,29 @@ use wire::node::ExecStart;
 use super::Verb;
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::remote::{self, Call};
-use crate::resource_builder::{self, Files};
+use crate::remote;
+use crate::resource_builder;
 use crate::{pods, terminal};
 
 /// The flags of everything that uses the streams of a container.
 #[derive(Args, Clone)]
 pub(super) struct Streams {
-    /// The container
-    #[arg(short = 'c', long)]
+    /// Container to use instead of the Pod's default
+    #[arg(short = 'c', long, value_name = "NAME")]
     pub(super) container: Option<String>,
-    /// Pass standard input on
+    /// Pass standard input to the container
     #[arg(short = 'i', long)]
     pub(super) stdin: bool,
-    /// Standard input is a terminal
+    /// Allocate a TTY
     #[arg(short = 't', long)]
     pub(super) tty: bool,
-    /// Print only what the command prints
+    /// Print only the container's output
     #[arg(short = 'q', long)]
     pub(super) quiet: bool,
-    /// How long to wait until a pod is there
-    #[arg(long, default_value = "1m0s")]
+    /// Time to wait for a running Pod
+    #[arg(long, default_value = "1m0s", value_name = "DURATION")]
     pub(super) pod_running_timeout: String,
 }
 
@@ -71,7 +72,7 @@ impl Verb for Exec {
             ([], false) => {
                 let infos = resource_builder::from_files(kube, &self.files).await?;
                 let [info] = infos.as_slice() else {
-                    return Err(Error::message("exec takes one object from a file"));
+                    return Err(Error::message("cannot exec into multiple objects at a time"));
                 };
                 pods::of_object(kube, &kube.get(info.target()).await?, limit).await?
             }
@@ -83,11 +84,7 @@ impl Verb for Exec {
                 "cannot exec into a container in a completed pod; current phase is {phase}"
             )));
         }
-        let container = match &self.streams.container {
-            // Whether there is such a container is for the server to say.
-            Some(name) if !name.is_empty() => name.clone(),
-            _ => pods::container(&pod, None, self.streams.quiet)?,
-        };
+        let container = pods::container(&pod, self.streams.container.as_deref(), self.streams.quiet)?;
         let tty = self.streams.is_raw();
         let start = ExecStart {
             pod: Some(pods::reference(&pod, container)),
@@ -97,6 +94,6 @@ impl Verb for Exec {
             stderr: !tty,
             tty,
         };
-        remote::run(kube, Call::Exec, start).await
+        remote::run(kube, start, Vec::new()).await
     }
 }

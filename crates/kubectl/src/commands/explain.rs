@@ -18,14 +18,14 @@ use crate::schema::Schema;
 pub(crate) struct Explain {
     /// TYPE[.FIELD[.FIELD...]]
     words: Vec<String>,
-    /// All fields below, without their descriptions
+    /// List nested fields too, without descriptions
     #[arg(long)]
     recursive: bool,
     /// The version to explain, such as apps/v1
     #[arg(long, default_value = "")]
     api_version: String,
-    /// plaintext
-    #[arg(short = 'o', long, default_value = "plaintext")]
+    /// Output format: plaintext
+    #[arg(short = 'o', long, default_value = "plaintext", value_name = "FORMAT")]
     output: String,
 }
 

@@ -9,10 +9,10 @@ use serde_json::{Map, Value, json};
 use super::Verb;
 use crate::changes::WriteFlags;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::pods;
-use crate::resource_builder::{self, Files, Selection};
-use crate::resource_info::Info;
+use crate::resource_builder::{self, Selection};
 
 #[derive(Args)]
 pub(crate) struct Expose {
@@ -20,39 +20,41 @@ pub(crate) struct Expose {
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// The service's port; by default the ports of the containers
+    /// Service port; defaults to the containers' ports
     #[arg(long, default_value = "")]
     port: String,
-    /// The container's port, by number or name
-    #[arg(long, default_value = "")]
+    /// Container port, by number or name
+    #[arg(long, default_value = "", value_name = "PORT")]
     target_port: String,
-    /// TCP, UDP or SCTP
+    /// Protocol: TCP, UDP or SCTP
     #[arg(long, default_value = "")]
     protocol: String,
-    /// ClusterIP, NodePort, LoadBalancer or ExternalName
-    #[arg(long = "type", default_value = "")]
+    /// Service type: ClusterIP, NodePort, LoadBalancer or ExternalName
+    #[arg(long = "type", default_value = "", value_name = "TYPE")]
     kind: String,
-    /// The service's name
+    /// Name of the new object; defaults to the name of its target
     #[arg(long, default_value = "")]
     name: String,
-    /// Labels of the service
-    #[arg(short = 'l', long, default_value = "")]
+    /// Labels of the new object
+    #[arg(short = 'l', long, default_value = "", value_name = "KEY=VALUE,...")]
     labels: String,
-    /// The pods, by labels
+    /// Labels of the Pods to select
     #[arg(long, default_value = "")]
     selector: String,
-    /// The service's address, or None
-    #[arg(long, default_value = "")]
+    /// Cluster IP, or None for a headless Service
+    #[arg(long, default_value = "", value_name = "IP")]
     cluster_ip: String,
-    /// A further address
-    #[arg(long, default_value = "")]
+    /// External IP that is routed to a Node
+    #[arg(long, default_value = "", value_name = "IP")]
     external_ip: String,
-    /// The load balancer's address
-    #[arg(long, default_value = "")]
+    /// IP to request from the load balancer
+    #[arg(long, default_value = "", value_name = "IP")]
     load_balancer_ip: String,
-    /// None or ClientIP
-    #[arg(long, default_value = "")]
+    /// Session affinity: None or ClientIP
+    #[arg(long, default_value = "", value_name = "MODE")]
     session_affinity: String,
+    #[command(flatten)]
+    overrides: crate::local_patch::Overrides,
     #[command(flatten)]
     how: WriteFlags,
 }
@@ -60,23 +62,16 @@ pub(crate) struct Expose {
 impl Verb for Expose {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         let selection = Selection::new(&self.words, &self.files);
-        let services = kube.discovery().await?.of_kind("v1", "Service")?;
         for info in resource_builder::resolve(kube, &selection).await? {
-            let object = kube.get(info.target()).await?;
-            let service = self.service(&object).map_err(Error::message)?;
-            let mut service =
-                Object::from_value(service).map_err(|error| Error::message(error.to_string()))?;
-            if kube.explicit_namespace().is_some() {
-                service.set_at(&["metadata", "namespace"], info.namespace.clone());
-            }
-            let name = service.name().to_owned();
-            let info = Info {
-                resource: services.clone(),
-                namespace: info.namespace,
-                name,
-                object: Some(service),
-                source: None,
+            let object = match info.object {
+                Some(object) => object,
+                None => kube.get(info.target()).await?,
             };
+            let mut service = self.service(&object).map_err(Error::message)?;
+            if info.namespace != kube.namespace()? {
+                service["metadata"]["namespace"] = info.namespace.into();
+            }
+            let info = crate::generated::info(kube, &self.how, self.overrides.apply(service)?).await?;
             let made = self.how.create(kube, &info).await?;
             self.how.report(&info.label(), made, "exposed")?;
         }
@@ -90,15 +85,15 @@ impl Expose {
         if !KINDS.contains(&object.kind()) {
             return Err(format!("cannot expose a {}", kind_with_group(object)));
         }
-        let read = |text: &str| pods::pairs(text).map_err(|error| error.to_string());
+        let read = |text: &str| pods::pairs(text).map_err(|error| error.text());
         let selector = if self.selector.is_empty() { selector_of(object)? } else { read(&self.selector)? };
         let labels = if self.labels.is_empty() {
             object.labels().cloned().unwrap_or_default()
         } else {
             read(&self.labels)?
         };
-        let name = if self.name.is_empty() { object.name() } else { &self.name };
-        let name: String = name.chars().take(63).collect();
+        let name =
+            if self.name.is_empty() { object.name().chars().take(63).collect() } else { self.name.clone() };
         let mut metadata = json!({"name": name});
         if !labels.is_empty() {
             metadata["labels"] = Value::Object(labels);
@@ -198,6 +193,9 @@ fn selector_of(object: &Object) -> Result<Map<String, Value>, String> {
             none if none.is_empty() => Err("the service has no pod selector set".into()),
             labels => Ok(labels),
         },
+        kind if map(spec).is_empty() => {
+            Err(format!("invalid {}: no selectors, therefore cannot be exposed", kind.to_lowercase()))
+        }
         _ => {
             let expressions = spec.and_then(|spec| spec.get("matchExpressions")).and_then(Value::as_array);
             if expressions.is_some_and(|list| !list.is_empty()) {

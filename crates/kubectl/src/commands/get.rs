@@ -1,22 +1,23 @@
 //! `get`: tables that the server lays out, or objects in a format; `-w` follows.
 
+use futures::TryStreamExt as _;
 use std::sync::Arc;
 
 use clap::Args;
 use serde_json::{Value, json};
-use wire::objects as pb;
 
 use super::Verb;
 use super::past::{self, Moment};
 use crate::connection::discovery::Resource;
-use crate::connection::request_log::Asked;
+use crate::connection::transport::{EventType, Form, Query};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
+use crate::printers::sort::sort_by;
 use crate::printers::table::{Lines, Show, add};
 use crate::printers::{self, Format, Style};
 use crate::raw;
-use crate::resource_builder::{self, Files, ResourceArg, Selection, Selectors};
-use api::jsonpath::Template;
+use crate::resource_builder::{self, ResourceArg, Selection, Selectors};
 
 #[derive(Args)]
 pub(crate) struct Get {
@@ -26,19 +27,19 @@ pub(crate) struct Get {
     files: Files,
     #[command(flatten)]
     selectors: Selectors,
-    /// json, yaml, name, wide, jsonpath=..., custom-columns=...
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: wide, json, yaml, kyaml, name, jsonpath=, go-template= or custom-columns=
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
-    /// Look in all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Show the past: a time ago (5m, 1h30m), a time (2026-01-31T14:05:00Z), or a resource version
+    /// Read an earlier state: a duration ago (5m), an RFC 3339 time or a resource version
     #[arg(long, value_name = "WHEN", conflicts_with_all = ["watch", "watch_only", "subresource"])]
     at: Option<Moment>,
-    /// After listing, follow changes
+    /// Keep watching for changes
     #[arg(short = 'w', long)]
     watch: bool,
-    /// Follow changes without listing first
+    /// Watch for changes without listing first
     #[arg(long)]
     watch_only: bool,
     /// Print all labels as the last column
@@ -50,36 +51,36 @@ pub(crate) struct Get {
     /// Print the kind before each name
     #[arg(long)]
     show_kind: bool,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
-    /// Sort by a JSONPath
-    #[arg(long, default_value = "")]
+    /// Sort by a field, such as .metadata.creationTimestamp
+    #[arg(long, default_value = "", value_name = "JSONPATH")]
     sort_by: String,
-    /// Do not fail where an object is not there
+    /// Succeed if an object does not exist
     #[arg(long)]
     ignore_not_found: bool,
     #[command(flatten)]
     style: Style,
-    /// With -w: tell what happened to each object
+    /// With --watch: print the type of each event
     #[arg(long)]
     output_watch_events: bool,
-    /// Let the server lay out tables, as is always done
-    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    server_print: Option<bool>,
-    /// Print what the server has at a path, such as /readyz
+    /// Use the server's table columns; false prints only names and ages
+    #[arg(long, default_value_t = true)]
+    server_print: bool,
+    /// Send the request to this API path and print the response
     #[arg(long, value_name = "PATH")]
     raw: Option<String>,
-    /// A subresource, such as status or scale
-    #[arg(long, default_value = "")]
+    /// Subresource to use, such as status or scale
+    #[arg(long, default_value = "", value_name = "NAME")]
     subresource: String,
-    /// Read lists in chunks of this size
-    #[arg(long, default_value_t = 500)]
+    /// Number of objects per list request; 0 disables pagination
+    #[arg(long, default_value_t = 500, value_name = "COUNT")]
     chunk_size: u64,
 }
 
-/// What one request asks for.
-struct Ask {
+/// One object or collection to get.
+struct Request {
     resource: Arc<Resource>,
     namespace: String,
     name: Option<String>,
@@ -96,14 +97,20 @@ impl Verb for Get {
             ));
         }
         let format = self.style.format(&self.output)?;
-        let asks = self.asks(kube).await?;
+        if self.show_labels && !format.is_table() {
+            return Err(Error::message(format!(
+                "--show-labels option cannot be used with {} printer",
+                self.output
+            )));
+        }
+        let requests = self.requests(kube).await?;
         if self.watch || self.watch_only {
-            return self.follow(kube, &format, &asks).await;
+            return self.follow(kube, &format, &requests).await;
         }
         if format.is_table() {
-            self.tables(kube, &format, &asks).await
+            self.tables(kube, &format, &requests).await
         } else {
-            self.objects(kube, &format, &asks).await
+            self.objects(kube, &format, &requests).await
         }
     }
 }
@@ -117,22 +124,22 @@ impl Get {
         } else if !self.words.is_empty() {
             "arguments may not be passed when --raw is specified"
         } else {
-            return raw::raw(kube, http::Method::GET, path, &Files::default()).await;
+            return raw::send(kube, http::Method::GET, path, &Files::default()).await;
         };
         Err(Error::message(wrong))
     }
 
-    async fn asks(&self, kube: &Kube) -> Result<Vec<Ask>, Error> {
+    async fn requests(&self, kube: &Kube) -> Result<Vec<Request>, Error> {
         let selection = Selection::new(&self.words, &self.files).select(&self.selectors);
         selection.validate()?;
         if !self.files.is_empty() {
             let infos = resource_builder::resolve(kube, &selection).await?;
-            let ask = |info: crate::resource_info::Info| Ask {
+            let request = |info: crate::resource_info::Info| Request {
                 resource: info.resource,
                 namespace: info.namespace,
                 name: Some(info.name),
             };
-            return Ok(infos.into_iter().map(ask).collect());
+            return Ok(infos.into_iter().map(request).collect());
         }
         let wanted = resource_builder::parse_args(kube.discovery().await?, &self.words)?;
         if wanted.is_empty() {
@@ -141,7 +148,7 @@ impl Get {
                  supported resources.",
             ));
         }
-        if self.all_namespaces && wanted.iter().any(|one| one.name.is_some()) {
+        if self.all_namespaces && wanted.iter().any(|one| one.name.is_some() && one.resource.namespaced) {
             return Err(Error::message("a resource cannot be retrieved by name across all namespaces"));
         }
         if !self.subresource.is_empty() && wanted.iter().any(|one| one.name.is_none()) {
@@ -152,7 +159,7 @@ impl Get {
         Ok(wanted
             .into_iter()
             .filter(|ResourceArg { resource, name }| name.is_some() || !several || resource.can("list"))
-            .map(|ResourceArg { resource, name }| Ask {
+            .map(|ResourceArg { resource, name }| Request {
                 namespace: if resource.namespaced { namespace.clone() } else { String::new() },
                 resource,
                 name,
@@ -160,75 +167,55 @@ impl Get {
             .collect())
     }
 
-    async fn fetch(&self, kube: &Kube, ask: &Ask, form: pb::Form) -> Result<Vec<Value>, Error> {
+    fn query(&self, request: &Request, format: &Format) -> Query {
         let target = client::Target {
             subresource: self.subresource.clone(),
-            ..ask.resource.target(&ask.namespace, ask.name.as_deref().unwrap_or_default())
+            ..request.resource.target(&request.namespace, request.name.as_deref().unwrap_or_default())
         };
-        let mut objects = kube.client().await?.objects();
-        if let Some(moment) = &self.at {
-            let selectors = (self.selectors.selector.as_str(), self.selectors.field_selector.as_str());
-            let revision = moment.revision(kube).await?;
-            return past::fetch(kube, target, selectors, (revision, form)).await;
-        }
-        if ask.name.is_some() {
-            let asked = Asked::of("GET", &target);
-            let request = pb::GetRequest { target: Some(target), form: form.into(), ..Default::default() };
-            let answer = async { objects.get(request).await.map_err(|error| client::of_grpc(&error)) };
-            return Ok(vec![api::nesting::decode(&kube.ask(&asked, answer).await?.into_inner().json)?]);
-        }
-        let mut found = Vec::new();
-        let mut next = String::new();
-        loop {
-            let request = pb::ListRequest {
-                target: Some(target.clone()),
-                label_selector: self.selectors.selector.clone(),
-                field_selector: self.selectors.field_selector.clone(),
-                limit: self.chunk_size,
-                continue_token: std::mem::take(&mut next),
-                form: form.into(),
-                ..Default::default()
-            };
-            let asked = Asked::of("GET", &target).with(&[
-                ("continue", &request.continue_token),
-                ("fieldSelector", &request.field_selector),
-                ("labelSelector", &request.label_selector),
-                ("limit", &self.chunk_size.to_string()),
-            ]);
-            let list = async { objects.list(request).await.map_err(|error| client::of_grpc(&error)) };
-            let mut pages = kube.ask(&asked, list).await?.into_inner();
-            while let Some(page) = pages.message().await? {
-                for item in &page.items {
-                    found.push(api::nesting::decode(item)?);
-                }
-                next = page.continue_token;
-            }
-            if next.is_empty() {
-                return Ok(found);
-            }
+        let form = if !format.is_table() || !self.server_print {
+            Form::Object
+        } else if self.sort_by.is_empty() || self.watch || self.watch_only {
+            Form::Table
+        } else {
+            Form::TableWithObjects
+        };
+        Query {
+            labels: self.selectors.selector.clone(),
+            fields: self.selectors.field_selector.clone(),
+            form,
+            ..Query::new(target)
         }
     }
 
-    fn show(&self, format: &Format, ask: &Ask, kinds: bool) -> Show {
+    async fn fetch(&self, kube: &Kube, request: &Request, format: &Format) -> Result<Vec<Value>, Error> {
+        match &self.at {
+            Some(moment) => {
+                past::fetch(kube, self.query(request, format), moment.revision(kube).await?).await
+            }
+            None => Ok(kube.query(self.query(request, format)).await?.items),
+        }
+    }
+
+    fn show(&self, format: &Format, request: &Request, kinds: bool) -> Show {
         Show {
             wide: *format == Format::Wide,
-            namespace: self.all_namespaces && ask.resource.namespaced,
+            namespace: self.all_namespaces && request.resource.namespaced,
             labels: self.show_labels,
             label_columns: self.label_columns.clone(),
-            kind: (kinds || self.show_kind).then(|| ask.resource.label()),
+            kind: (kinds || self.show_kind).then(|| request.resource.label()),
             no_headers: self.no_headers,
             event: None,
         }
     }
 
-    async fn tables(&self, kube: &Kube, format: &Format, asks: &[Ask]) -> Result<(), Error> {
-        let kinds = asks.iter().any(|ask| ask.resource != asks[0].resource);
+    async fn tables(&self, kube: &Kube, format: &Format, requests: &[Request]) -> Result<(), Error> {
+        let kinds = requests.iter().any(|request| request.resource != requests[0].resource);
         let mut errors = Vec::new();
         let mut lines = Lines::default();
         let mut text = String::new();
-        let mut last: Option<&Ask> = None;
-        for ask in asks {
-            let tables = match self.fetch(kube, ask, pb::Form::Table).await {
+        let mut last: Option<&Request> = None;
+        for request in requests {
+            let tables = match self.fetch(kube, request, format).await {
                 Ok(tables) => tables,
                 Err(error) if error.is_not_found() && self.ignore_not_found => continue,
                 Err(error) => {
@@ -240,176 +227,121 @@ impl Get {
             if table["rows"].as_array().is_none_or(Vec::is_empty) {
                 continue;
             }
-            self.sort(&mut table)?;
-            let fresh = last.is_none_or(|last| last.resource != ask.resource);
+            sort_by(table["rows"].as_array_mut().map_or(&mut [], Vec::as_mut_slice), &self.sort_by, |row| {
+                &row["object"]
+            })?;
+            let fresh = last.is_none_or(|last| last.resource != request.resource);
             if fresh && last.is_some() {
                 text.push_str(&std::mem::take(&mut lines).take());
-                text.push('\n');
+                if !self.no_headers {
+                    text.push('\n');
+                }
             }
-            add(&mut lines, &table, &table["columnDefinitions"], &self.show(format, ask, kinds), fresh);
-            last = Some(ask);
+            add(&mut lines, &table, &table["columnDefinitions"], &self.show(format, request, kinds), fresh);
+            last = Some(request);
         }
         text.push_str(&lines.take());
         printers::write(&text)?;
         if text.is_empty() && errors.is_empty() && !self.ignore_not_found {
-            match asks.iter().find(|ask| ask.resource.namespaced && !ask.namespace.is_empty()) {
-                Some(ask) => eprintln!("No resources found in {} namespace.", ask.namespace),
+            match requests.iter().find(|request| request.resource.namespaced && !request.namespace.is_empty())
+            {
+                Some(request) => eprintln!("No resources found in {} namespace.", request.namespace),
                 None => eprintln!("No resources found"),
             }
         }
         Error::aggregate(errors)
     }
 
-    fn sort(&self, table: &mut Value) -> Result<(), Error> {
-        if self.sort_by.is_empty() {
-            return Ok(());
-        }
-        let template = Template::parse(&self.sort_by)?;
-        if let Some(rows) = table["rows"].as_array_mut() {
-            rows.sort_by(|left, right| compare(&template, &left["object"], &right["object"]));
-        }
-        Ok(())
-    }
-
-    async fn objects(&self, kube: &Kube, format: &Format, asks: &[Ask]) -> Result<(), Error> {
-        let mut found = Vec::new();
-        let mut errors = Vec::new();
-        for ask in asks {
-            match self.fetch(kube, ask, pb::Form::Object).await {
-                Ok(objects) => {
-                    found.extend(objects.into_iter().map(|object| self.tidy(object, &ask.resource)))
-                }
+    async fn objects(&self, kube: &Kube, format: &Format, requests: &[Request]) -> Result<(), Error> {
+        let mut objects = Vec::new();
+        for request in requests {
+            match self.fetch(kube, request, format).await {
                 Err(error) if error.is_not_found() && self.ignore_not_found => {}
-                Err(error) => errors.push(error),
+                result => objects.extend(kube.defer(result).unwrap_or_default()),
             }
         }
-        if !self.sort_by.is_empty() {
-            let template = Template::parse(&self.sort_by)?;
-            found.sort_by(|left, right| compare(&template, left, right));
+        if objects.is_empty() && self.ignore_not_found {
+            return Ok(());
         }
-        let single = asks.len() == 1 && asks[0].name.is_some();
-        let value = if single { found.pop() } else { Some(printers::list_of(found)) };
-        let nothing = errors.len() == asks.len() && !asks.is_empty();
-        if let Some(value) = value.filter(|_| !nothing) {
-            printers::write(&format.print(&value, !self.no_headers)?)?;
-        }
-        Error::aggregate(errors)
+        sort_by(&mut objects, &self.sort_by, |object| object)?;
+        let is_directory = self.files.filenames.iter().any(|name| std::path::Path::new(name).is_dir());
+        let is_single = matches!(requests, [Request { name: Some(_), .. }]) && !is_directory;
+        let value = if is_single { objects.pop() } else { Some(printers::list_of(objects)) };
+        value.map_or(Ok(()), |value| self.style.print(format, value, !self.no_headers))
     }
 
-    fn tidy(&self, mut object: Value, resource: &Resource) -> Value {
-        self.style.trim(&mut object);
-        if let Some(map) = object.as_object_mut() {
-            // Elements of a list may come without their type.
-            map.entry("apiVersion").or_insert_with(|| resource.api_version().into());
-            map.entry("kind").or_insert_with(|| resource.kind.clone().into());
-        }
-        object
-    }
-
-    async fn follow(&self, kube: &Kube, format: &Format, asks: &[Ask]) -> Result<(), Error> {
-        let [ask] = asks else {
+    async fn follow(&self, kube: &Kube, format: &Format, requests: &[Request]) -> Result<(), Error> {
+        let [request] = requests else {
             return Err(Error::message("you may only specify a single resource type"));
         };
-        let form = if format.is_table() { pb::Form::Table } else { pb::Form::Object };
-        let mut fields = self.selectors.field_selector.clone();
-        if let Some(name) = &ask.name {
-            // An object that is not there is an error, as in a plain get.
-            self.fetch(kube, ask, pb::Form::Object).await?;
-            fields = format!("metadata.name={name}");
+        if request.name.is_some() && !self.ignore_not_found {
+            self.fetch(kube, request, format).await?;
         }
-        let target = ask.resource.target(&ask.namespace, "");
-        let options = client::ListOptions {
-            namespace: ask.namespace.clone(),
-            labels: self.selectors.selector.clone(),
-            fields: fields.clone(),
-            limit: 1,
-            ..Default::default()
+        let query = self.query(request, format).into_collection();
+        let list = kube.query(query.clone()).await?;
+        let (mut lines, mut columns) = (Lines::default(), Value::Null);
+        let mut print = |change: EventType, values: Vec<Value>| {
+            if !format.is_table() {
+                return values.into_iter().try_for_each(|object| self.print_event(format, change, object));
+            }
+            let Some(table) = joined(values).filter(|table| table["rows"].get(0).is_some()) else {
+                return Ok(());
+            };
+            let is_first = columns.is_null();
+            if table["columnDefinitions"].get(0).is_some() {
+                columns = table["columnDefinitions"].clone();
+            }
+            let show = Show {
+                event: self.output_watch_events.then_some(change.as_str()),
+                ..self.show(format, request, false)
+            };
+            add(&mut lines, &table, &columns, &show, is_first);
+            printers::write(&lines.take())
         };
-        let revision = kube.client().await?.list_json(target.clone(), &options).await?.revision;
-        let show = self.show(format, ask, false);
-        let mut lines = Lines::default();
-        let mut columns = Value::Null;
         if !self.watch_only {
-            for value in self.fetch(kube, ask, form).await? {
-                self.step(&mut lines, &mut columns, ("ADDED", value), (format, ask, &show))?;
-            }
+            print(EventType::Added, list.items)?;
         }
-        let request = pb::WatchRequest {
-            target: Some(target),
-            label_selector: self.selectors.selector.clone(),
-            field_selector: fields,
-            resource_version: revision.to_string(),
-            form: form.into(),
-            ..Default::default()
-        };
-        let mut batches = kube.watch(request).await?;
-        while let Some(batch) = batches.message().await? {
-            for event in batch.events {
-                match event.r#type() {
-                    pb::watch_event::Type::Bookmark | pb::watch_event::Type::Unspecified => {}
-                    pb::watch_event::Type::Error => return Err(client::watch::failure(&event.json).into()),
-                    kind => {
-                        let value = api::nesting::decode(&event.json)?;
-                        let word = match kind {
-                            pb::watch_event::Type::Deleted => "DELETED",
-                            pb::watch_event::Type::Modified => "MODIFIED",
-                            _ => "ADDED",
-                        };
-                        self.step(&mut lines, &mut columns, (word, value), (format, ask, &show))?;
-                    }
-                }
-            }
+        let mut events = kube.watch(Query { resource_version: list.resource_version, ..query }).await?;
+        while let Some((change, value)) = events.try_next().await? {
+            print(change, vec![value])?;
         }
         Ok(())
     }
 
-    /// Prints one listed or changed object, or a table of such.
-    fn step(
-        &self,
-        lines: &mut Lines,
-        columns: &mut Value,
-        (event, value): (&'static str, Value),
-        (format, ask, show): (&Format, &Ask, &Show),
-    ) -> Result<(), Error> {
-        if !format.is_table() {
-            let mut value = self.tidy(value, &ask.resource);
-            if self.output_watch_events {
-                value = json!({"type": event, "object": value});
+    fn print_event(&self, format: &Format, change: EventType, object: Value) -> Result<(), Error> {
+        match format {
+            Format::Json if self.output_watch_events => {
+                printers::write(&format!("{{\"type\":\"{}\",\"object\":{object}}}\n", change.as_str()))
             }
-            return printers::write(&format.print(&value, false)?);
+            _ if self.output_watch_events && *format != Format::Name => {
+                self.style.print(format, json!({"type": change.as_str(), "object": object}), !self.no_headers)
+            }
+            _ => self.style.print(format, object, !self.no_headers),
         }
-        let show = &Show { event: self.output_watch_events.then_some(event), ..show.clone() };
-        if value["rows"].as_array().is_none_or(Vec::is_empty) {
-            return Ok(());
-        }
-        let first = columns.is_null();
-        if value["columnDefinitions"].as_array().is_some_and(|list| !list.is_empty()) {
-            *columns = value["columnDefinitions"].clone();
-        }
-        add(lines, &value, columns, show, first);
-        printers::write(&lines.take())
     }
 }
 
-/// The pages of one table as one.
+/// Joins the chunks of a Table.
 fn joined(tables: Vec<Value>) -> Option<Value> {
-    let mut tables = tables.into_iter();
-    let mut first = tables.next()?;
-    for mut table in tables {
-        if let (Some(rows), Some(more)) = (first["rows"].as_array_mut(), table["rows"].as_array_mut()) {
-            rows.append(more);
+    tables.into_iter().map(into_table).reduce(|mut first, mut next| {
+        match (first["rows"].as_array_mut(), next["rows"].as_array_mut()) {
+            (Some(rows), Some(more)) => rows.append(more),
+            (None, _) => return next,
+            _ => {}
         }
-    }
-    Some(first)
+        first
+    })
 }
 
-fn compare(template: &Template, left: &Value, right: &Value) -> std::cmp::Ordering {
-    let (left, right) = (template.values(left), template.values(right));
-    match (left.first(), right.first()) {
-        (Some(Value::Number(left)), Some(Value::Number(right))) => {
-            left.as_f64().partial_cmp(&right.as_f64()).unwrap_or(std::cmp::Ordering::Equal)
-        }
-        (Some(left), Some(right)) => api::jsonpath::plain(left).cmp(&api::jsonpath::plain(right)),
-        (left, right) => left.is_some().cmp(&right.is_some()),
+/// A server may return the object instead of the Table that was requested.
+fn into_table(value: Value) -> Value {
+    if value["kind"] == "Table" {
+        return value;
     }
+    let age = crate::clock::age(
+        value["metadata"]["creationTimestamp"].as_str().unwrap_or_default(),
+        crate::clock::now(),
+    );
+    let row = json!({"cells": [value["metadata"]["name"], age], "object": value});
+    json!({"columnDefinitions": [{"name": "Name"}, {"name": "Age"}], "rows": [row]})
 }

@@ -5,10 +5,10 @@
 
 use clap::Args;
 use serde_json::Value;
-use wire::objects as pb;
 
 use super::Verb;
 use super::past::{self, Moment};
+use crate::connection::transport::Query;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers;
@@ -24,13 +24,13 @@ const MOST_LETTERS: usize = 40;
 pub(crate) struct History {
     /// TYPE/NAME, or TYPE NAME
     words: Vec<String>,
-    /// Begin here and not now, for an object that is gone: a time ago, a time, or a resource version
+    /// Start from an earlier state: a duration ago (5m), an RFC 3339 time or a resource version
     #[arg(long, value_name = "WHEN")]
     at: Option<Moment>,
-    /// Show at most so many changes, the newest
-    #[arg(long, default_value_t = 20)]
+    /// Maximum number of changes to show
+    #[arg(long, default_value_t = 20, value_name = "COUNT")]
     limit: usize,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
 }
@@ -39,11 +39,11 @@ impl Verb for History {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         let wanted = resource_builder::parse_args(kube.discovery().await?, &self.words)?;
         let [ResourceArg { resource, name: Some(name) }] = &wanted[..] else {
-            return Err(Error::message("name one object: kubectl history TYPE/NAME"));
+            return Err(Error::message("specify one object: kubectl history TYPE/NAME"));
         };
         let namespace = if resource.namespaced { kube.namespace()? } else { String::new() };
         let target = resource.target(&namespace, name);
-        let at = |revision| past::fetch(kube, target.clone(), ("", ""), (revision, pb::Form::Object));
+        let at = |revision| past::fetch(kube, Query::new(target.clone()), revision);
         let newest = match self.at {
             Some(moment) => at(moment.revision(kube).await?).await?.pop(),
             None => Some(kube.get(target.clone()).await?.into_value()),

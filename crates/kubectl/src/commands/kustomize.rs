@@ -17,11 +17,11 @@ pub(crate) struct Kustomize {
     /// The folder, or one in a git repository; this one if none is named
     #[arg(value_name = "DIR")]
     folders: Vec<String>,
-    /// Write to this file, or a file for each object into this folder
-    #[arg(short = 'o', long, default_value = "", hide_default_value = true)]
+    /// File to write, or a directory for one file per object
+    #[arg(short = 'o', long, default_value = "", value_name = "PATH")]
     output: String,
-    /// Whether files outside of the kustomization's folder may be read: LoadRestrictionsRootOnly, LoadRestrictionsNone
-    #[arg(long, default_value = "LoadRestrictionsRootOnly")]
+    /// LoadRestrictionsNone allows files outside the kustomization's directory
+    #[arg(long, default_value = "LoadRestrictionsRootOnly", value_name = "MODE")]
     load_restrictor: String,
     /// The order of objects: legacy, none (deprecated: use sortOptions in the kustomization)
     #[arg(long, hide = true)]
@@ -29,10 +29,10 @@ pub(crate) struct Kustomize {
     /// Add the label app.kubernetes.io/managed-by (deprecated: use buildMetadata in the kustomization)
     #[arg(long, hide = true)]
     enable_managedby_label: bool,
-    /// Run the plugins of others; refused
+    /// Not supported
     #[arg(long)]
     enable_alpha_plugins: bool,
-    /// Run helm for charts; refused
+    /// Not supported; render charts with helm template
     #[arg(long)]
     enable_helm: bool,
     /// The helm program

@@ -10,9 +10,10 @@ use serde_json::{Map, Value, json};
 use super::Verb;
 use crate::changes::WriteFlags;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
-use crate::resource_builder::{self, Files, Selection, Selectors};
+use crate::resource_builder::{self, Selection, Selectors};
 use crate::resource_info::Info;
 
 /// The flags of `label` and `annotate`.
@@ -24,23 +25,23 @@ pub(crate) struct Label {
     files: Files,
     #[command(flatten)]
     selectors: Selectors,
-    /// All objects of the type
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Change keys that have another value
+    /// Replace existing values
     #[arg(long)]
     overwrite: bool,
-    /// Change the objects in the files, and ask no server
+    /// Work on the manifests from -f, without contacting the server
     #[arg(long)]
     local: bool,
-    /// Print what is set, after changes if there are any
+    /// Print the resulting keys and values
     #[arg(long)]
     list: bool,
-    /// Only if the object still has this version
-    #[arg(long, default_value = "")]
+    /// Fail unless the object has this resourceVersion
+    #[arg(long, default_value = "", value_name = "VERSION")]
     resource_version: String,
     #[command(flatten)]
     how: WriteFlags,
@@ -86,6 +87,16 @@ pub(super) async fn change(
         return Err(Error::message(format!("at least one {noun} update is required")));
     }
     args.how.is_local = args.local;
+    for (key, value) in changes.iter().filter(|_| noun == "label") {
+        if let Some(value) = value
+            && let reasons @ [_, ..] = &*api::names::label_value(value)
+        {
+            return Err(Error::message(format!(
+                "invalid label value: \"{key}={value}\": {}",
+                reasons.join(";")
+            )));
+        }
+    }
     let selection = Selection {
         all: args.all,
         all_namespaces: args.all_namespaces,
@@ -113,7 +124,7 @@ pub(super) async fn change(
         match plan(&have, &changes, args.overwrite, noun) {
             Err(why) => errors.push(Error::message(why)),
             Ok((patch, unfound)) => {
-                for key in unfound {
+                for key in unfound.iter().filter(|_| noun == "label") {
                     printers::line(format!("{noun} {key:?} not found."))?;
                 }
                 let word = match (patch.is_empty(), patch.values().all(Value::is_null)) {
@@ -121,7 +132,11 @@ pub(super) async fn change(
                     (false, true) if noun == "label" => "unlabeled".to_owned(),
                     _ => done.to_owned(),
                 };
-                let after = written(&args, kube, info, current, (field, patch)).await?;
+                let Some(after) = kube.defer(written(&args, kube, info, current, (field, patch)).await)
+                else {
+                    continue;
+                };
+                args.how.record(kube, info).await?;
                 if args.list {
                     print_all(info, &after, field, infos.len() > 1)?;
                 } else {
@@ -193,7 +208,7 @@ fn plan(
             (Some(old), Some(_)) if !overwrite && noun == "label" => {
                 return Err(format!("'{key}' already has a value ({old}), and --overwrite is false"));
             }
-            (Some(old), Some(_)) if !overwrite => {
+            (Some(old), Some(_)) if !overwrite && key != crate::changes::CHANGE_CAUSE => {
                 return Err(format!(
                     "--overwrite is false but found the following declared annotation(s): '{key}' already has a value ({old})"
                 ));

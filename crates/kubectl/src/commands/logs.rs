@@ -1,5 +1,6 @@
 //! `logs`: of a pod, of a workload's pods, or of pods that a selector finds.
 
+use futures::TryStreamExt as _;
 use std::time::Duration;
 
 use api::Object;
@@ -17,51 +18,54 @@ use crate::{pods, printers, resource_builder};
 pub(crate) struct Logs {
     /// POD, or TYPE/NAME, and a container
     words: Vec<String>,
-    /// Pods with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// Follow
+    /// Keep streaming new lines
     #[arg(short = 'f', long)]
     follow: bool,
-    /// The container
-    #[arg(short = 'c', long)]
+    /// Container to use instead of the Pod's default
+    #[arg(short = 'c', long, value_name = "NAME")]
     container: Option<String>,
-    /// The container's previous run
+    /// Print the log of the container's previous instance
     #[arg(short = 'p', long)]
     previous: bool,
-    /// The last lines; -1 for all
-    #[arg(long, allow_hyphen_values = true)]
+    /// Number of recent lines; -1 for all. Defaults to 10 with a selector
+    #[arg(long, value_name = "LINES")]
     tail: Option<i64>,
-    /// Not older than this
-    #[arg(long)]
+    /// Print only lines newer than this, such as 10m
+    #[arg(long, value_name = "DURATION")]
     since: Option<String>,
-    /// Not older than this RFC 3339 time
-    #[arg(long, default_value = "")]
+    /// Print only lines after this RFC 3339 time
+    #[arg(long, default_value = "", value_name = "TIME")]
     since_time: String,
-    /// At most this many bytes
-    #[arg(long)]
+    /// Maximum size of the output
+    #[arg(long, value_name = "BYTES")]
     limit_bytes: Option<i64>,
-    /// Put the time before each line
+    /// Prefix each line with its timestamp
     #[arg(long)]
     timestamps: bool,
-    /// Of all containers of the pods
-    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true",
+    /// Print the logs of all containers
+    #[arg(long,
           action = clap::ArgAction::Set)]
     all_containers: bool,
-    /// Of all pods of a workload, with the source before each line
+    /// Print the logs of all Pods of a workload; implies --prefix
     #[arg(long)]
     all_pods: bool,
-    /// Put the pod and container before each line
+    /// Prefix each line with its Pod and container
     #[arg(long)]
     prefix: bool,
-    /// Go on where a log cannot be read
+    /// Continue if a log cannot be read
     #[arg(long)]
     ignore_errors: bool,
-    /// How many logs may be followed at once
-    #[arg(long, default_value_t = 5)]
+    /// Let the API server skip verifying the kubelet's certificate
+    #[arg(long)]
+    insecure_skip_tls_verify_backend: bool,
+    /// Maximum number of logs to follow at once
+    #[arg(long, default_value_t = 5, value_name = "COUNT")]
     max_log_requests: usize,
-    /// How long to wait until a pod is there
-    #[arg(long, default_value = "20s")]
+    /// Time to wait for a running Pod
+    #[arg(long, default_value = "20s", value_name = "DURATION")]
     pod_running_timeout: String,
 }
 
@@ -179,6 +183,7 @@ impl Logs {
         if self.all_pods {
             return Ok(found);
         }
+        found.sort_by_cached_key(|pod| std::cmp::Reverse(pods::liveliness(pod)));
         if found.len() > 1 {
             eprintln!("Found {} pods, using pod/{}", found.len(), found[0].name());
         }
@@ -215,21 +220,25 @@ impl Logs {
             }),
             follow: self.follow,
             previous: self.previous,
-            since_seconds: since,
+            since_seconds: since.filter(|seconds| *seconds > 0),
             since_time: self.since_time.clone(),
             timestamps: self.timestamps,
             tail_lines: self.tail.or(default_tail).filter(|lines| *lines >= 0),
-            limit_bytes: self.limit_bytes,
+            limit_bytes: self.limit_bytes.filter(|bytes| *bytes != 0),
             stream: String::new(),
         };
         let prefix = match self.prefix || self.all_pods {
             true => format!("[pod/{pod}/{container}] "),
             false => String::new(),
         };
-        let mut chunks = kube.client().await?.node().logs(request).await?.into_inner();
+        let mut chunks = if self.insecure_skip_tls_verify_backend {
+            kube.rest()?.pod_logs(request, true).await?
+        } else {
+            kube.transport().await?.logs(request).await?
+        };
         let mut rest = Vec::new();
-        while let Some(chunk) = chunks.message().await? {
-            rest.extend_from_slice(&chunk.data);
+        while let Some(chunk) = chunks.try_next().await? {
+            rest.extend_from_slice(&chunk);
             printers::write_bytes(&whole_lines(&mut rest, &prefix))?;
         }
         if !rest.is_empty() {

@@ -1,4 +1,5 @@
-//! The verbs, one file each. A new verb is a file and a line in [`TABLE`].
+//! The commands, one module each. A new one needs a line in `TABLE` and a paragraph in
+//! `cli/examples.txt`.
 
 mod annotate;
 mod api_resources;
@@ -30,7 +31,7 @@ mod kuberc;
 mod kustomize;
 mod label;
 mod logs;
-mod options;
+pub(crate) mod options;
 mod past;
 mod patch;
 mod plugin;
@@ -59,6 +60,8 @@ type Outcome<'a> = Pin<Box<dyn Future<Output = Result<(), Error>> + 'a>>;
 /// One verb of the command line.
 pub(crate) struct Entry {
     pub(crate) name: &'static str,
+    /// Its heading in `kubectl --help`.
+    pub(crate) group: &'static str,
     pub(crate) about: &'static str,
     /// Adds the verb's flags.
     pub(crate) augment: fn(Command) -> Command,
@@ -66,14 +69,15 @@ pub(crate) struct Entry {
     pub(crate) run: for<'a> fn(&'a ArgMatches, &'a Kube) -> Outcome<'a>,
 }
 
-/// What a verb's file has: its flags, as a value that runs.
+/// A command's parsed flags, ready to run.
 trait Verb: Args + Sized {
     async fn run(self, kube: &Kube) -> Result<(), Error>;
 }
 
-const fn verb<V: Verb + 'static>(name: &'static str, about: &'static str) -> Entry {
+const fn verb<V: Verb + 'static>(group: &'static str, name: &'static str, about: &'static str) -> Entry {
     Entry {
         name,
+        group,
         about,
         augment: V::augment_args,
         run: |matches, kube| {
@@ -85,52 +89,58 @@ const fn verb<V: Verb + 'static>(name: &'static str, about: &'static str) -> Ent
     }
 }
 
-/// Every verb.
+const BASIC: &str = "Basic Commands";
+const MANIFESTS: &str = "Manifest Commands";
+const WORKLOADS: &str = "Workload Commands";
+const DEBUGGING: &str = "Troubleshooting Commands";
+const CLUSTER: &str = "Cluster Management Commands";
+const OTHER: &str = "Other Commands";
+
 pub(crate) const TABLE: &[Entry] = &[
-    verb::<create::Create>("create", "Create a resource from a file or from flags"),
-    verb::<run::Run>("run", "Run a particular image on the cluster"),
-    verb::<expose::Expose>("expose", "Expose a workload, pod or service as a new service"),
-    verb::<set::Set>("set", "Set specific features on objects"),
-    verb::<edit::Edit>("edit", "Edit a resource on the server"),
-    verb::<replace::Replace>("replace", "Replace a resource by file"),
-    verb::<autoscale::Autoscale>("autoscale", "Auto-scale a workload"),
-    verb::<get::Get>("get", "Display one or many resources"),
-    verb::<describe::Describe>("describe", "Show details of one or many resources"),
-    verb::<delete::Delete>("delete", "Delete resources by file, name, or selector"),
-    verb::<apply::Apply>("apply", "Apply a configuration to a resource by file"),
-    verb::<logs::Logs>("logs", "Print the logs of a container"),
-    verb::<exec::Exec>("exec", "Execute a command in a container"),
-    verb::<attach::Attach>("attach", "Attach to a running container"),
-    verb::<port_forward::PortForward>("port-forward", "Forward one or more local ports to a pod"),
-    verb::<proxy::Proxy>("proxy", "Run a proxy to the Kubernetes API server"),
-    verb::<cp::Cp>("cp", "Copy files and directories to and from containers"),
-    verb::<debug::Debug>("debug", "Create debugging sessions for troubleshooting workloads and nodes"),
-    verb::<wait::Wait>("wait", "Wait until objects are gone or a condition holds"),
-    verb::<cordon::Cordon>("cordon", "Mark a node as unschedulable"),
-    verb::<cordon::Uncordon>("uncordon", "Mark a node as schedulable"),
-    verb::<drain::Drain>("drain", "Drain a node in preparation for maintenance"),
-    verb::<taint::Taint>("taint", "Update the taints on one or more nodes"),
-    verb::<top::Top>("top", "Display resource use"),
-    verb::<cluster_info::ClusterInfo>("cluster-info", "Display cluster information"),
-    verb::<events::Events>("events", "List events"),
-    verb::<why::Why>("why", "Explain why an object is not as it should be"),
-    verb::<diff::Diff>("diff", "Diff the live version against a would-be applied version"),
-    verb::<auth::Auth>("auth", "Inspect authorization"),
-    verb::<certificate::Certificate>("certificate", "Modify certificate resources"),
-    verb::<config::Config>("config", "Modify kubeconfig files"),
-    verb::<kuberc::Kuberc>("kuberc", "Manage the file with your preferences"),
-    verb::<patch::PatchVerb>("patch", "Update fields of a resource"),
-    verb::<scale::Scale>("scale", "Set a new size for a workload"),
-    verb::<history::History>("history", "Show what changed of an object, when, and by what"),
-    verb::<rollout::Rollout>("rollout", "Manage the rollout of a resource"),
-    verb::<kustomize::Kustomize>("kustomize", "Build a kustomization target from a directory or URL"),
-    verb::<label::Label>("label", "Update the labels on a resource"),
-    verb::<annotate::Annotate>("annotate", "Update the annotations on a resource"),
-    verb::<explain::Explain>("explain", "Get documentation for a resource"),
-    verb::<api_resources::ApiResources>("api-resources", "Print the API resources of the server"),
-    verb::<api_versions::ApiVersions>("api-versions", "Print the API versions of the server"),
-    verb::<completion::Completion>("completion", "Output shell completion code"),
-    verb::<plugin::Plugin>("plugin", "Provides utilities for interacting with plugins"),
-    verb::<options::Options>("options", "Print the flags inherited by all commands"),
-    verb::<version::Version>("version", "Print the client and server versions"),
+    verb::<get::Get>(BASIC, "get", "List, show or watch resources"),
+    verb::<describe::Describe>(BASIC, "describe", "Show the details and Events of resources"),
+    verb::<create::Create>(BASIC, "create", "Create resources from manifests or flags"),
+    verb::<edit::Edit>(BASIC, "edit", "Edit resources in $KUBE_EDITOR or $EDITOR"),
+    verb::<patch::PatchVerb>(BASIC, "patch", "Update fields of a resource with a patch"),
+    verb::<label::Label>(BASIC, "label", "Add, change or remove labels"),
+    verb::<annotate::Annotate>(BASIC, "annotate", "Add, change or remove annotations"),
+    verb::<delete::Delete>(BASIC, "delete", "Delete resources by name, manifest or selector"),
+    verb::<wait::Wait>(BASIC, "wait", "Wait for resources to meet a condition"),
+    verb::<apply::Apply>(MANIFESTS, "apply", "Create or update resources to match manifests"),
+    verb::<diff::Diff>(MANIFESTS, "diff", "Show what apply would change"),
+    verb::<replace::Replace>(MANIFESTS, "replace", "Overwrite resources with manifests"),
+    verb::<kustomize::Kustomize>(MANIFESTS, "kustomize", "Build a kustomization and print its manifests"),
+    verb::<explain::Explain>(MANIFESTS, "explain", "Show the fields of a resource type"),
+    verb::<run::Run>(WORKLOADS, "run", "Run an image in a new Pod"),
+    verb::<expose::Expose>(WORKLOADS, "expose", "Create a Service for a workload or Pod"),
+    verb::<set::Set>(WORKLOADS, "set", "Change images, environment variables and other common fields"),
+    verb::<rollout::Rollout>(WORKLOADS, "rollout", "Follow, restart, pause or undo a rollout"),
+    verb::<scale::Scale>(WORKLOADS, "scale", "Set the number of replicas of a workload"),
+    verb::<autoscale::Autoscale>(WORKLOADS, "autoscale", "Create a HorizontalPodAutoscaler for a workload"),
+    verb::<why::Why>(DEBUGGING, "why", "Diagnose an unhealthy resource and suggest a fix"),
+    verb::<history::History>(DEBUGGING, "history", "Show the recent changes to an object"),
+    verb::<events::Events>(DEBUGGING, "events", "List or watch Events"),
+    verb::<logs::Logs>(DEBUGGING, "logs", "Print container logs"),
+    verb::<exec::Exec>(DEBUGGING, "exec", "Run a command in a container"),
+    verb::<attach::Attach>(DEBUGGING, "attach", "Attach to a container's main process"),
+    verb::<debug::Debug>(DEBUGGING, "debug", "Start a debugging container in a Pod or on a Node"),
+    verb::<cp::Cp>(DEBUGGING, "cp", "Copy files to or from a container that has tar"),
+    verb::<port_forward::PortForward>(DEBUGGING, "port-forward", "Forward local ports to a Pod"),
+    verb::<proxy::Proxy>(DEBUGGING, "proxy", "Serve the API on a local port with your credentials"),
+    verb::<top::Top>(DEBUGGING, "top", "Show CPU and memory usage"),
+    verb::<cordon::Cordon>(CLUSTER, "cordon", "Mark Nodes as unschedulable"),
+    verb::<cordon::Uncordon>(CLUSTER, "uncordon", "Mark Nodes as schedulable"),
+    verb::<drain::Drain>(CLUSTER, "drain", "Cordon Nodes and evict their Pods"),
+    verb::<taint::Taint>(CLUSTER, "taint", "Add, change or remove taints on Nodes"),
+    verb::<auth::Auth>(CLUSTER, "auth", "Check authentication and authorization"),
+    verb::<certificate::Certificate>(CLUSTER, "certificate", "Approve or deny CertificateSigningRequests"),
+    verb::<cluster_info::ClusterInfo>(CLUSTER, "cluster-info", "Show the addresses of the control plane"),
+    verb::<api_resources::ApiResources>(OTHER, "api-resources", "List the server's resource types"),
+    verb::<api_versions::ApiVersions>(OTHER, "api-versions", "List the server's API group versions"),
+    verb::<config::Config>(OTHER, "config", "View and edit kubeconfig files"),
+    verb::<kuberc::Kuberc>(OTHER, "kuberc", "View and edit kubectl preferences"),
+    verb::<completion::Completion>(OTHER, "completion", "Print a shell completion script"),
+    verb::<plugin::Plugin>(OTHER, "plugin", "Inspect kubectl plugins"),
+    verb::<options::Options>(OTHER, "options", "List the global options"),
+    verb::<version::Version>(OTHER, "version", "Print the client and server versions"),
 ];

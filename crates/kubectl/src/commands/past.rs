@@ -1,14 +1,15 @@
-//! Objects as they were: what a moment means, and what was there then.
+//! Reads at an earlier revision, for `get --at` and `history`.
 
+use futures::TryStreamExt as _;
 use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use wire::objects as pb;
 
 use crate::clock::parse_duration;
-use crate::connection::request_log::Asked;
+use crate::connection::grpc::Grpc;
+use crate::connection::transport::Query;
 use crate::error::Error;
 use crate::kube::Kube;
 
@@ -33,9 +34,9 @@ impl FromStr for Moment {
         if let Ok(time) = text.parse() {
             return Ok(Self::Time(time));
         }
-        parse_duration(text)
-            .map(Self::Ago)
-            .map_err(|_| "a time ago (5m), a time (2026-01-31T14:05:00Z), or a resource version".to_owned())
+        parse_duration(text).map(Self::Ago).map_err(|_| {
+            "expected a duration (5m), a timestamp (2026-01-31T14:05:00Z), or a resource version".to_owned()
+        })
     }
 }
 
@@ -48,45 +49,22 @@ impl Moment {
             Self::Ago(ago) => crate::clock::now() - jiff::SignedDuration::try_from(ago).unwrap_or_default(),
         };
         let millis = u64::try_from(time.as_millisecond()).unwrap_or(0);
-        let client = kube.client().await?;
-        kube.ask(&Asked::new("GET", "/revision"), client.revision_at(millis)).await
+        kube.with_timeout(Grpc(kube.rest()?.http.clone()).revision_at(millis)).await
     }
 }
 
-/// What a target was at a revision: one object, or all that the selectors take.
-pub(crate) async fn fetch(
-    kube: &Kube,
-    target: client::Target,
-    (labels, fields): (&str, &str),
-    (revision, form): (u64, pb::Form),
-) -> Result<Vec<Value>, Error> {
-    let name = target.name.clone();
-    let fields = if name.is_empty() { fields.to_owned() } else { format!("metadata.name={name}") };
-    let all = client::Target { name: String::new(), ..target.clone() };
-    let exact = [("resourceVersion", &*revision.to_string()), ("resourceVersionMatch", "Exact")];
-    let asked =
-        Asked::of("GET", &all).with(&exact).with(&[("fieldSelector", &fields), ("labelSelector", labels)]);
-    let request = pb::ListRequest {
-        target: Some(all),
-        label_selector: labels.to_owned(),
-        field_selector: fields,
+/// Runs a get or list at an exact revision.
+pub(crate) async fn fetch(kube: &Kube, query: Query, revision: u64) -> Result<Vec<Value>, Error> {
+    let target = query.target.clone();
+    let query = Query {
         resource_version: revision.to_string(),
-        resource_version_match: "Exact".to_owned(),
-        form: form.into(),
-        ..Default::default()
+        resource_version_match: "Exact",
+        ..query.into_collection()
     };
-    let mut objects = kube.client().await?.objects();
-    let list = async { objects.list(request).await.map_err(|error| client::of_grpc(&error)) };
-    let mut pages = kube.ask(&asked, list).await?.into_inner();
-    let mut found = Vec::new();
-    while let Some(page) = pages.message().await? {
-        for item in &page.items {
-            found.push(api::nesting::decode(item)?);
-        }
-    }
+    let found = kube.query(query).await?.items;
     let is_nothing = found.iter().all(|one| one["rows"].as_array().is_some_and(Vec::is_empty));
-    if !name.is_empty() && is_nothing {
-        return Err(api::Status::not_found(&target.group, &target.resource, &name).into());
+    if !target.name.is_empty() && is_nothing {
+        return Err(api::Status::not_found(&target.group, &target.resource, &target.name).into());
     }
     Ok(found)
 }

@@ -1,21 +1,21 @@
 //! `port-forward`: local ports whose connections end at a pod's ports.
 
+use futures::TryStreamExt as _;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 use api::Object;
-use bytes::Bytes;
 use clap::Args;
-use client::Client;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use wire::node::{PodRef, PortForwardData, PortForwardStart, port_forward_data::Message};
+use wire::node::PodRef;
 
 use super::Verb;
 use crate::clock::parse_duration;
+use crate::connection::transport::Transport;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::{pods, printers, resource_builder, terminal};
@@ -27,8 +27,8 @@ pub(crate) struct PortForward {
     /// Local addresses to listen on; localhost is both 127.0.0.1 and ::1
     #[arg(long, value_delimiter = ',', default_value = "localhost")]
     address: Vec<String>,
-    /// How long to wait until a pod is there
-    #[arg(long, default_value = "1m0s")]
+    /// Time to wait for a running Pod
+    #[arg(long, default_value = "1m0s", value_name = "DURATION")]
     pod_running_timeout: String,
 }
 
@@ -57,13 +57,26 @@ impl Verb for PortForward {
             ports.iter().map(|port| read(port, &pod, service.as_ref())).collect::<Result<Vec<_>, _>>()?;
         let reference = pods::reference(&pod, String::new());
         let listeners = self.listen(&forwards).await?;
-        let client = kube.client().await?;
+        let client = kube.transport().await?;
+        let failed = Arc::new(Notify::new());
         for (listener, forward) in listeners {
-            client::spawn_task(accept(client.clone(), listener, forward, reference.clone()));
+            client::spawn_task(accept(client.clone(), listener, forward, reference.clone(), failed.clone()));
         }
-        // Listening goes on until a signal ends it, which is no failure here.
-        terminal::ended().await?;
-        Ok(())
+        tokio::select! {
+            signal = terminal::ended() => Ok(signal.map(drop)?),
+            lost = until_lost(kube, &pod, &failed) => lost,
+        }
+    }
+}
+
+/// Fails once a connection has failed and the Pod is gone, so that a supervising script can restart.
+async fn until_lost(kube: &Kube, pod: &Object, failed: &Notify) -> Result<(), Error> {
+    let target = kube.discovery().await?.of_kind("v1", "Pod")?.target(pod.namespace(), pod.name());
+    loop {
+        failed.notified().await;
+        if kube.find(target.clone()).await?.is_none_or(|pod| pod.text(&["status", "phase"]) != "Running") {
+            return Err(Error::message("lost connection to pod"));
+        }
     }
 }
 
@@ -217,7 +230,13 @@ impl PortForward {
     }
 }
 
-async fn accept(client: Client, listener: TcpListener, forward: Forward, pod: PodRef) {
+async fn accept(
+    client: Arc<dyn Transport>,
+    listener: TcpListener,
+    forward: Forward,
+    pod: PodRef,
+    failed: Arc<Notify>,
+) {
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -228,55 +247,43 @@ async fn accept(client: Client, listener: TcpListener, forward: Forward, pod: Po
                 continue;
             }
         };
-        let (client, pod) = (client.clone(), pod.clone());
+        let (client, pod, failed) = (client.clone(), pod.clone(), failed.clone());
         client::spawn_task(async move {
             let said = printers::line(format!("Handling connection for {}", forward.local));
             let outcome = match said {
-                Ok(()) => carry(&client, stream, forward, pod).await,
+                Ok(()) => carry(&*client, stream, forward, pod).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = outcome {
                 let Forward { local, remote } = forward;
-                eprintln!("error: an error occurred forwarding {local} -> {remote}: {error}");
+                eprintln!("error: an error occurred forwarding {local} -> {remote}: {}", error.text());
+                failed.notify_one();
             }
         });
     }
 }
 
 /// Carries one connection until both directions have ended.
-async fn carry(client: &Client, stream: TcpStream, forward: Forward, pod: PodRef) -> Result<(), Error> {
-    let data = |message| PortForwardData { message: Some(message) };
-    let (queue, messages) = mpsc::channel(16);
-    let start = PortForwardStart { pod: Some(pod), port: forward.remote.into() };
-    queue.send(data(Message::Start(start))).await.map_err(|error| Error::message(error.to_string()))?;
-    let (mut source, mut sink) = stream.into_split();
-    let upward = client::spawn_task(async move {
-        let mut buffer = vec![0; 32 * 1024];
-        // A connection that cannot be read any more has ended.
-        while let Ok(length @ 1..) = source.read(&mut buffer).await {
-            let piece = Bytes::copy_from_slice(&buffer[..length]);
-            if queue.send(data(Message::Data(piece))).await.is_err() {
-                return;
-            }
+async fn carry(
+    transport: &dyn Transport,
+    stream: TcpStream,
+    forward: Forward,
+    pod: PodRef,
+) -> Result<(), Error> {
+    stream.set_nodelay(true)?;
+    let (source, mut sink) = stream.into_split();
+    let input = tokio_util::io::ReaderStream::with_capacity(source, 32 << 10);
+    let mut output = transport
+        .port_forward(pod, forward.remote, Box::pin(tokio_stream::StreamExt::map_while(input, Result::ok)))
+        .await?;
+    while let Some(bytes) = output.try_next().await? {
+        let written = if bytes.is_empty() { sink.shutdown().await } else { sink.write_all(&bytes).await };
+        // The local client has disconnected.
+        if written.is_err() {
+            break;
         }
-        // The other side may be gone first.
-        queue.send(data(Message::Close(true))).await.ok();
-        queue.closed().await;
-    });
-    let outcome = async {
-        let mut answers = client.node().port_forward(ReceiverStream::new(messages)).await?.into_inner();
-        while let Some(answer) = answers.message().await? {
-            match answer.message {
-                Some(Message::Data(bytes)) => sink.write_all(&bytes).await?,
-                Some(Message::Close(_)) => sink.shutdown().await?,
-                Some(Message::Start(_)) | None => {}
-            }
-        }
-        Ok(())
-    };
-    let outcome = outcome.await;
-    upward.abort();
-    outcome
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -9,16 +9,17 @@ use super::Verb;
 use crate::changes::{self, DryRun, WriteFlags};
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
 use crate::raw;
 use crate::recreate;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::resource_info::Info;
 
 #[derive(Args)]
 pub(crate) struct Replace {
-    /// Send one file to this path of the server, as it is
+    /// Send the request to this API path and print the response
     #[arg(long, value_name = "PATH")]
     raw: Option<String>,
     /// With --force: wait until the objects are gone, as is always done
@@ -26,20 +27,20 @@ pub(crate) struct Replace {
     wait: bool,
     #[command(flatten)]
     files: Files,
-    /// Delete the objects and create them anew
+    /// Delete and recreate the objects
     #[arg(long)]
     force: bool,
-    /// With --force: seconds for a graceful end; -1 for the object's own
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Time for graceful termination when deleting; -1 uses the object's own
+    #[arg(long, default_value_t = -1, value_name = "SECONDS")]
     grace_period: i64,
-    /// With --force: how long to wait until the objects are gone
-    #[arg(long, default_value = "0s")]
+    /// With --force: time to wait for deletion; 0 means five minutes
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
     timeout: String,
-    /// With --force: background, foreground, or orphan
-    #[arg(long, default_value = "background")]
+    /// Deletion of dependents: background, foreground or orphan
+    #[arg(long, default_value = "background", value_name = "POLICY")]
     cascade: String,
-    /// The subresource to replace
-    #[arg(long, default_value = "")]
+    /// Subresource to use, such as status or scale
+    #[arg(long, default_value = "", value_name = "NAME")]
     subresource: String,
     #[command(flatten)]
     how: WriteFlags,
@@ -48,7 +49,7 @@ pub(crate) struct Replace {
 impl Verb for Replace {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         if let Some(path) = &self.raw {
-            return raw::raw(kube, http::Method::PUT, path, &self.files).await;
+            return raw::send(kube, http::Method::PUT, path, &self.files).await;
         }
         let dry_run = self.how.dry_run()?;
         if self.files.is_empty() {
@@ -64,13 +65,21 @@ impl Verb for Replace {
             return Err(Error::message("--dry-run can not be used when --force is set"));
         }
         let mut infos = resource_builder::from_files(kube, &self.files).await?;
-        if self.how.save_config {
-            for info in &mut infos {
-                info.object = info.object.as_ref().map(changes::annotated);
+        infos
+            .iter_mut()
+            .filter_map(|info| info.object.as_mut())
+            .for_each(|object| changes::record(kube, object));
+        if infos.is_empty() {
+            return Err(Error::message("no objects passed to replace"));
+        }
+        for object in infos.iter_mut().filter_map(|info| info.object.as_mut()) {
+            if self.how.save_config || object.annotation(crate::three_way::LAST_APPLIED).is_some() {
+                *object = changes::annotated(object);
             }
         }
         if self.force {
-            return self.anew(kube, &infos).await;
+            kube.check_deferred()?;
+            return self.recreate(kube, &infos).await;
         }
         let mut errors = Vec::new();
         for info in &infos {
@@ -96,14 +105,13 @@ impl Replace {
             object.set_at(&["metadata", "resourceVersion"], now.resource_version());
         }
         let target = Target { subresource: self.subresource.clone(), ..info.target() };
-        let after =
-            self.how.write(async |options| kube.update(target.clone(), &object, options).await).await?;
+        let after = kube.update(target, &object, &self.how.options()?).await?;
         self.how.report(&info.label(), after, "replaced")
     }
 
     /// Validates all objects, deletes all, then creates all. After the first deletion no error,
     /// not even a closed standard output, keeps the other objects from being created.
-    async fn anew(&self, kube: &Kube, infos: &[Info]) -> Result<(), Error> {
+    async fn recreate(&self, kube: &Kube, infos: &[Info]) -> Result<(), Error> {
         let policy = super::delete::propagation(&self.cascade)?;
         let options = DeleteOptions {
             // Zero would leave things running that nobody knows of any more.

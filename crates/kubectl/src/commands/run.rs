@@ -10,6 +10,7 @@ use super::exec::Streams;
 use crate::changes::{DryRun, WriteFlags};
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::generated;
 use crate::kube::Kube;
 use crate::resource_info::Info;
 use crate::{pods, printers};
@@ -31,61 +32,77 @@ pub(crate) struct Run {
     /// The image to run
     #[arg(long)]
     image: String,
-    /// Always, OnFailure, or Never
-    #[arg(long, value_enum, default_value = "Always")]
+    /// Restart policy: Always, OnFailure or Never
+    #[arg(long, value_enum, default_value = "Always", value_name = "POLICY")]
     restart: Restart,
-    /// The words after -- are the command, not its arguments
+    /// Use the arguments as the container's command
     #[arg(long)]
     command: bool,
-    /// KEY=VALUE
-    #[arg(long)]
+    /// Environment variable to set
+    #[arg(long, value_name = "KEY=VALUE")]
     env: Vec<String>,
-    /// Labels of the pod
-    #[arg(short = 'l', long, default_value = "")]
+    /// Labels of the new object
+    #[arg(short = 'l', long, default_value = "", value_name = "KEY=VALUE,...")]
     labels: String,
-    /// KEY=VALUE
-    #[arg(long)]
+    /// Annotation to set
+    #[arg(long, value_name = "KEY=VALUE")]
     annotations: Vec<String>,
     /// The port that the container listens on
     #[arg(long)]
     port: Option<u16>,
-    /// Put a service in front of the pod
+    /// Also create a ClusterIP Service; needs --port
     #[arg(long)]
     expose: bool,
-    /// Always, IfNotPresent, or Never
-    #[arg(long, default_value = "")]
+    /// Image pull policy: Always, IfNotPresent or Never
+    #[arg(long, default_value = "", value_name = "POLICY")]
     image_pull_policy: String,
-    /// Run with all rights
+    /// Run a privileged container
     #[arg(long)]
     privileged: bool,
-    /// JSON or YAML that is merged into the pod
-    #[arg(long, default_value = "")]
-    overrides: String,
-    /// Attach to the pod; the default with -i
+    #[command(flatten)]
+    overrides: crate::local_patch::Overrides,
+    /// Key sequence that detaches from a container with a TTY
+    #[arg(long, value_name = "KEYS", default_value = attach::DETACH_KEYS)]
+    detach_keys: String,
+    /// Time for graceful termination when deleting; -1 uses the object's own
+    #[arg(long, default_value_t = -1, value_name = "SECONDS")]
+    grace_period: i64,
+    /// With --rm: delete the Pod immediately
+    #[arg(long)]
+    force: bool,
+    /// Deletion of dependents: background, foreground or orphan
+    #[arg(long, default_value = "background", value_name = "POLICY")]
+    cascade: String,
+    /// With --rm: wait until the Pod is gone
+    #[arg(long)]
+    wait: bool,
+    /// Time to wait; 0 for no limit
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
+    timeout: String,
+    /// Attach to the Pod; the default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     attach: Option<bool>,
     /// Keep standard input open after the first attach ends
     #[arg(long)]
     leave_stdin_open: bool,
-    /// Delete the pod afterwards
+    /// Delete the Pod when the attached session ends
     #[arg(long)]
     rm: bool,
-    /// Pass standard input on
+    /// Pass standard input to the container
     #[arg(short = 'i', long)]
     stdin: bool,
-    /// Give the container a terminal
+    /// Allocate a TTY
     #[arg(short = 't', long)]
     tty: bool,
-    /// Print only what the container prints
+    /// Print only the container's output
     #[arg(short = 'q', long)]
     quiet: bool,
-    /// How long to wait until the pod runs
-    #[arg(long, default_value = "1m0s")]
+    /// Time to wait for a running Pod
+    #[arg(long, default_value = "1m0s", value_name = "DURATION")]
     pod_running_timeout: String,
     #[command(flatten)]
     how: WriteFlags,
     /// The arguments, or the command
-    #[arg(last = true)]
     words: Vec<String>,
 }
 
@@ -107,9 +124,11 @@ impl Verb for Run {
         if self.expose && self.port.is_none() {
             return Err(Error::message("--port must be set when exposing a service"));
         }
-        let pod = self.made(kube, self.pod()?).await?;
+        validate_image(&self.image)?;
+        let pod = generated::info(kube, &self.how, self.pod()?).await?;
         let created = self.how.create(kube, &pod).await?;
-        let service = if self.expose { Some(self.made(kube, self.service()?).await?) } else { None };
+        let service =
+            if self.expose { Some(generated::info(kube, &self.how, self.service()?).await?) } else { None };
         if let Some(service) = &service {
             let object = self.how.create(kube, service).await?;
             self.how.report(&service.label(), object, "created")?;
@@ -120,10 +139,7 @@ impl Verb for Run {
         let outcome = self.join(kube, &created).await;
         if self.rm {
             for info in [Some(&pod), service.as_ref()].into_iter().flatten() {
-                kube.delete(info.target(), &client::DeleteOptions::default()).await?;
-                if !self.quiet {
-                    printers::line(super::delete::said(info, "deleted"))?;
-                }
+                self.remove(kube, info).await?;
             }
         }
         outcome
@@ -131,15 +147,28 @@ impl Verb for Run {
 }
 
 impl Run {
-    async fn made(&self, kube: &Kube, value: Value) -> Result<Info, Error> {
-        let mut object = Object::from_value(value).map_err(|error| Error::message(error.to_string()))?;
-        let resource = kube.discovery().await?.of_kind(object.api_version(), object.kind())?;
-        let namespace = kube.namespace()?;
-        if self.how.dry_run()? != DryRun::Client || kube.explicit_namespace().is_some() {
-            object.set_at(&["metadata", "namespace"], namespace.clone());
+    async fn remove(&self, kube: &Kube, info: &Info) -> Result<(), Error> {
+        let options = client::DeleteOptions {
+            grace_period_seconds: if self.force {
+                Some(0)
+            } else {
+                (self.grace_period >= 0).then_some(self.grace_period.max(1))
+            },
+            propagation_policy: Some(super::delete::propagation(&self.cascade)?.to_owned()),
+            ..Default::default()
+        };
+        let deleted = kube.delete(info.target(), &options).await?;
+        if !self.quiet {
+            printers::line(super::delete::said(info, "deleted"))?;
         }
-        let name = object.name().to_owned();
-        Ok(Info { resource, namespace, name, object: Some(object), source: None })
+        if !self.wait {
+            return Ok(());
+        }
+        crate::clock::within(
+            parse_duration(&self.timeout)?,
+            super::delete::until_gone(kube, info, deleted.uid()),
+        )
+        .await
     }
 
     fn labels(&self) -> Result<Value, Error> {
@@ -195,12 +224,7 @@ impl Run {
             let (key, value) = pair(text, "annotation")?;
             pod["metadata"]["annotations"][key] = value.into();
         }
-        if !self.overrides.is_empty() {
-            let patch = api::yaml::parse(&self.overrides)
-                .map_err(|error| Error::message(format!("invalid --overrides: {error}")))?;
-            api::patch::merge_patch(&mut pod, patch);
-        }
-        Ok(pod)
+        self.overrides.apply(pod)
     }
 
     fn service(&self) -> Result<Value, Error> {
@@ -214,23 +238,26 @@ impl Run {
     async fn join(&self, kube: &Kube, pod: &Object) -> Result<(), Error> {
         let limit = parse_duration(&self.pod_running_timeout)?;
         let now = attach::until_running(kube, pod, limit, false).await?;
-        if now.text(&["status", "phase"]) == "Running" {
+        let container = pods::container(&now, None, true)?;
+        // Attaching misses earlier output. Without input to send, following the log misses nothing.
+        let logged = pods::print_log(kube, &now, &container, !self.stdin).await;
+        if now.text(&["status", "phase"]) == "Running" && (self.stdin || logged.is_err()) {
             let streams = Streams {
-                container: Some(self.name.clone()),
+                container: Some(container.clone()),
                 stdin: self.stdin,
                 tty: self.tty,
                 quiet: self.quiet,
                 pod_running_timeout: self.pod_running_timeout.clone(),
             };
-            match attach::join(kube, &now, &streams).await {
+            match attach::join(kube, &now, &streams, &self.detach_keys).await {
                 // It may have ended in between: its log tells the same.
-                Err(Error::Server { .. }) => pods::print_log(kube, &now, &self.name).await?,
+                Err(Error::Server { .. }) => pods::print_log(kube, &now, &container, false).await?,
                 // How it ended is told below, where it is known why too.
                 Err(Error::Ended(_)) => {}
                 other => other?,
             }
         } else {
-            pods::print_log(kube, &now, &self.name).await?;
+            logged?;
         }
         if self.leave_stdin_open || self.restart == Restart::Always {
             return Ok(());
@@ -249,4 +276,14 @@ impl Run {
         eprintln!("{label} terminated ({})\n{}", text("reason"), text("message"));
         Err(Error::Exit(u8::try_from(code & 0xff).unwrap_or(1)))
     }
+}
+
+/// Checks the syntax of `[REGISTRY/]NAME[:TAG][@DIGEST]`.
+fn validate_image(image: &str) -> Result<(), Error> {
+    let pattern =
+        r"(?-u)^([\w.:\[\]-]+/)?[a-z0-9]+([._/-]+[a-z0-9]+)*(:\w[\w.-]*)?(@[\w+.-]+:[[:xdigit:]]{32,})?$";
+    if regex::Regex::new(pattern).expect("the pattern is valid").is_match(image) {
+        return Ok(());
+    }
+    Err(Error::message(format!("Invalid image name {image:?}: invalid reference format")))
 }

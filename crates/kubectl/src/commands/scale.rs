@@ -10,8 +10,9 @@ use super::Verb;
 use crate::changes::{DryRun, WriteFlags};
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::resource_builder::{self, Files, Selection, Selectors};
+use crate::resource_builder::{self, Selection, Selectors};
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -22,20 +23,20 @@ pub(crate) struct Scale {
     files: Files,
     #[command(flatten)]
     selectors: Selectors,
-    /// All objects of the type
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// The new number of replicas
-    #[arg(long)]
+    /// Number of replicas
+    #[arg(long, value_name = "COUNT")]
     replicas: u32,
-    /// Only if this is the number now; -1 for any
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Fail unless this is the current number of replicas; -1 skips the check
+    #[arg(long, default_value_t = -1, value_name = "COUNT")]
     current_replicas: i64,
-    /// Only if the object still has this version
-    #[arg(long, default_value = "")]
+    /// Fail unless the object has this resourceVersion
+    #[arg(long, default_value = "", value_name = "VERSION")]
     resource_version: String,
-    /// How long to wait until the replicas are there; 0 for not at all
-    #[arg(long, default_value = "0s")]
+    /// Time to wait for the replicas; 0 does not wait
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
     timeout: String,
     #[command(flatten)]
     how: WriteFlags,
@@ -46,7 +47,11 @@ impl Verb for Scale {
         let selection =
             Selection { all: self.all, ..Selection::new(&self.words, &self.files).select(&self.selectors) };
         let mut errors = Vec::new();
-        for info in resource_builder::resolve(kube, &selection).await? {
+        let infos = resource_builder::resolve(kube, &selection).await?;
+        if infos.is_empty() {
+            return Err(Error::message("no objects passed to scale"));
+        }
+        for info in infos {
             errors.extend(self.one(kube, &info).await.err());
         }
         Error::aggregate(errors)
@@ -69,17 +74,21 @@ impl Scale {
             let mut body = json!({"spec": {"replicas": self.replicas}});
             if !self.resource_version.is_empty() {
                 body["metadata"] = json!({"resourceVersion": self.resource_version});
+            } else if self.current_replicas >= 0 {
+                body["metadata"] = json!({"resourceVersion": scale.resource_version()});
             }
             kube.patch(target.clone(), &Patch::Merge(body), &dry_run.options()).await?;
         }
+        self.how.record(kube, info).await?;
         let limit = parse_duration(&self.timeout)?;
         if !limit.is_zero() && dry_run == DryRun::None {
-            match tokio::time::timeout(limit, self.until_there(kube, target)).await {
-                Ok(done) => done?,
-                Err(_) => return Err(Error::message("timed out waiting for the condition")),
-            }
+            crate::clock::within(limit, self.until_there(kube, target)).await?;
         }
-        self.how.report(&info.label(), kube.get(info.target()).await?, "scaled")
+        let mut object = kube.get(info.target()).await?;
+        if dry_run != DryRun::None && object.at(&["spec", "replicas"]).is_some() {
+            object.set_at(&["spec", "replicas"], self.replicas);
+        }
+        self.how.report(&info.label(), object, "scaled")
     }
 
     async fn until_there(&self, kube: &Kube, target: Target) -> Result<(), Error> {

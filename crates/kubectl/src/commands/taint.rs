@@ -6,20 +6,21 @@ use serde_json::{Value, json};
 use super::Verb;
 use crate::changes::{self, WriteFlags};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::resource_builder::{self, Files, Selection};
+use crate::resource_builder::{self, Selection};
 
 #[derive(Args)]
 pub(crate) struct Taint {
     /// NODE KEY[=VALUE]:EFFECT... KEY[:EFFECT]-...
     words: Vec<String>,
-    /// Nodes with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// All nodes
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// Change taints that are there with another value
+    /// Replace existing values
     #[arg(long)]
     overwrite: bool,
     #[command(flatten)]

@@ -1,53 +1,54 @@
 //! `version`.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Verb;
-use crate::connection::request_log::Asked;
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::printers::{self, Format};
+use crate::printers::{self};
+use crate::version::GIT_VERSION;
 use kustomize::VERSION;
-
-/// The API level that this client is written for.
-pub(crate) const API_LEVEL: &str = "v1.36.0";
 
 #[derive(Args)]
 pub(crate) struct Version {
-    /// Ask no server
+    /// Print only the client's version
     #[arg(long)]
     client: bool,
-    /// json, or yaml
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json or yaml
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
 }
 
 impl Verb for Version {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
-        let own = format!("{API_LEVEL}+corten-{}", env!("CARGO_PKG_VERSION"));
-        let mut all = json!({
-            "clientVersion": {"major": "1", "minor": "36", "gitVersion": own}, "kustomizeVersion": VERSION
-        });
-        if !self.client {
-            let mut objects = kube.client().await?.objects();
-            let request = async {
-                let request = wire::objects::VersionRequest {};
-                objects.version(request).await.map_err(|error| client::of_grpc(&error))
-            };
-            let server: Value = serde_json::from_slice(
-                &kube.ask(&Asked::new("GET", "/version"), request).await?.into_inner().json,
-            )?;
-            all["serverVersion"] = server;
+        if !["", "json", "yaml"].contains(&self.output.as_str()) {
+            return Err(Error::message("--output must be 'yaml' or 'json'"));
         }
-        if !format.is_table() {
-            return printers::write(&format.print(&all, true)?);
+        let architecture = match std::env::consts::ARCH {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        };
+        let mut versions = json!({"kustomizeVersion": VERSION, "clientVersion": {
+            "major": "1", "minor": "36", "gitVersion": GIT_VERSION, "gitCommit": "", "gitTreeState": "",
+            "buildDate": "", "goVersion": "", "compiler": "rustc",
+            "platform": format!("{}/{architecture}", std::env::consts::OS),
+        }});
+        if !self.client
+            && let Some(server) = kube.defer(kube.document("/version").await)
+        {
+            versions["serverVersion"] = server;
         }
-        printers::line(format!("Client Version: {own}\nKustomize Version: {VERSION}"))?;
-        match all["serverVersion"]["gitVersion"].as_str() {
-            Some(server) => printers::line(format!("Server Version: {server}")),
-            None => Ok(()),
+        match self.output.as_str() {
+            "json" => printers::line(format!("{versions:#}")),
+            "yaml" => printers::line(api::yaml::to_string(&versions)),
+            _ => {
+                printers::line(format!("Client Version: {GIT_VERSION}\nKustomize Version: {VERSION}"))?;
+                versions["serverVersion"]["gitVersion"]
+                    .as_str()
+                    .map_or(Ok(()), |server| printers::line(format!("Server Version: {server}")))
+            }
         }
     }
 }

@@ -5,15 +5,22 @@ use std::time::Duration;
 use api::Object;
 use clap::Args;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::Verb;
+use crate::changes::WriteFlags;
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::printers;
-use crate::resource_builder::{self, Files, Selection, Selectors};
+use crate::resource_builder::{self, Selection, Selectors};
 use crate::resource_info::Info;
 use api::jsonpath::Template;
+
+/// The meaning of a negative timeout.
+const WEEK: Duration = Duration::from_hours(7 * 24);
+/// Time for the request that checks an object at the deadline.
+const LAST_CHECK: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub(crate) struct Wait {
@@ -23,17 +30,25 @@ pub(crate) struct Wait {
     files: Files,
     #[command(flatten)]
     selectors: Selectors,
-    /// All objects of the type
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// create, delete, condition=TYPE[=STATUS], or jsonpath={PATH}[=VALUE]
-    #[arg(long = "for")]
-    until: String,
-    /// How long to wait for each object
-    #[arg(long, default_value = "30s")]
+    /// Condition: create, delete, condition=TYPE[=STATUS] or jsonpath={PATH}[=VALUE]
+    #[arg(long = "for", required = true, value_name = "CONDITION")]
+    until: Vec<String>,
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
+    output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
+    /// Ignored: waiting always needs the server
+    #[arg(long, hide = true)]
+    local: bool,
+    /// Time to wait; 0 checks once, and a negative value waits for a week
+    #[arg(long, default_value = "30s", value_name = "DURATION")]
     timeout: String,
 }
 
@@ -65,9 +80,16 @@ impl Until {
             if path.is_empty() || value == Some("") {
                 return Err(Error::message("jsonpath wait has to have a value after equal sign"));
             }
-            return Ok(Self::Path(Template::parse(path)?, value.map(str::to_owned)));
+            return Ok(Self::Path(
+                Template::parse_relaxed(path.trim_end_matches('\''))?,
+                value.map(str::to_owned),
+            ));
         }
-        match text.strip_prefix("condition=") {
+        match text
+            .split_once('=')
+            .filter(|(prefix, _)| prefix.eq_ignore_ascii_case("condition"))
+            .map(|(_, rest)| rest)
+        {
             Some(rest) if !rest.is_empty() => {
                 let (kind, status) = rest.split_once('=').unwrap_or((rest, "true"));
                 Ok(Self::Condition(kind.to_owned(), status.to_owned()))
@@ -79,58 +101,105 @@ impl Until {
 
 impl Verb for Wait {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
-        let until = Until::parse(&self.until)?;
-        let limit = parse_duration(&self.timeout)?;
+        let mut conditions =
+            self.until.iter().map(|text| Until::parse(text)).collect::<Result<Vec<_>, _>>()?;
+        conditions.sort_by_key(|until| *until != Until::Created);
+        let how =
+            WriteFlags { output: self.output.clone(), style: self.style.clone(), ..WriteFlags::default() };
+        let timeout = match self.timeout.strip_prefix('-') {
+            Some(negative) => parse_duration(negative).map(|_| WEEK)?,
+            None => parse_duration(&self.timeout)?,
+        };
+        let mut poll = Poll { deadline: Instant::now() + timeout, interval: Duration::from_millis(20) };
         let selection = Selection {
             all: self.all,
             all_namespaces: self.all_namespaces,
             ..Selection::new(&self.words, &self.files).select(&self.selectors)
         };
-        let infos = resource_builder::resolve(kube, &selection).await?;
-        if infos.is_empty() && until != Until::Deleted {
+        let mut infos = resource_builder::resolve(kube, &selection).await?;
+        while infos.is_empty() && conditions.contains(&Until::Created) {
+            if !poll.pause().await {
+                return Err(Error::message("timed out waiting for the condition"));
+            }
+            infos = resource_builder::resolve(kube, &selection).await?;
+        }
+        if infos.is_empty() && conditions != [Until::Deleted] {
             return Err(Error::message("no matching resources found"));
         }
-        let mut errors = Vec::new();
         for info in infos {
-            if until == Until::Deleted && kube.find(info.target()).await?.is_none() {
-                // What is not there was deleted before; stock kubectl says nothing.
-                continue;
-            }
-            match tokio::time::timeout(limit, wait_for(kube, &info, &until)).await {
-                Ok(Ok(())) => printers::line(format!("{} condition met", info.label()))?,
-                Ok(Err(error)) => errors.push(error),
-                Err(_) => errors.push(Error::message(format!(
-                    "timed out waiting for the condition on {}/{}",
-                    info.resource.plural, info.name
-                ))),
+            let verdict = if timeout.is_zero() {
+                "condition not met for"
+            } else {
+                "timed out waiting for the condition on"
+            };
+            let unmet = Error::message(format!("{verdict} {}/{}", info.resource.plural, info.name));
+            let limit = poll.deadline.max(Instant::now()) + LAST_CHECK;
+            let result =
+                tokio::time::timeout_at(limit, wait_for(kube, &info, &conditions, poll, &unmet)).await;
+            if let Some(Some(object)) = kube.defer(result.unwrap_or(Err(unmet))) {
+                how.report(&info.label(), object, "condition met")?;
             }
         }
-        Error::aggregate(errors)
+        Ok(())
     }
 }
 
-async fn wait_for(kube: &Kube, info: &Info, until: &Until) -> Result<(), Error> {
-    match until {
-        Until::Created => {
-            while kube.find(info.target()).await?.is_none() {
-                tokio::time::sleep(Duration::from_millis(250)).await;
+#[derive(Clone, Copy)]
+struct Poll {
+    deadline: Instant,
+    interval: Duration,
+}
+
+impl Poll {
+    /// Sleeps until the next check; false if the deadline has passed.
+    async fn pause(&mut self) -> bool {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        tokio::time::sleep(self.interval.min(left)).await;
+        self.interval = (self.interval * 2).min(Duration::from_millis(250));
+        !left.is_zero()
+    }
+}
+
+/// Waits for each condition in turn. Returns the object as last seen, if it ever existed.
+async fn wait_for(
+    kube: &Kube,
+    info: &Info,
+    conditions: &[Until],
+    mut poll: Poll,
+    unmet: &Error,
+) -> Result<Option<Object>, Error> {
+    let mut last = info.object.clone().filter(|_| info.source.is_none());
+    for until in conditions {
+        loop {
+            let is_met = match kube.get(info.target()).await {
+                Ok(object) => {
+                    let previous = last.replace(object.clone());
+                    match until {
+                        Until::Created => true,
+                        Until::Deleted => previous.is_some_and(|previous| previous.uid() != object.uid()),
+                        Until::Condition(kind, status) => holds(&object, kind, status),
+                        Until::Path(path, value) => has(&object.into_value(), path, value.as_deref()),
+                    }
+                }
+                Err(error)
+                    if error.is_not_found()
+                        && (last.is_some() || matches!(until, Until::Created | Until::Deleted)) =>
+                {
+                    *until == Until::Deleted
+                }
+                // The API server may be restarting.
+                Err(Error::Connection(_) | Error::ConnectionRefused(_)) if last.is_some() => false,
+                Err(error) => return Err(error),
+            };
+            if is_met {
+                break;
             }
-            Ok(())
-        }
-        Until::Path(path, wanted) => {
-            while !has(&kube.get(info.target()).await?.into_value(), path, wanted.as_deref()) {
-                tokio::time::sleep(Duration::from_millis(250)).await;
+            if !poll.pause().await {
+                return Err(unmet.clone());
             }
-            Ok(())
-        }
-        Until::Deleted => super::delete::until_gone(kube, info, "").await,
-        Until::Condition(kind, status) => {
-            while !holds(&kube.get(info.target()).await?, kind, status) {
-                tokio::time::sleep(Duration::from_millis(250)).await;
-            }
-            Ok(())
         }
     }
+    Ok(last)
 }
 
 /// Whether a path finds one plain value, the wanted one if there is one.

@@ -1,9 +1,9 @@
-//! Which resources the server has, and which one a word on the command line
-//! means.
+//! API discovery, and the mapping from names on the command line to resources (a RESTMapper).
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use api::json::Fields as _;
 use serde_json::Value;
 
 use crate::error::Error;
@@ -24,6 +24,20 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
+    /// The resource of an object without discovery, for `--local` and client-side dry runs.
+    pub(crate) fn guess(object: &api::Object) -> Self {
+        let (group, version) = object.api_version().split_once('/').unwrap_or(("", object.api_version()));
+        let stub = serde_json::json!({"apiVersion": object.api_version(), "kind": object.kind()});
+        Self {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            plural: format!("{}s", object.kind().to_lowercase()),
+            kind: object.kind().to_owned(),
+            namespaced: kustomize::namespace_of(&stub).is_some(),
+            ..Self::default()
+        }
+    }
+
     /// `apps/v1`, or `v1`.
     pub(crate) fn api_version(&self) -> String {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
@@ -66,44 +80,86 @@ pub(crate) struct Discovery {
 impl Discovery {
     /// Reads an `APIGroupDiscoveryList`.
     pub(crate) fn parse(list: &Value) -> Self {
-        let mut found = Self::default();
-        for group in array(list, "items") {
-            let name = text(&group["metadata"], "name");
-            let mut versions = Vec::new();
-            for version in array(group, "versions") {
-                versions.push(text(version, "version"));
-                for resource in array(version, "resources") {
-                    found.resources.push(Arc::new(read(&name, &text(version, "version"), resource)));
-                }
-            }
-            found.groups.push((name, versions));
-        }
-        found
+        let mut discovery = Self::default();
+        discovery.add_aggregated(list);
+        discovery
     }
 
-    /// The resource that a word means: `pods`, `po`, `Pod`, `deploy.apps`,
-    /// `deployments.v1.apps`.
-    pub(crate) fn find(&self, word: &str) -> Result<Arc<Resource>, Error> {
-        let lower = word.to_lowercase();
-        let whole = |resource: &&Arc<Resource>| is_named(resource, &lower);
-        if let Some(found) = self.resources.iter().find(whole) {
-            return Ok(found.clone());
+    pub(super) fn add_aggregated(&mut self, list: &Value) {
+        for group in list.list("items") {
+            let name = group["metadata"].text("name");
+            let mut versions = Vec::new();
+            for version in group.list("versions") {
+                versions.push(text(version, "version"));
+                let resources = version.list("resources").iter();
+                self.resources.extend(
+                    resources.map(|resource| Arc::new(read(name, version.text("version"), resource))),
+                );
+            }
+            self.groups.push((name.to_owned(), versions));
         }
-        if let Some((name, rest)) = lower.split_once('.') {
-            let (version, group) = rest.split_once('.').unwrap_or((rest, ""));
-            let fits = |resource: &&Arc<Resource>| {
-                is_named(resource, name)
-                    && (resource.group == rest || (resource.version == version && resource.group == group))
+    }
+
+    /// Adds an `APIResourceList`.
+    pub(super) fn add_legacy(&mut self, group_version: &str, list: &Value) {
+        let (group, version) = group_version.split_once('/').unwrap_or(("", group_version));
+        let entries = list.list("resources");
+        for entry in entries.iter().filter(|entry| !entry.text("name").contains('/')) {
+            let prefix = format!("{}/", entry.text("name"));
+            self.resources.push(Arc::new(Resource {
+                plural: text(entry, "name"),
+                singular: text(entry, "singularName"),
+                kind: text(entry, "kind"),
+                namespaced: entry.flag("namespaced"),
+                subresources: entries
+                    .iter()
+                    .filter_map(|other| other.text("name").strip_prefix(&prefix))
+                    .map(str::to_owned)
+                    .collect(),
+                ..read(group, version, entry)
+            }));
+        }
+        self.groups.push((group.to_owned(), vec![version.to_owned()]));
+    }
+
+    /// Resolves `pods`, `po`, `Pod`, `deploy.apps` or `deployments.v1.apps`. Full names take priority
+    /// over short names.
+    pub(crate) fn find(&self, argument: &str) -> Result<Arc<Resource>, Error> {
+        let lower = argument.to_lowercase();
+        let (name, qualifier) = lower.split_once('.').unwrap_or((&lower, ""));
+        let (version, group) = qualifier.split_once('.').unwrap_or((qualifier, ""));
+        let has_short_name =
+            |resource: &&Arc<Resource>| resource.short_names.iter().any(|short| short == name);
+        let candidates = || {
+            self.resources
+                .iter()
+                .filter(|resource| is_named(resource, name))
+                .chain(self.resources.iter().filter(has_short_name))
+        };
+        let exact = candidates().find(|resource| {
+            qualifier.is_empty()
+                || resource.group == qualifier
+                || (resource.version == version && resource.group == group)
+        });
+        let found = exact.or_else(|| candidates().find(|resource| resource.group.starts_with(qualifier)));
+        let found = found.ok_or_else(|| {
+            Error::message(format!(
+                "the server doesn't have a resource type {:?}",
+                argument.split('.').next().unwrap_or_default()
+            ))
+        })?;
+        if qualifier.is_empty() && !is_named(found, name) {
+            let is_other = |other: &&Arc<Resource>| {
+                other.qualified() != found.qualified() && other.qualified() != "events.events.k8s.io"
             };
-            let prefix = |resource: &&Arc<Resource>| {
-                is_named(resource, name) && resource.group.split('.').next() == Some(rest)
-            };
-            let mut all = self.resources.iter();
-            if let Some(found) = all.find(fits).or_else(|| self.resources.iter().find(prefix)) {
-                return Ok(found.clone());
+            for other in self.preferred().filter(has_short_name).filter(is_other) {
+                eprintln!(
+                    "Warning: short name {name:?} could also match lower priority resource {}",
+                    other.qualified()
+                );
             }
         }
-        Err(Error::message(format!("the server doesn't have a resource type {word:?}")))
+        Ok(Arc::clone(found))
     }
 
     /// Each resource once, in the first version of its group that has it.
@@ -132,10 +188,7 @@ impl Discovery {
 }
 
 fn is_named(resource: &Resource, word: &str) -> bool {
-    resource.plural == word
-        || resource.singular == word
-        || resource.short_names.iter().any(|short| short == word)
-        || resource.kind.eq_ignore_ascii_case(word)
+    resource.plural == word || resource.singular == word || resource.kind.eq_ignore_ascii_case(word)
 }
 
 fn read(group: &str, version: &str, resource: &Value) -> Resource {
@@ -151,20 +204,16 @@ fn read(group: &str, version: &str, resource: &Value) -> Resource {
         short_names: texts(resource, "shortNames"),
         categories: texts(resource, "categories"),
         verbs: texts(resource, "verbs"),
-        subresources: array(resource, "subresources").iter().map(|one| text(one, "subresource")).collect(),
+        subresources: resource.list("subresources").iter().map(|one| text(one, "subresource")).collect(),
     }
 }
 
-fn array<'a>(value: &'a Value, key: &str) -> &'a [Value] {
-    value.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
-
 fn text(value: &Value, key: &str) -> String {
-    value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned()
+    value.text(key).to_owned()
 }
 
 fn texts(value: &Value, key: &str) -> Vec<String> {
-    array(value, key).iter().filter_map(Value::as_str).map(str::to_owned).collect()
+    value.list(key).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Programs that know a user's credentials: `users[].user.exec` of a kubeconfig, as the API
-//! `client.authentication.k8s.io` describes them.
+//! Exec credential plugins (`users[].user.exec`, `client.authentication.k8s.io`).
 
 use std::process::{Command, Stdio};
 
@@ -12,7 +11,7 @@ use crate::error::Error;
 use crate::terminal;
 
 const GROUP: &str = "client.authentication.k8s.io/";
-/// Tells the program what it is asked.
+/// Passes the ExecCredential request to the plugin.
 const VARIABLE: &str = "KUBERNETES_EXEC_INFO";
 
 /// How a program is called.
@@ -27,6 +26,9 @@ pub(crate) struct Plugin {
     #[serde(default)]
     provide_cluster_info: bool,
     interactive_mode: Option<String>,
+    /// The cluster's `client.authentication.k8s.io/exec` extension.
+    #[serde(skip)]
+    pub(super) cluster_config: Option<Value>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -41,29 +43,35 @@ struct Credentials {
     token: String,
     client_certificate_data: String,
     client_key_data: String,
+    expiration_timestamp: Option<api::metav1::Time>,
 }
 
 impl Plugin {
     /// Reads the `exec` of a user.
-    pub(crate) fn parse(exec: &Value) -> Result<Self, Error> {
+    pub(crate) fn parse(exec: &Value, user: &str) -> Result<Self, Error> {
         let plugin = Self::deserialize(exec)
-            .map_err(|error| Error::message(format!("the kubeconfig's exec of the user: {error}")))?;
+            .map_err(|error| Error::message(format!("invalid exec plugin configuration: {error}")))?;
         let version = plugin.api_version.strip_prefix(GROUP);
         if !version.is_some_and(|version| ["v1", "v1beta1"].contains(&version)) {
             return Err(Error::message(format!("exec plugin: invalid apiVersion {:?}", plugin.api_version)));
         }
+        if version == Some("v1") && plugin.interactive_mode.is_none() {
+            return Err(Error::message(format!(
+                "invalid configuration: interactiveMode must be specified for {user} to use exec authentication plugin"
+            )));
+        }
         Ok(plugin)
     }
 
-    /// Asks the program for what the session lacks. A token or certificate that was given
-    /// otherwise is what the user wants. `check` says whether the program may run.
+    /// Runs the plugin, unless the session has a token or certificate already or `check` forbids it.
+    /// Returns the session with the credentials, and their expiry.
     pub(crate) fn complete(
         &self,
         mut session: Session,
         check: impl FnOnce(&str) -> Result<(), Error>,
-    ) -> Result<Session, Error> {
+    ) -> Result<(Session, Option<jiff::Timestamp>), Error> {
         if session.token.is_some() || session.identity.is_some() {
-            return Ok(session);
+            return Ok((session, None));
         }
         check(&self.command)?;
         let credentials = self.ask(&session)?;
@@ -75,7 +83,7 @@ impl Plugin {
             let (certificate, key) = (credentials.client_certificate_data, credentials.client_key_data);
             session.identity = Some((bytes(certificate), bytes(key)));
         }
-        Ok(session)
+        Ok((session, credentials.expiration_timestamp.map(|time| time.0)))
     }
 
     fn is_interactive(&self) -> Result<bool, Error> {
@@ -92,17 +100,20 @@ impl Plugin {
 
     fn ask(&self, session: &Session) -> Result<Credentials, Error> {
         let is_interactive = self.is_interactive()?;
-        let mut question = json!({
+        let mut request = json!({
             "kind": "ExecCredential", "apiVersion": self.api_version, "spec": {"interactive": is_interactive},
         });
         if self.provide_cluster_info {
-            question["spec"]["cluster"] = cluster(session)?;
+            request["spec"]["cluster"] = cluster(session)?;
+            if let Some(config) = &self.cluster_config {
+                request["spec"]["cluster"]["config"] = config.clone();
+            }
         }
         let variables = self.env.iter().flatten().map(|variable| (&variable.name, &variable.value));
         let output = Command::new(&self.command)
             .args(self.args.iter().flatten())
             .envs(variables)
-            .env(VARIABLE, question.to_string())
+            .env(VARIABLE, request.to_string())
             .stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() })
             .stderr(Stdio::inherit())
             .output()
@@ -116,8 +127,12 @@ impl Plugin {
             )));
         }
         // What it says may be a secret, and is in no message.
-        let answer: Value = serde_json::from_slice(&output.stdout)
-            .map_err(|_| Error::message("getting credentials: the exec plugin's answer is no JSON"))?;
+        let answer: Value = api::yaml::parse(&api::yaml::decode_text(&output.stdout))
+            .ok()
+            .filter(Value::is_object)
+            .ok_or_else(|| {
+                Error::message("getting credentials: the exec plugin's output is not an ExecCredential")
+            })?;
         self.read(&answer).map_err(|why| Error::message(format!("getting credentials: exec plugin {why}")))
     }
 
@@ -188,9 +203,12 @@ mod tests {
     }
 
     fn plugin(script: &str) -> Plugin {
-        Plugin::parse(&json!({"apiVersion": "client.authentication.k8s.io/v1", "command": "sh",
+        Plugin::parse(
+            &json!({"apiVersion": "client.authentication.k8s.io/v1", "command": "sh",
             "args": ["-c", script], "env": [{"name": "SECRET", "value": "abc"}], "provideClusterInfo": true,
-            "interactiveMode": "Never", "installHint": "install it"}))
+            "interactiveMode": "Never", "installHint": "install it"}),
+            "user",
+        )
         .expect("a plugin")
     }
 
@@ -201,16 +219,16 @@ mod tests {
 
     #[test]
     fn a_program_gives_a_token_or_a_certificate() {
-        let with_token = answering(r#"{"token": "$SECRET"}"#).complete(session(), any).expect("a token");
+        let with_token = answering(r#"{"token": "$SECRET"}"#).complete(session(), any).expect("a token").0;
         assert!(matches!(&with_token.token, Some(Material::Bytes(bytes)) if bytes == b"abc"));
-        let kept = plugin("exit 1").complete(with_token, any).expect("nobody is asked");
+        let kept = plugin("exit 1").complete(with_token, any).expect("nobody is asked").0;
         assert!(kept.identity.is_none());
         let both = r#"{"clientCertificateData": "c", "clientKeyData": "k"}"#;
-        assert!(answering(both).complete(session(), any).expect("a certificate").identity.is_some());
+        assert!(answering(both).complete(session(), any).expect("a certificate").0.identity.is_some());
         let told = plugin(&format!(
             "case \"${VARIABLE}\" in *https://c*) echo '{{\"apiVersion\": \"{GROUP}v1\", \"status\": {{\"token\": \"t\"}}}}';; esac"
         ));
-        assert!(told.complete(session(), any).expect("it knows the cluster").token.is_some());
+        assert!(told.complete(session(), any).expect("it knows the cluster").0.token.is_some());
     }
 
     #[test]
@@ -219,7 +237,7 @@ mod tests {
         for (plugin, expected) in [
             (missing, "install it"),
             (plugin("exit 3"), "failed with exit code 3"),
-            (plugin("echo secret"), "no JSON"),
+            (plugin("echo secret"), "not an ExecCredential"),
             (plugin("echo '{\"apiVersion\": \"x\"}'"), "plugin returned version x"),
             (answering("{}"), "didn't return a token"),
             (answering(r#"{"clientKeyData": "k"}"#), "not both"),
@@ -230,6 +248,6 @@ mod tests {
         let refused =
             plugin("exit 0").complete(session(), |name| Err(Error::message(format!("{name} may not"))));
         assert!(refused.is_err_and(|error| error.to_string() == "error: sh may not"));
-        assert!(Plugin::parse(&json!({"apiVersion": "v9", "command": "x"})).is_err());
+        assert!(Plugin::parse(&json!({"apiVersion": "v9", "command": "x"}), "user").is_err());
     }
 }

@@ -1,130 +1,113 @@
-//! What `-v` tells on standard error: each request as the REST API has it, and how it was
-//! answered, in the form of upstream's log. Bodies and headers are not told: they have secrets.
+//! Diagnostics on standard error: `-v` request logging in klog's format, and API warnings.
+//! Credentials and bodies are never logged.
 
+use std::collections::HashSet;
 use std::fmt::Display;
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
 
-use api::Status;
-use client::Target;
-use form_urlencoded::Serializer;
-use http::StatusCode;
+use http::{HeaderMap, Method, StatusCode, header};
 use jiff::tz::TimeZone;
+use tokio::time::Instant;
 
-use crate::clock;
-use crate::error::no_answer;
+/// Verbosity from which responses are logged.
+pub(crate) const RESPONSES: u8 = 6;
+/// Verbosity from which requests are logged before they are sent.
+const REQUESTS: u8 = 7;
+/// Verbosity from which HTTP headers are logged.
+pub(super) const HEADERS: u8 = 8;
 
-/// From this `-v` on requests are told.
-const REQUESTS: u8 = 6;
-/// From this `-v` on they are told before they are answered, too.
-const BEFORE: u8 = 7;
-
-/// A request as the REST API has it.
-pub(crate) struct Asked {
-    method: &'static str,
-    path: String,
+#[derive(Default)]
+pub(crate) struct RequestLog {
+    pub(super) verbosity: u8,
+    warnings: Mutex<HashSet<String>>,
 }
-
-impl Asked {
-    /// A request to a path of the server.
-    pub(crate) fn new(method: &'static str, path: impl Into<String>) -> Self {
-        Self { method, path: path.into() }
-    }
-
-    /// A request for an object, or for all of a kind.
-    pub(crate) fn of(method: &'static str, target: &Target) -> Self {
-        let mut path =
-            if target.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", target.group) };
-        let namespaces = if target.namespace.is_empty() { "" } else { "namespaces" };
-        let parts = [
-            &*target.version,
-            namespaces,
-            &target.namespace,
-            &target.resource,
-            &target.name,
-            &target.subresource,
-        ];
-        for part in parts.into_iter().filter(|part| !part.is_empty()) {
-            path.push('/');
-            path.push_str(part);
-        }
-        Self { method, path }
-    }
-
-    /// Adds what it asks for; what is empty is left out.
-    pub(crate) fn with(mut self, query: &[(&str, &str)]) -> Self {
-        let mut pairs = Serializer::new(String::new());
-        pairs.extend_pairs(query.iter().filter(|(_, value)| !value.is_empty()));
-        let pairs = pairs.finish();
-        if !pairs.is_empty() {
-            self.path = format!("{}?{pairs}", self.path);
-        }
-        self
-    }
-}
-
-/// Tells what is asked for, as much as `-v` wants.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct RequestLog(pub(crate) u8);
 
 impl RequestLog {
-    /// Whether requests are told.
-    pub(crate) const fn is_on(self) -> bool {
-        self.0 >= REQUESTS
+    pub(crate) fn new(verbosity: u8) -> Self {
+        Self { verbosity, ..Self::default() }
     }
 
-    /// Tells something that goes with requests.
-    pub(crate) fn say(self, text: impl Display) {
-        if self.is_on() {
-            let now = clock::now().to_zoned(TimeZone::system()).strftime("%m%d %H:%M:%S%.6f");
+    pub(crate) fn info(&self, level: u8, text: impl Display) {
+        if self.verbosity >= level {
+            let now = crate::clock::now().to_zoned(TimeZone::system()).strftime("%m%d %H:%M:%S%.6f");
             eprintln!("I{now} {:>7} kubectl] {text}", std::process::id());
         }
     }
 
-    /// Tells of a request that is about to be sent.
-    pub(crate) fn asks(self, server: &str, asked: &Asked) {
-        if self.0 >= BEFORE {
-            self.say(format_args!("\"Request\" verb={:?} url=\"{server}{}\"", asked.method, asked.path));
+    /// Logs a request, and returns the function that logs its response.
+    pub(super) fn request(
+        &self,
+        transport: &'static str,
+        method: &Method,
+        url: &str,
+    ) -> impl FnOnce(Option<StatusCode>) + use<'_> {
+        let (request, start) = (format!("verb=\"{method}\" url={url:?} "), Instant::now());
+        self.info(REQUESTS, format_args!("\"Request\" {}", request.trim_end()));
+        move |status| {
+            let request = if self.verbosity >= REQUESTS { "" } else { &request };
+            let (status, elapsed) =
+                (status.map(|status| status.to_string()).unwrap_or_default(), start.elapsed().as_millis());
+            self.info(
+                RESPONSES,
+                format_args!(
+                    "\"Response\" {request}status={status:?} milliseconds={elapsed} transport={transport:?}"
+                ),
+            );
         }
     }
 
-    /// Tells how it was answered.
-    pub(crate) fn answered(self, server: &str, asked: &Asked, failure: Option<&Status>, took: Duration) {
-        let code = match (failure, asked.method) {
-            (Some(failure), _) => failure.code,
-            (None, "POST") => 201,
-            (None, _) => 200,
-        };
-        let status = match (StatusCode::from_u16(code), failure.and_then(no_answer)) {
-            (Ok(status), None) => status.to_string(),
-            _ => String::new(),
-        };
-        let request = if self.0 >= BEFORE {
-            String::new()
-        } else {
-            format!("verb={:?} url=\"{server}{}\" ", asked.method, asked.path)
-        };
-        self.say(format_args!("\"Response\" {request}status={status:?} milliseconds={}", took.as_millis()));
+    /// Prints the `Warning` headers, and logs all headers but cookies.
+    pub(super) fn headers(&self, headers: &HeaderMap) {
+        for value in headers.get_all(header::WARNING) {
+            parse_warnings(&String::from_utf8_lossy(value.as_bytes()))
+                .iter()
+                .for_each(|text| self.warn(text));
+        }
+        for (name, value) in
+            headers.iter().filter(|(name, _)| self.verbosity >= HEADERS && *name != header::SET_COOKIE)
+        {
+            let name: String = name
+                .as_str()
+                .split_inclusive('-')
+                .map(|word| word[..1].to_uppercase() + &word[1..])
+                .collect();
+            eprintln!("\t{name}: {}", value.to_str().unwrap_or_default());
+        }
     }
+
+    /// Prints a warning, once.
+    pub(crate) fn warn(&self, text: &str) {
+        if self.warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(text.to_owned()) {
+            eprintln!("Warning: {}", crate::printers::escape(text));
+        }
+    }
+
+    pub(crate) fn warning_count(&self) -> usize {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).len()
+    }
+}
+
+/// The texts of `299 - "text"` entries, which a proxy may have joined with commas.
+fn parse_warnings(mut header: &str) -> Vec<String> {
+    let mut texts = Vec::new();
+    while let Some((before, quoted)) = header.split_once('"') {
+        let (mut text, mut characters) = (String::new(), quoted.chars());
+        while let Some(character) = characters.next().filter(|character| *character != '"') {
+            text.extend(if character == '\\' { characters.next() } else { Some(character) });
+        }
+        texts.extend(before.contains("299 ").then_some(text));
+        header = characters.as_str();
+    }
+    texts
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
-    fn requests_are_told_as_the_rest_api_has_them() {
-        let target = |group: &str, namespace: &str, name: &str| Target {
-            group: group.into(),
-            version: "v1".into(),
-            resource: "things".into(),
-            subresource: String::new(),
-            namespace: namespace.into(),
-            name: name.into(),
-        };
-        assert_eq!(Asked::of("GET", &target("", "ns", "a")).path, "/api/v1/namespaces/ns/things/a");
-        let all = Asked::of("GET", &target("apps", "", ""));
-        assert_eq!(all.path, "/apis/apps/v1/things");
-        let query = [("limit", "500"), ("fieldSelector", ""), ("labelSelector", "a=b")];
-        assert_eq!(all.with(&query).path, "/apis/apps/v1/things?limit=500&labelSelector=a%3Db");
+    fn joined_warning_headers_are_split() {
+        assert_eq!(
+            super::parse_warnings(r#"299 - "a \"b\", c", 110 - "stale", 299 - "d" "date""#),
+            ["a \"b\", c", "d"]
+        );
     }
 }

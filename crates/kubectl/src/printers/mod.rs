@@ -1,8 +1,10 @@
-//! What is printed: objects in the formats of `-o`, tables, YAML.
+//! Printers for the formats of `-o`, and writes to standard output.
 
 pub(crate) mod aligned;
 mod escape;
 pub(crate) mod gotemplate;
+mod kyaml;
+pub(crate) mod sort;
 mod style;
 pub(crate) mod table;
 
@@ -28,6 +30,7 @@ pub(crate) enum Format {
     Wide,
     Json,
     Yaml,
+    Kyaml,
     Name,
     JsonPath(Template),
     /// What a path finds, as a JSON list.
@@ -42,20 +45,21 @@ impl Format {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let (name, argument) = text.split_once('=').unwrap_or((text, ""));
         let from_file = |path: &str| {
-            std::fs::read_to_string(path)
+            api::yaml::read_text(path)
                 .map_err(|error| Error::message(format!("error reading {path}: {error}")))
         };
-        match name {
+        match name.to_lowercase().as_str() {
             "" => Ok(Self::Human),
             "wide" => Ok(Self::Wide),
             "json" => Ok(Self::Json),
+            "kyaml" => Ok(Self::Kyaml),
             "yaml" => Ok(Self::Yaml),
             "name" => Ok(Self::Name),
             "jsonpath" if argument.is_empty() => {
                 Err(Error::message("template format specified but no template given"))
             }
             "jsonpath" => Ok(Self::JsonPath(Template::parse(argument)?)),
-            "jsonpath-file" => Ok(Self::JsonPath(Template::parse(from_file(argument)?.trim_end())?)),
+            "jsonpath-file" => Ok(Self::JsonPath(Template::parse(&from_file(argument)?)?)),
             "jsonpath-as-json" if argument.is_empty() => {
                 Err(Error::message("template format specified but no template given"))
             }
@@ -74,7 +78,7 @@ impl Format {
             "custom-columns" => Ok(Self::Columns(columns(argument)?)),
             other => Err(Error::message(format!(
                 "unable to match a printer suitable for the output format {other:?}, allowed formats are: \
-                 custom-columns,custom-columns-file,go-template,go-template-file,json,jsonpath,jsonpath-as-json,jsonpath-file,name,template,templatefile,wide,yaml"
+                 custom-columns,custom-columns-file,go-template,go-template-file,json,jsonpath,jsonpath-as-json,jsonpath-file,kyaml,name,template,templatefile,wide,yaml"
             ))),
         }
     }
@@ -85,14 +89,31 @@ impl Format {
 
     /// The text of one object, or of a list of objects.
     pub(crate) fn print(&self, value: &Value, headers: bool) -> Result<String, Error> {
+        self.render(value, headers, true)
+    }
+
+    fn render(&self, value: &Value, headers: bool, allow_missing_keys: bool) -> Result<String, Error> {
+        let execute = |template: &Template| {
+            template
+                .execute(value, allow_missing_keys)
+                .map_err(|error| Error::message(format!("error executing jsonpath: {error}")))
+        };
+        let scalar =
+            |value: &Value| value.as_str().map_or_else(|| escape_html(value.to_string()), str::to_owned);
         Ok(match self {
             Self::Human | Self::Wide => String::new(),
             Self::Json => json_text(value)?,
             Self::Yaml => yaml::to_string(value),
             Self::Name => items(value).into_iter().map(|one| format!("{}\n", name_of(one))).collect(),
-            Self::JsonPath(template) => template.print(value),
-            Self::GoTemplate(template) => template.print(value)?,
-            Self::JsonPathAsJson(template) => json_text(&json!(template.values(value)))?,
+            Self::JsonPath(template) => execute(template)?
+                .iter()
+                .map(|values| values.iter().map(|value| scalar(value)).collect::<Vec<_>>().join(" "))
+                .collect(),
+            Self::Kyaml => kyaml::to_string(value),
+            Self::GoTemplate(template) => template.print(value, allow_missing_keys)?,
+            Self::JsonPathAsJson(template) => {
+                execute(template)?.iter().map(|values| json_text(&json!(values))).collect::<Result<_, _>>()?
+            }
             Self::Columns(columns) => {
                 let mut lines = table::Lines::default();
                 if headers {
@@ -101,7 +122,7 @@ impl Format {
                 for item in items(value) {
                     lines.push(columns.iter().map(|(_, template)| {
                         let found: Vec<String> =
-                            template.values(item).into_iter().map(api::jsonpath::plain).collect();
+                            template.values(item).into_iter().map(gotemplate::shown).collect();
                         if found.is_empty() { "<none>".to_owned() } else { found.join(",") }
                     }));
                 }
@@ -120,7 +141,7 @@ fn columns(text: &str) -> Result<Vec<(String, Template)>, Error> {
                         "unexpected custom-columns spec: {column}, expected <header>:<json-path-expr>"
                     ))
                 })?;
-            Ok((header.to_owned(), Template::parse(path)?))
+            Ok((header.to_owned(), Template::parse_relaxed(path)?))
         })
         .collect()
 }
@@ -144,7 +165,7 @@ fn columns_of_file(text: &str) -> Result<Vec<(String, Template)>, Error> {
     headers
         .iter()
         .zip(paths)
-        .map(|(header, path)| Ok(((*header).to_owned(), Template::parse(path)?)))
+        .map(|(header, path)| Ok(((*header).to_owned(), Template::parse_relaxed(path)?)))
         .collect()
 }
 

@@ -8,15 +8,17 @@ use crate::error::Error;
 
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Style {
-    /// The template of -o go-template, where it is not in -o itself; or its file for -o go-template-file
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// Template, or its file, for the go-template and jsonpath formats
+    #[arg(long, default_value = "", value_name = "TEMPLATE")]
     template: String,
-    /// Keep managedFields in JSON and YAML
+    /// Include managedFields in JSON and YAML
     #[arg(long)]
     show_managed_fields: bool,
-    /// Whether a template may name what is not there
-    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    /// Print nothing for a missing key in a template; false makes it an error
+    #[arg(long,  num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     allow_missing_template_keys: Option<bool>,
+    #[arg(skip)]
+    has_printed: std::cell::Cell<bool>,
 }
 
 impl Style {
@@ -31,7 +33,23 @@ impl Style {
         }
     }
 
-    /// Takes out of an object, or of a list's, what is not asked for.
+    /// Prints an object or List, as the next document of the output.
+    pub(crate) fn print(&self, format: &Format, mut value: Value, headers: bool) -> Result<(), Error> {
+        if matches!(format, Format::Json | Format::Yaml | Format::Kyaml) {
+            self.trim(&mut value);
+        }
+        let is_first = !self.has_printed.replace(true);
+        if *format == Format::Yaml && !is_first {
+            super::write("---\n")?;
+        }
+        super::write(&format.render(
+            &value,
+            headers && is_first,
+            self.allow_missing_template_keys.unwrap_or(true),
+        )?)
+    }
+
+    /// Removes `managedFields` from an object or a List's items, unless they were requested.
     pub(crate) fn trim(&self, value: &mut Value) {
         if self.show_managed_fields {
             return;

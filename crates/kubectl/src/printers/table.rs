@@ -23,7 +23,10 @@ impl Lines {
     pub(crate) fn take(&mut self) -> String {
         for row in &self.rows {
             for (index, cell) in row.iter().enumerate() {
-                let width = (cell.chars().count() + PADDING).max(MIN_WIDTH);
+                // A watch reserves room for its longest event type.
+                let length =
+                    if index == 0 && cell == "EVENT" { "MODIFIED".len() } else { cell.chars().count() };
+                let width = (length + PADDING).max(MIN_WIDTH);
                 match self.widths.get_mut(index) {
                     Some(widest) => *widest = width.max(*widest),
                     None => self.widths.push(width),

@@ -35,7 +35,7 @@ pub enum Reset {
 
 /// What a peer says.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Received {
+pub(crate) enum Received {
     Open {
         stream: u32,
         headers: Headers,
@@ -59,7 +59,8 @@ pub(super) enum Received {
 
 /// What is said to a peer.
 #[derive(Debug)]
-pub(super) enum Sent {
+pub(crate) enum Sent {
+    Open { stream: u32, headers: Vec<(&'static str, String)> },
     Reply { stream: u32 },
     Data { stream: u32, data: Bytes, fin: bool },
     Reset { stream: u32, why: Reset },
@@ -72,7 +73,7 @@ fn damaged(what: &str) -> io::Error {
 }
 
 /// Reads frames.
-pub(super) struct Reader<R> {
+pub(crate) struct Reader<R> {
     from: R,
     headers: Decompressor,
     /// What is left of a data frame: stream, bytes, and whether it ends the stream.
@@ -80,12 +81,12 @@ pub(super) struct Reader<R> {
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
-    pub(super) fn new(from: R) -> Self {
+    pub(crate) fn new(from: R) -> Self {
         Self { from, headers: Decompressor::new(), rest: None }
     }
 
     /// The next frame, or the next piece of one; `None` at the end.
-    pub(super) async fn next(&mut self) -> io::Result<Option<Received>> {
+    pub(crate) async fn next(&mut self) -> io::Result<Option<Received>> {
         if let Some((stream, left, fin)) = self.rest.take() {
             return self.piece(stream, left, fin).await.map(Some);
         }
@@ -146,17 +147,25 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 }
 
 /// Encodes frames.
-pub(super) struct Writer {
+pub(crate) struct Writer {
     headers: Compressor,
 }
 
 impl Writer {
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self { headers: Compressor::new()? })
     }
 
-    pub(super) fn encode(&mut self, frame: &Sent, into: &mut BytesMut) -> io::Result<()> {
+    pub(crate) fn encode(&mut self, frame: &Sent, into: &mut BytesMut) -> io::Result<()> {
         match frame {
+            Sent::Open { stream, headers } => {
+                let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
+                control(
+                    into,
+                    SYN_STREAM,
+                    &[&stream.to_be_bytes()[..], &[0; 6], &self.headers.encode(&headers)?].concat(),
+                );
+            }
             Sent::Reply { stream } => {
                 let block = self.headers.encode(&[])?;
                 let mut body = stream.to_be_bytes().to_vec();
@@ -192,7 +201,7 @@ fn put_length(into: &mut BytesMut, flags: u8, length: usize) {
 }
 
 #[cfg(test)]
-pub(super) mod testing {
+pub(crate) mod testing {
     use super::*;
 
     /// A client's SYN_STREAM.

@@ -4,7 +4,7 @@
 //!
 //! It knows nothing of what the streams are for. Start reading in [`serve`].
 
-mod frame;
+pub(crate) mod frame;
 mod headers;
 
 use std::collections::HashMap;

@@ -5,20 +5,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::connection::transport::WriteOptions;
 use api::Object;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use client::{Client, DeleteOptions, Patch, WriteOptions};
+use client::{DeleteOptions, Patch};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::prune::delete_others;
 use crate::changes::{DryRun, WriteFlags};
-use crate::commands::version::API_LEVEL;
 use crate::connection::discovery::{Discovery, Resource};
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::resource_info::Info;
+use crate::version::API_LEVEL;
 
 const ID: &str = "applyset.kubernetes.io/id";
 const PART_OF: &str = "applyset.kubernetes.io/part-of";
@@ -193,12 +194,15 @@ impl ApplySet {
             return Ok(());
         }
         // These fields are the set's, whoever else has written them.
-        let options =
-            WriteOptions { dry_run: dry_run == DryRun::Server, force: true, ..WriteOptions::default() };
-        let client = Client::new(&kube.signed_session()?, MANAGER)?;
+        let options = WriteOptions {
+            dry_run: dry_run == DryRun::Server,
+            force: true,
+            field_manager: MANAGER.into(),
+            ..WriteOptions::default()
+        };
         let target = self.parent.target(&self.namespace, &self.name);
-        let written = client.patch_json(target, &Patch::Apply(self.described(scope)), &options).await;
-        written.map(drop).map_err(|status| Error::from(status).while_doing("failed to update ApplySet"))
+        let written = kube.patch(target, &Patch::Apply(self.described(scope)), &options).await;
+        written.map(drop).map_err(|error| error.while_doing("failed to update ApplySet"))
     }
 
     fn places(&self, discovery: &Discovery) -> Vec<(String, Arc<Resource>)> {

@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use crate::changes::{DryRun, WriteFlags, annotated};
 use crate::editor::{Results, Session, is_json};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
-use crate::resource_builder::{self, Files, Selection};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
 use crate::three_way::LAST_APPLIED;
 use api::yaml;
@@ -21,14 +22,14 @@ pub(super) struct View {
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "", hide_default_value = true)]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// All objects of the type
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// yaml, or json
-    #[arg(short = 'o', long, default_value = "yaml")]
+    /// Output format: json or yaml
+    #[arg(short = 'o', long, default_value = "yaml", value_name = "FORMAT")]
     output: String,
 }
 
@@ -68,12 +69,18 @@ const HEADER: &str = "\
 
 #[derive(Args)]
 pub(super) struct Edit {
+    #[command(flatten)]
+    validate: crate::changes::ValidateFlag,
+    #[command(flatten)]
+    editor: crate::editor::EditorFlags,
+    #[command(flatten)]
+    style: crate::printers::Style,
     /// TYPE NAME, or TYPE/NAME
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// yaml, or json
-    #[arg(short = 'o', long, default_value = "yaml")]
+    /// Output format: json or yaml
+    #[arg(short = 'o', long, default_value = "yaml", value_name = "FORMAT")]
     output: String,
 }
 
@@ -94,7 +101,7 @@ impl Edit {
                  `kubectl apply set-last-applied --create-annotation`",
             ));
         }
-        let session = Session { infos: &infos, is_json, header: HEADER };
+        let session = Session { infos: &infos, is_json, header: HEADER, flags: self.editor };
         session.run(async |objects| note(kube, &infos, objects).await).await
     }
 }
@@ -113,7 +120,12 @@ async fn note(kube: &Kube, infos: &[Info], objects: Vec<Object>) -> Result<Resul
             printers::line(format!("{} skipped", info.label()))?;
             continue;
         }
-        kube.patch(info.target(), &patch(&annotated(&after)), &client::WriteOptions::default()).await?;
+        kube.patch(
+            info.target(),
+            &patch(&annotated(&after)),
+            &crate::connection::transport::WriteOptions::default(),
+        )
+        .await?;
         printers::line(format!("{} edited", info.label()))?;
     }
     Ok(Results::default())
@@ -129,7 +141,7 @@ fn patch(noted: &Object) -> Patch {
 pub(super) struct Set {
     #[command(flatten)]
     files: Files,
-    /// Also for objects that have no such annotation yet
+    /// Add the annotation if it is missing
     #[arg(long)]
     create_annotation: bool,
     #[command(flatten)]

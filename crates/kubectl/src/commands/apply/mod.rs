@@ -2,13 +2,15 @@
 
 mod applyset;
 mod last_applied;
-mod prune;
+mod migrate;
+pub(super) mod prune;
 
 use std::time::Duration;
 
+use crate::connection::transport::WriteOptions;
 use api::{Object, Reason};
-use clap::{ArgAction, Args, Subcommand};
-use client::{DeleteOptions, Patch, Target, WriteOptions};
+use clap::{Args, Subcommand};
+use client::{DeleteOptions, Patch, Target};
 use serde_json::Value;
 
 use applyset::ApplySet;
@@ -17,49 +19,49 @@ use super::{Verb, delete};
 use crate::changes::{self, DryRun, WriteFlags, annotated};
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
 use crate::recreate;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::resource_info::Info;
 use crate::three_way::LAST_APPLIED;
 
 #[derive(Args)]
-#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Apply {
     #[command(flatten)]
     files: Files,
-    /// Let the server merge
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false", action = ArgAction::Set)]
+    /// Use server-side apply
+    #[arg(long)]
     server_side: bool,
-    /// Take fields over from other managers (server-side)
+    /// With --server-side: take over fields from other field managers
     #[arg(long)]
     force_conflicts: bool,
-    /// The subresource to apply to (server-side)
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// Subresource to use, such as status or scale
+    #[arg(long, default_value = "", value_name = "NAME")]
     subresource: String,
     #[command(flatten)]
     prune: prune::Prune,
-    /// Delete and create anew what cannot be changed
+    /// Delete and recreate an object that cannot be patched
     #[arg(long)]
     force: bool,
-    /// background, foreground, or orphan: what becomes of what a deleted object owns
-    #[arg(long, default_value = "background", num_args = 0..=1, require_equals = true, default_missing_value = "background")]
+    /// Deletion of dependents: background, foreground or orphan
+    #[arg(long, default_value = "background", num_args = 0..=1, require_equals = true, default_missing_value = "background", value_name = "POLICY")]
     cascade: String,
-    /// Seconds for a graceful end of what is deleted; -1 for the object's own
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Time for graceful termination when deleting; -1 uses the object's own
+    #[arg(long, default_value_t = -1, value_name = "SECONDS")]
     grace_period: i64,
-    /// With --force: how long to wait until an object is gone; 0 for five minutes
-    #[arg(long, default_value = "0s")]
+    /// With --force: time to wait for deletion; 0 means five minutes
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
     timeout: String,
     /// Wait until deleted objects are gone
     #[arg(long, hide = true)]
     wait: bool,
-    /// Take the file's word where the object was changed meanwhile
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", action = ArgAction::Set, hide = true)]
+    /// Overwrite fields that were changed since the last apply
+    #[arg(long, default_value = "true")]
     overwrite: bool,
     /// Learn from the server how lists merge, as is always done
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", action = ArgAction::Set, hide = true)]
+    #[arg(long, default_value = "true", hide = true)]
     openapi_patch: bool,
     #[command(flatten)]
     how: WriteFlags,
@@ -69,13 +71,13 @@ pub(crate) struct Apply {
 
 #[derive(Subcommand)]
 enum LastApplied {
-    /// Show what was applied last
+    /// Print the last-applied-configuration annotation
     #[command(name = "view-last-applied")]
     View(last_applied::View),
-    /// Note the content of a file as what was applied last
+    /// Set the last-applied-configuration annotation from a manifest
     #[command(name = "set-last-applied")]
     Set(last_applied::Set),
-    /// Edit what was applied last
+    /// Edit the last-applied-configuration annotation
     #[command(name = "edit-last-applied")]
     Edit(last_applied::Edit),
 }
@@ -113,7 +115,8 @@ impl Verb for Apply {
         };
         let format = self.how.style.format(&self.how.output)?;
         let (mut errors, mut applied) = (Vec::new(), Vec::new());
-        for info in infos {
+        for mut info in infos {
+            changes::record(kube, info.object.get_or_insert_default());
             let outcome = if self.server_side {
                 self.by_server(kube, &info).await
             } else {
@@ -133,12 +136,12 @@ impl Verb for Apply {
         if !format.is_table() && !applied.is_empty() {
             let mut objects: Vec<Value> =
                 applied.iter().map(|(_, object)| object.clone().into_value()).collect();
-            let mut all = if objects.len() == 1 { objects.remove(0) } else { printers::list_of(objects) };
-            self.how.style.trim(&mut all);
-            printers::write(&format.print(&all, true)?)?;
+            let all = if objects.len() == 1 { objects.remove(0) } else { printers::list_of(objects) };
+            self.how.style.print(&format, all, true)?;
         }
-        // What was not applied would be taken for what is no longer wanted.
-        Error::aggregate(errors)?;
+        // An object that could not be read or applied would be pruned as unwanted.
+        kube.defer(Error::aggregate(errors));
+        kube.check_deferred()?;
         let mut options = self.deletion()?;
         if dry_run == DryRun::Server {
             options.dry_run = vec!["All".into()];
@@ -185,17 +188,26 @@ impl Apply {
         let wanted = info.object.clone().unwrap_or_default();
         let patch = Patch::Apply(wanted.into_value());
         let target = Target { subresource: self.subresource.clone(), ..info.target() };
-        let write = async |options: &WriteOptions| {
-            let options = WriteOptions { force: self.force_conflicts, ..options.clone() };
-            kube.patch(target.clone(), &patch, &options).await
-        };
-        let applied = self.how.write(write).await.map_err(|error| match error {
-            Error::Server { status, .. } if status.reason == Reason::Conflict => {
-                Error::message(format!("{}\n{CONFLICTS}", status.message))
+        let options = WriteOptions { force: self.force_conflicts, ..self.how.options()? };
+        let mut applied =
+            kube.patch(target.clone(), &patch, &options).await.map_err(|error| match error {
+                Error::Server { status, .. } if status.reason == Reason::Conflict => {
+                    Error::message(format!("{}\n{CONFLICTS}", status.message))
+                }
+                other => info.add_source("applying", other),
+            })?;
+        if !options.dry_run && self.subresource.is_empty() {
+            match migrate::take_ownership(kube, info, &applied).await {
+                Ok(true) => applied = kube.patch(target, &patch, &options).await?,
+                Ok(false) => {}
+                Err(error) => eprintln!(
+                    "Warning: cannot migrate {} from client-side apply: {}",
+                    info.label(),
+                    error.text()
+                ),
             }
-            other => info.add_source("applying", other),
-        })?;
-        warn_of_end(info, &applied);
+        }
+        warn_if_terminating(info, &applied);
         Ok((applied, "serverside-applied"))
     }
 
@@ -221,9 +233,6 @@ impl Apply {
                 let created = self.create(kube, info, &modified).await;
                 return Ok((created.map_err(|error| blame("creating", error))?, "created"));
             };
-            if local {
-                return Ok((current, "configured"));
-            }
             if current.annotation(LAST_APPLIED).is_none() && tries == 0 {
                 eprintln!(
                     "Warning: resource {}/{} is missing the {LAST_APPLIED} annotation which is required by kubectl \
@@ -236,16 +245,21 @@ impl Apply {
             if changes::is_empty(&patch) {
                 return Ok((current, "unchanged"));
             }
-            let write = async |options: &WriteOptions| kube.patch(info.target(), &patch, options).await;
-            match self.how.write(write).await {
+            if !self.overwrite {
+                check_conflict(info, &modified, &current)?;
+            }
+            if local {
+                return Ok((crate::local_patch::patched(&current, &patch).unwrap_or(current), "configured"));
+            }
+            match kube.patch(info.target(), &patch, &self.how.options()?).await {
                 Ok(patched) => {
-                    warn_of_end(info, &patched);
+                    warn_if_terminating(info, &patched);
                     let same = changes::is_unchanged(&current, &patched);
                     return Ok((patched, if same { "unchanged" } else { "configured" }));
                 }
                 Err(error) if error.is_conflict() && tries < TRIES => tries += 1,
-                Err(error) if self.force && (error.is_conflict() || is_invalid(&error)) => {
-                    return Ok((self.anew(kube, info, &current, &modified).await?, "configured"));
+                Err(error) if self.force && (error.is_conflict() || error.is(Reason::Invalid)) => {
+                    return Ok((self.recreate(kube, info, &current, &modified).await?, "configured"));
                 }
                 Err(error) => return Err(blame("applying patch to", error)),
             }
@@ -254,11 +268,11 @@ impl Apply {
 
     async fn create(&self, kube: &Kube, info: &Info, object: &Object) -> Result<Object, Error> {
         let target = info.resource.target(&info.namespace, "");
-        self.how.write(async |options| kube.create(target.clone(), object, options).await).await
+        kube.create(target, object, &self.how.options()?).await
     }
 
     /// Deletes an object and creates it as it is wanted, or as it was if that fails.
-    async fn anew(&self, kube: &Kube, info: &Info, old: &Object, new: &Object) -> Result<Object, Error> {
+    async fn recreate(&self, kube: &Kube, info: &Info, old: &Object, new: &Object) -> Result<Object, Error> {
         let limit = match parse_duration(&self.timeout)? {
             none if none.is_zero() => Duration::from_secs(300),
             limit => limit,
@@ -272,12 +286,19 @@ impl Apply {
     }
 }
 
-fn is_invalid(error: &Error) -> bool {
-    matches!(error, Error::Server { status, .. } if status.reason == Reason::Invalid)
+fn check_conflict(info: &Info, modified: &Object, current: &Object) -> Result<(), Error> {
+    let original = serde_json::from_str(current.annotation(LAST_APPLIED).unwrap_or("{}"))?;
+    match crate::three_way::conflict(&original, &modified.clone().into_value(), &current.clone().into_value())
+    {
+        Some(path) => Err(Error::message(format!(
+            "{}: {path} conflicts with changes made since the last apply, and --overwrite is false",
+            info.label()
+        ))),
+        None => Ok(()),
+    }
 }
 
-/// Says so where an object is about to go in spite of being applied.
-fn warn_of_end(info: &Info, object: &Object) {
+fn warn_if_terminating(info: &Info, object: &Object) {
     if object.at(&["metadata", "deletionTimestamp"]).is_some() {
         eprintln!("Warning: Detected changes to resource {} which is currently being deleted.", info.name);
     }

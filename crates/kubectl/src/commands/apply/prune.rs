@@ -37,26 +37,29 @@ const KINDS: [(&str, &str); 16] = [
 
 #[derive(Args)]
 pub(crate) struct Prune {
-    /// Delete objects that were applied and are in no file any more; with -l or --all
+    /// Delete previously applied objects that are not in the manifests; needs -l or --all
     #[arg(long)]
     prune: bool,
-    /// Kinds to look at for --prune, as group/version/kind; core is the group without a name
+    /// Kind to consider for --prune, such as core/v1/ConfigMap
     #[arg(long, value_name = "GROUP/VERSION/KIND")]
     prune_allowlist: Vec<String>,
-    /// The object that keeps the set of what is applied, as [RESOURCE[.GROUP]/]NAME; with --prune
+    /// With --prune: ApplySet parent that tracks the objects, as [RESOURCE[.GROUP]/]NAME
     #[arg(long, value_name = "PARENT")]
     pub(super) applyset: Option<String>,
-    /// Look at all objects for --prune
+    /// With --prune: consider all objects, whatever their labels
     #[arg(long)]
     all: bool,
-    /// Only objects with these labels, of files and for --prune
-    #[arg(short = 'l', long, default_value = "", hide_default_value = true)]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
 }
 
 impl Prune {
     /// The objects of files that are to be applied.
     pub(super) fn chosen(&self, infos: Vec<Info>) -> Result<Vec<Info>, Error> {
+        if infos.is_empty() {
+            return Err(Error::message("no objects passed to apply"));
+        }
         if self.applyset.is_some() {
             let wrong = if !self.prune {
                 "--applyset requires --prune"
@@ -87,21 +90,23 @@ impl Prune {
         }
         Ok(selected)
     }
+}
 
-    fn kinds(&self, discovery: &Discovery) -> Result<Vec<Arc<Resource>>, Error> {
-        if self.prune_allowlist.is_empty() {
-            return KINDS.iter().map(|(api_version, kind)| discovery.of_kind(api_version, kind)).collect();
-        }
-        let read = |text: &String| match text.split('/').collect::<Vec<_>>().as_slice() {
-            ["core" | "", version, kind] => discovery.of_kind(version, kind),
-            [group, version, kind] => discovery.of_kind(&format!("{group}/{version}"), kind),
-            _ => Err(Error::message(format!(
-                "invalid GroupVersionKind format: {text}, please follow <group/version/kind>"
-            ))),
-        };
-        self.prune_allowlist.iter().map(read).collect()
+fn kinds(allowlist: &[String], discovery: &Discovery) -> Result<Vec<Arc<Resource>>, Error> {
+    if allowlist.is_empty() {
+        return KINDS.iter().map(|(api_version, kind)| discovery.of_kind(api_version, kind)).collect();
     }
+    let read = |text: &String| match text.split('/').collect::<Vec<_>>().as_slice() {
+        ["core" | "", version, kind] => discovery.of_kind(version, kind),
+        [group, version, kind] => discovery.of_kind(&format!("{group}/{version}"), kind),
+        _ => Err(Error::message(format!(
+            "invalid GroupVersionKind format: {text}, please follow <group/version/kind>"
+        ))),
+    };
+    allowlist.iter().map(read).collect()
+}
 
+impl Prune {
     /// Deletes what was applied before and not now, in the namespaces of what was.
     pub(super) async fn run(
         &self,
@@ -113,7 +118,6 @@ impl Prune {
         if !self.prune {
             return Ok(());
         }
-        let kinds = self.kinds(kube.discovery().await?)?;
         if self.prune_allowlist.is_empty() && kube.explicit_namespace().is_some() {
             eprintln!(
                 "Deprecated: kubectl apply will no longer prune non-namespaced resources by default when used with the \
@@ -121,24 +125,37 @@ impl Prune {
                  to target explicitly in the --prune-allowlist flag."
             );
         }
-        let namespaces: BTreeSet<&str> = applied
-            .iter()
-            .filter(|(info, _)| info.resource.namespaced)
-            .map(|(info, _)| info.namespace.as_str())
-            .collect();
-        let places = namespaces
-            .iter()
-            .flat_map(|namespace| {
-                kinds.iter().filter(|kind| kind.namespaced).map(move |kind| (*namespace, kind))
-            })
-            .chain(kinds.iter().filter(|kind| !kind.namespaced).map(|kind| ("", kind)));
-        for (namespace, kind) in places {
-            let mut present = kube.list(kind.target(namespace, ""), &self.selector, "").await?;
-            present.retain(|object| object.annotation(LAST_APPLIED).is_some());
-            delete_others(kube, kind, present, applied, (how, options)).await?;
+        for (kind, present) in candidates(kube, applied, &self.prune_allowlist, &self.selector).await? {
+            delete_others(kube, &kind, present, applied, (how, options)).await?;
         }
         Ok(())
     }
+}
+
+/// Previously applied objects that match the selector, in the namespaces of those applied now.
+pub(crate) async fn candidates(
+    kube: &Kube,
+    applied: &[(Info, Object)],
+    allowlist: &[String],
+    selector: &str,
+) -> Result<Vec<(Arc<Resource>, Vec<Object>)>, Error> {
+    let kinds = kinds(allowlist, kube.discovery().await?)?;
+    let mut candidates = Vec::new();
+    let namespaces: BTreeSet<&str> = applied
+        .iter()
+        .filter(|(info, _)| info.resource.namespaced)
+        .map(|(info, _)| info.namespace.as_str())
+        .collect();
+    let places = namespaces
+        .iter()
+        .flat_map(|namespace| kinds.iter().filter(|kind| kind.namespaced).map(move |kind| (*namespace, kind)))
+        .chain(kinds.iter().filter(|kind| !kind.namespaced).map(|kind| ("", kind)));
+    for (namespace, kind) in places {
+        let mut present = kube.list(kind.target(namespace, ""), selector, "").await?;
+        present.retain(|object| object.annotation(LAST_APPLIED).is_some());
+        candidates.push((Arc::clone(kind), present));
+    }
+    Ok(candidates)
 }
 
 /// Deletes those objects of a kind that were not applied now.

@@ -36,19 +36,19 @@ const PATH_VERBS: [&str; 8] = ["get", "put", "post", "head", "options", "delete"
 pub(super) struct CanI {
     /// VERB, and TYPE, TYPE/NAME or /PATH
     words: Vec<String>,
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// A subresource, such as log
-    #[arg(long, default_value = "")]
+    /// Subresource to use, such as status or scale
+    #[arg(long, default_value = "", value_name = "NAME")]
     subresource: String,
-    /// List all that is allowed
+    /// List all allowed actions
     #[arg(long)]
     list: bool,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
-    /// Print nothing; the exit code tells
+    /// Print nothing; exit with 0 if allowed
     #[arg(short = 'q', long)]
     quiet: bool,
 }
@@ -108,7 +108,8 @@ impl CanI {
             .into_iter()
             .filter_map(|field| status[field].as_array())
             .flatten();
-        for line in compact_rules(rules) {
+        let rules: Vec<_> = rules.filter_map(crate::typed::decode).collect();
+        for line in compact_rules(rules.iter()) {
             lines.push(line.split('\t'));
         }
         printers::write(&lines.take())

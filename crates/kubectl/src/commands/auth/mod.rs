@@ -10,7 +10,7 @@ use super::Verb;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers::table::Lines;
-use crate::printers::{self, Format};
+use crate::printers::{self};
 
 #[derive(Args)]
 pub(crate) struct Auth {
@@ -20,19 +20,21 @@ pub(crate) struct Auth {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Check whether an action is allowed
+    /// Check whether an action is authorized
     CanI(can_i::CanI),
-    /// Let roles and bindings allow at least what files say
+    /// Add missing rules and subjects to RBAC objects
     Reconcile(reconcile::Reconcile),
-    /// Show the attributes of the user
+    /// Show the authenticated user and groups
     Whoami(WhoAmI),
 }
 
 #[derive(Args)]
 struct WhoAmI {
-    /// json, yaml, name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Verb for Auth {
@@ -47,15 +49,18 @@ impl Verb for Auth {
 
 /// Creates a review, whose answer is in its status.
 async fn review(kube: &Kube, review: Value) -> Result<Value, Error> {
-    let object = api::Object::from_value(review).map_err(|error| Error::message(error.to_string()))?;
+    let object = crate::kube::object(review)?;
     let resource = kube.discovery().await?.of_kind(object.api_version(), object.kind())?;
     let target = resource.target(object.namespace(), "");
-    Ok(kube.create(target, &object, &client::WriteOptions::default()).await?.into_value())
+    Ok(kube
+        .create(target, &object, &crate::connection::transport::WriteOptions::default())
+        .await?
+        .into_value())
 }
 
 impl WhoAmI {
     async fn run(&self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
+        let format = self.style.format(&self.output)?;
         let asked = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
         let answer = review(kube, asked).await?;
         if format.is_table() {

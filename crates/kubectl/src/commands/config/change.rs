@@ -6,7 +6,7 @@ use base64::Engine as _;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::file::{self, content_of};
+use crate::connection::kubeconfig_file::{self as file, content_of};
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers;
@@ -15,14 +15,14 @@ use crate::printers;
 pub(super) struct SetContext {
     /// The context
     name: Option<String>,
-    /// The current one
+    /// Update the current context
     #[arg(long)]
     current: bool,
-    /// Its cluster
-    #[arg(long)]
+    /// Cluster of the context
+    #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// Its user
-    #[arg(long)]
+    /// User of the context
+    #[arg(long, value_name = "NAME")]
     user: Option<String>,
 }
 
@@ -30,48 +30,24 @@ pub(super) struct SetContext {
 pub(super) struct SetCluster {
     /// The cluster
     name: String,
-    /// The address of its API server
-    #[arg(long)]
+    /// Address of the API server
+    #[arg(long, value_name = "URL")]
     server: Option<String>,
-    /// Its certificate authority
-    #[arg(id = "certificate-authority", long)]
+    /// CA bundle that verifies the API server's certificate
+    #[arg(id = "certificate-authority", long, value_name = "FILE")]
     authority: Option<String>,
-    /// Put the certificate authority in
+    /// Store the contents of the files instead of their paths
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     embed_certs: Option<bool>,
     /// Do not check the server's certificate
     #[arg(id = "insecure-skip-tls-verify", long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     insecure_skip_tls_verify: Option<bool>,
-    /// The name in the server's certificate
-    #[arg(id = "tls-server-name", long)]
+    /// Host name to verify in the API server's certificate
+    #[arg(id = "tls-server-name", long, value_name = "NAME")]
     server_name: Option<String>,
-    /// A proxy (for other clients)
-    #[arg(long)]
+    /// HTTP or SOCKS5 proxy for this cluster
+    #[arg(long, value_name = "URL")]
     proxy_url: Option<String>,
-}
-
-#[derive(Args)]
-pub(super) struct SetCredentials {
-    /// The user
-    name: String,
-    /// A certificate
-    #[arg(id = "client-certificate", long)]
-    certificate: Option<String>,
-    /// Its key
-    #[arg(id = "client-key", long)]
-    key: Option<String>,
-    /// A bearer token
-    #[arg(long)]
-    token: Option<String>,
-    /// A name (for other clients)
-    #[arg(long)]
-    username: Option<String>,
-    /// A password (for other clients)
-    #[arg(long)]
-    password: Option<String>,
-    /// Put certificate and key in
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    embed_certs: Option<bool>,
 }
 
 #[derive(Args)]
@@ -80,13 +56,13 @@ pub(super) struct Set {
     property: String,
     /// Its value
     value: String,
-    /// The value of a -data property is not base64 yet
+    /// Encode the value of a -data field as base64
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     set_raw_bytes: Option<bool>,
 }
 
 /// The content of an entry, which is made if it is not there, and whether it was.
-fn entry<'a>(config: &'a mut Value, section: &str, name: &str) -> (&'a mut Value, bool) {
+pub(super) fn entry<'a>(config: &'a mut Value, section: &str, name: &str) -> (&'a mut Value, bool) {
     if !config[section].is_array() {
         config[section] = json!([]);
     }
@@ -111,7 +87,7 @@ fn entry<'a>(config: &'a mut Value, section: &str, name: &str) -> (&'a mut Value
 }
 
 /// Sets a field, or removes it where the value is empty.
-fn put(content: &mut Value, field: &str, value: Option<&String>) {
+pub(super) fn put(content: &mut Value, field: &str, value: Option<&String>) {
     let (Some(value), Some(map)) = (value, content.as_object_mut()) else { return };
     if value.is_empty() {
         map.remove(field);
@@ -121,10 +97,17 @@ fn put(content: &mut Value, field: &str, value: Option<&String>) {
 }
 
 /// Sets a file's path or its content, and removes the other.
-fn put_file(content: &mut Value, field: &str, path: Option<&String>, embed: bool) -> Result<(), Error> {
+pub(super) fn put_file(
+    content: &mut Value,
+    field: &str,
+    path: Option<&String>,
+    embed: bool,
+) -> Result<(), Error> {
     let (Some(path), Some(map)) = (path, content.as_object_mut()) else { return Ok(()) };
     let data = format!("{field}-data");
-    if embed {
+    if path.is_empty() {
+        map.remove(field);
+    } else if embed {
         let bytes = std::fs::read(path)
             .map_err(|error| Error::message(format!("could not stat {field} file {path}: {error}")))?;
         map.insert(data, base64::engine::general_purpose::STANDARD.encode(bytes).into());
@@ -144,14 +127,14 @@ impl SetContext {
                 return Err(Error::message("you cannot specify both a context name and --current"));
             }
             (Some(name), false) if !name.is_empty() => name.clone(),
-            (None, true) => match file::merged(kube)?["current-context"].as_str() {
+            (None, true) => match file::merged(&kube.config_flags.paths())?["current-context"].as_str() {
                 Some(name) if !name.is_empty() => name.to_owned(),
                 _ => return Err(Error::message("no current context is set")),
             },
             _ => return Err(Error::message("you must specify a non-empty context name or --current")),
         };
-        let namespace = kube.explicit_namespace().map(str::to_owned);
-        let was = file::update(&file::path_of(kube, "contexts", &name)?, |config| {
+        let namespace = kube.config_flags.namespace.clone();
+        let was = file::update(&file::path_of(&kube.config_flags.paths(), "contexts", &name)?, |config| {
             let (content, was) = entry(config, "contexts", &name);
             put(content, "cluster", self.cluster.as_ref());
             put(content, "user", self.user.as_ref());
@@ -178,7 +161,7 @@ impl SetCluster {
                 "you cannot specify a certificate authority and insecure mode at the same time",
             ));
         }
-        file::update(&file::path_of(kube, "clusters", &self.name)?, |config| {
+        file::update(&file::path_of(&kube.config_flags.paths(), "clusters", &self.name)?, |config| {
             let (content, _) = entry(config, "clusters", &self.name);
             put(content, "server", self.server.as_ref());
             put(content, "tls-server-name", self.server_name.as_ref());
@@ -191,48 +174,17 @@ impl SetCluster {
                 }
             }
             put_file(content, "certificate-authority", self.authority.as_ref(), embed)?;
+            if self.authority.as_ref().is_some_and(|path| !path.is_empty())
+                || self.insecure_skip_tls_verify == Some(false)
+            {
+                put(content, "insecure-skip-tls-verify", Some(&String::new()));
+            }
             if content["server"].is_null() {
                 content["server"] = "".into();
             }
             Ok(())
         })?;
         printers::line(format!("Cluster {:?} set.", self.name))
-    }
-}
-
-impl SetCredentials {
-    pub(super) fn run(&self, kube: &Kube) -> Result<(), Error> {
-        let embed = self.embed_certs == Some(true);
-        if embed && self.certificate.is_none() && self.key.is_none() {
-            return Err(Error::message("you must specify a --client-certificate or --client-key to embed"));
-        }
-        let set = |value: &Option<String>| value.as_ref().is_some_and(|value| !value.is_empty());
-        if set(&self.token) && (set(&self.username) || set(&self.password)) {
-            return Err(Error::message(
-                "you cannot specify more than one authentication method at the same time: token, basicAuth",
-            ));
-        }
-        file::update(&file::path_of(kube, "users", &self.name)?, |config| {
-            let (content, _) = entry(config, "users", &self.name);
-            put_file(content, "client-certificate", self.certificate.as_ref(), embed)?;
-            put_file(content, "client-key", self.key.as_ref(), embed)?;
-            put(content, "token", self.token.as_ref());
-            put(content, "username", self.username.as_ref());
-            put(content, "password", self.password.as_ref());
-            if let Some(map) = content.as_object_mut() {
-                // One way to prove who one is takes the place of the other.
-                if set(&self.token) {
-                    map.remove("username");
-                    map.remove("password");
-                    map.remove("tokenFile");
-                } else if set(&self.username) || set(&self.password) {
-                    map.remove("token");
-                    map.remove("tokenFile");
-                }
-            }
-            Ok(())
-        })?;
-        printers::line(format!("User {:?} set.", self.name))
     }
 }
 
@@ -256,7 +208,7 @@ fn locate(config: &Value, property: &str) -> Result<Property, Error> {
         _ => return Ok(Property::Top(property.to_owned())),
     };
     if rest.is_empty() {
-        return Err(Error::message(format!("{property:?} names no entry")));
+        return Err(Error::message(format!("{property:?} must be followed by the name of an entry")));
     }
     let below = |tail: &str| tail.split('.').filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let mut names: Vec<&str> =
@@ -283,13 +235,13 @@ impl Set {
         if property.ends_with('-') {
             return Err(Error::message("you cannot use set to unset a property"));
         }
-        let place = locate(&file::merged(kube)?, property)?;
+        let place = locate(&file::merged(&kube.config_flags.paths())?, property)?;
         let (section, name) = match &place {
             Property::Top(field) if field == "current-context" => ("current-context", ""),
             Property::Top(_) => ("preferences", ""),
             Property::Below(section, name, _) => (*section, name.as_str()),
         };
-        file::update(&file::path_of(kube, section, name)?, |config| {
+        file::update(&file::path_of(&kube.config_flags.paths(), section, name)?, |config| {
             match &place {
                 Property::Top(path) => {
                     set_path(config, &path.split('.').map(str::to_owned).collect::<Vec<_>>(), typed(value))
@@ -363,12 +315,13 @@ fn remove_path(value: &mut Value, path: &[String]) {
 pub(super) fn unset(kube: &Kube, property: &str) -> Result<(), Error> {
     let section = property.split('.').next().unwrap_or_default();
     let whole = ["clusters", "contexts", "users"].contains(&property);
-    let place = if whole { None } else { Some(locate(&file::merged(kube)?, property)?) };
+    let place =
+        if whole { None } else { Some(locate(&file::merged(&kube.config_flags.paths())?, property)?) };
     let name = match &place {
         Some(Property::Below(_, name, _)) => name.as_str(),
         _ => "",
     };
-    file::update(&file::path_of(kube, section, name)?, |config| {
+    file::update(&file::path_of(&kube.config_flags.paths(), section, name)?, |config| {
         match &place {
             None => config[property] = Value::Null,
             Some(Property::Top(path)) if path == "current-context" => config["current-context"] = "".into(),
@@ -407,11 +360,11 @@ pub(super) fn use_context(kube: &Kube, name: &str) -> Result<(), Error> {
     if name.is_empty() {
         return Err(Error::message("empty context names are not allowed"));
     }
-    let config = file::merged(kube)?;
+    let config = file::merged(&kube.config_flags.paths())?;
     if !file::entries(&config, "contexts").any(|one| one["name"] == *name) {
         return Err(Error::message(format!("no context exists with the name: {name:?}")));
     }
-    file::update(&file::path_of(kube, "current-context", "")?, |config| {
+    file::update(&file::path_of(&kube.config_flags.paths(), "current-context", "")?, |config| {
         config["current-context"] = name.into();
         Ok(())
     })?;
@@ -420,9 +373,9 @@ pub(super) fn use_context(kube: &Kube, name: &str) -> Result<(), Error> {
 
 pub(super) fn delete(kube: &Kube, what: &str, name: &str) -> Result<(), Error> {
     let section = format!("{what}s");
-    let path = file::path_of(kube, &section, name)?;
+    let path = file::path_of(&kube.config_flags.paths(), &section, name)?;
     let shown = |path: &Path| path.display().to_string();
-    let current = file::merged(kube)?["current-context"] == *name;
+    let current = file::merged(&kube.config_flags.paths())?["current-context"] == *name;
     file::update(&path, |config| {
         if remove_entry(config, &section, name) {
             Ok(())
@@ -442,8 +395,8 @@ pub(super) fn rename(kube: &Kube, old: &str, new: &str) -> Result<(), Error> {
     if new.is_empty() {
         return Err(Error::message("You must specify a new non-empty context name"));
     }
-    let path = file::path_of(kube, "contexts", old)?;
-    let merged = file::merged(kube)?;
+    let path = file::path_of(&kube.config_flags.paths(), "contexts", old)?;
+    let merged = file::merged(&kube.config_flags.paths())?;
     let has = |name: &str| file::entries(&merged, "contexts").any(|one| one["name"] == *name);
     if !has(old) {
         return Err(Error::message(format!(

@@ -2,12 +2,13 @@
 //! are, so that fields that this program does not know stay.
 
 mod change;
-mod file;
+mod set_credentials;
 mod view;
 
 use clap::{Args, Subcommand};
 
 use super::Verb;
+use crate::connection::kubeconfig_file as file;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers;
@@ -21,31 +22,31 @@ pub(crate) struct Config {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Print the context in use
+    /// Print the name of the current context
     CurrentContext,
-    /// Print the contexts
+    /// List contexts
     GetContexts(GetContexts),
-    /// Print the clusters
+    /// List clusters
     GetClusters,
-    /// Print the users
+    /// List users
     GetUsers,
-    /// Print the kubeconfig
+    /// Print the merged kubeconfig
     View(view::View),
-    /// Use a context
+    /// Set the current context
     #[command(alias = "use")]
     UseContext {
         /// The context
         name: String,
     },
-    /// Set fields of a context
+    /// Create or update a context
     SetContext(change::SetContext),
-    /// Set fields of a cluster
+    /// Create or update a cluster
     SetCluster(change::SetCluster),
-    /// Set fields of a user
-    SetCredentials(change::SetCredentials),
-    /// Set a property, such as contexts.NAME.namespace
+    /// Create or update a user
+    SetCredentials(Box<set_credentials::SetCredentials>),
+    /// Set one kubeconfig field
     Set(change::Set),
-    /// Remove a property
+    /// Remove one kubeconfig field
     Unset {
         /// The property
         property: String,
@@ -55,12 +56,12 @@ enum Action {
         /// The context
         name: String,
     },
-    /// Delete a cluster
+    /// Delete a cluster entry
     DeleteCluster {
         /// The cluster
         name: String,
     },
-    /// Delete a user
+    /// Delete a user entry
     DeleteUser {
         /// The user
         name: String,
@@ -78,21 +79,23 @@ enum Action {
 struct GetContexts {
     /// Only these
     names: Vec<String>,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
-    /// name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: name
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
 }
 
 impl Verb for Config {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         match self.action {
-            Action::CurrentContext => match file::merged(kube)?["current-context"].as_str() {
-                Some(name) if !name.is_empty() => printers::line(name),
-                _ => Err(Error::message("current-context is not set")),
-            },
+            Action::CurrentContext => {
+                match file::merged(&kube.config_flags.paths())?["current-context"].as_str() {
+                    Some(name) if !name.is_empty() => printers::line(name),
+                    _ => Err(Error::message("current-context is not set")),
+                }
+            }
             Action::GetContexts(get) => get.run(kube),
             Action::GetClusters => names(kube, "clusters"),
             Action::GetUsers => names(kube, "users"),
@@ -112,7 +115,7 @@ impl Verb for Config {
 }
 
 fn names(kube: &Kube, section: &str) -> Result<(), Error> {
-    let config = file::merged(kube)?;
+    let config = file::merged(&kube.config_flags.paths())?;
     let mut names: Vec<&str> =
         file::entries(&config, section).filter_map(|one| one["name"].as_str()).collect();
     names.sort_unstable();
@@ -132,9 +135,13 @@ impl GetContexts {
                 self.output
             )));
         }
-        let config = file::merged(kube)?;
-        let current =
-            kube.context.as_deref().or_else(|| config["current-context"].as_str()).unwrap_or_default();
+        let config = file::merged(&kube.config_flags.paths())?;
+        let current = kube
+            .config_flags
+            .context
+            .as_deref()
+            .or_else(|| config["current-context"].as_str())
+            .unwrap_or_default();
         let mut found: Vec<&serde_json::Value> = file::entries(&config, "contexts").collect();
         found.sort_by_key(|one| one["name"].as_str());
         let is_wanted = |one: &&&serde_json::Value| {

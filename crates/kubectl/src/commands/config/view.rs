@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::file::{self, content_of};
+use crate::connection::kubeconfig_file::{self as file, content_of};
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::printers::{self, Format};
+use crate::printers::{self};
 
 /// Fields whose values are not shown, and what is shown instead.
 const SECRETS: [(&str, &str, &str); 5] = [
@@ -20,25 +20,35 @@ const SECRETS: [(&str, &str, &str); 5] = [
 
 #[derive(Args)]
 pub(super) struct View {
-    /// Only what the current context uses
+    /// Keep only the current context, its cluster and its user
     #[arg(long)]
     minify: bool,
-    /// Put the content of files in
+    /// Embed certificate and key files
     #[arg(long)]
     flatten: bool,
     /// Show certificates, keys and tokens
     #[arg(long)]
     raw: bool,
-    /// json, yaml, jsonpath=...
-    #[arg(short = 'o', long, default_value = "yaml")]
+    /// Merge all files in $KUBECONFIG; false needs --kubeconfig
+    #[arg(long, default_value_t = true)]
+    merge: bool,
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "yaml", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl View {
     pub(super) fn run(&self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
-        let mut config = filled(file::merged(kube)?);
-        if let Some(context) = &kube.context {
+        let format = self.style.format(&self.output)?;
+        if !self.merge && kube.config_flags.kubeconfig.is_none() {
+            return Err(Error::message("if merge==false a precise file must be specified"));
+        }
+        let mut config = filled(file::merged(&kube.config_flags.paths())?);
+        if let Some(context) = &kube.config_flags.context
+            && self.minify
+        {
             config["current-context"] = context.clone().into();
         }
         if self.minify {
@@ -55,20 +65,7 @@ impl View {
 
 /// With all fields, as an empty one would be written.
 fn filled(mut config: Value) -> Value {
-    let empty = [
-        ("apiVersion", json!("v1")),
-        ("clusters", Value::Null),
-        ("contexts", Value::Null),
-        ("current-context", json!("")),
-        ("kind", json!("Config")),
-        ("preferences", json!({})),
-        ("users", Value::Null),
-    ];
-    if let Some(map) = config.as_object_mut() {
-        for (field, value) in empty {
-            map.entry(field).or_insert(value);
-        }
-    }
+    file::normalize(&mut config);
     config
 }
 
@@ -133,6 +130,8 @@ fn flatten(config: &mut Value) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn sample() -> Value {

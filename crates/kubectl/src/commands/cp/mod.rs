@@ -2,8 +2,10 @@
 
 mod archive;
 
+use futures::TryStreamExt as _;
 use std::io::Read;
 use std::path::Path;
+use wire::node::exec_input::Input;
 
 use bytes::Bytes;
 use clap::Args;
@@ -13,33 +15,33 @@ use wire::node::{ExecStart, PodRef, exec_output::Output};
 use super::Verb;
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::remote::{self, Call, Remote};
+use crate::remote::{self, Remote};
 use crate::{pods, printers};
 
 #[derive(Args)]
 pub(crate) struct Cp {
     /// SOURCE DESTINATION; one of them is [[NAMESPACE/]POD:]PATH
     words: Vec<String>,
-    /// The container
-    #[arg(short = 'c', long)]
+    /// Container to use instead of the Pod's default
+    #[arg(short = 'c', long, value_name = "NAME")]
     container: Option<String>,
-    /// Leave out ownership and permissions in the container
+    /// Do not preserve ownership and permissions in the container
     #[arg(long)]
     no_preserve: bool,
-    /// How often to go on after a broken copy from a container
-    #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
+    /// Times to resume an interrupted download; -1 for no limit
+    #[arg(long, default_value_t = 0, value_name = "COUNT")]
     retries: i64,
 }
 
 /// A path, on this machine or in a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
+struct FileSpec {
     namespace: Option<String>,
     pod: Option<String>,
     path: String,
 }
 
-impl Place {
+impl FileSpec {
     fn parse(text: &str) -> Result<Self, Error> {
         let bad = || Error::message("filespec must match the canonical format: [[namespace/]pod:]file/path");
         let Some((pod, path)) = text.split_once(':') else {
@@ -63,7 +65,7 @@ impl Verb for Cp {
         let [source, destination] = self.words.as_slice() else {
             return Err(Error::message("source and destination are required"));
         };
-        let (source, destination) = (Place::parse(source)?, Place::parse(destination)?);
+        let (source, destination) = (FileSpec::parse(source)?, FileSpec::parse(destination)?);
         if source.path.is_empty() || destination.path.is_empty() {
             return Err(Error::message("filepath can not be empty"));
         }
@@ -79,7 +81,7 @@ impl Verb for Cp {
 }
 
 impl Cp {
-    async fn reference(&self, kube: &Kube, place: &Place) -> Result<PodRef, Error> {
+    async fn reference(&self, kube: &Kube, place: &FileSpec) -> Result<PodRef, Error> {
         let namespace = match &place.namespace {
             Some(namespace) => namespace.clone(),
             None => kube.namespace()?,
@@ -99,10 +101,10 @@ impl Cp {
             stderr: true,
             tty: false,
         };
-        remote::open(kube, Call::Exec, start).await
+        remote::open(kube, start).await
     }
 
-    async fn send(&self, kube: &Kube, source: &Path, destination: &Place) -> Result<(), Error> {
+    async fn send(&self, kube: &Kube, source: &Path, destination: &FileSpec) -> Result<(), Error> {
         if std::fs::metadata(source).is_err() {
             return Err(Error::message(format!("{} doesn't exist in local filesystem", source.display())));
         }
@@ -134,7 +136,7 @@ impl Cp {
             let mut sink = Sink(&inputs);
             let outcome = archive::pack(&source, &name, &mut sink);
             // The command may have ended before its input, and has said why.
-            inputs.blocking_send(remote::end_of_stdin()).ok();
+            inputs.blocking_send(Input::CloseStdin(true)).ok();
             outcome
         });
         let ended = drain(&mut remote, None).await;
@@ -144,7 +146,7 @@ impl Cp {
         packed.map_err(|error| Error::message(error.to_string()))
     }
 
-    async fn fetch(&self, kube: &Kube, source: &Place, destination: &Path) -> Result<(), Error> {
+    async fn fetch(&self, kube: &Kube, source: &FileSpec, destination: &Path) -> Result<(), Error> {
         let pod = self.reference(kube, source).await?;
         let (sender, receiver) = mpsc::channel(16);
         let prefix = archive::member_prefix(&source.path);
@@ -183,7 +185,9 @@ impl Cp {
                 Err(error) => Err(error),
             };
             match outcome {
-                Err(Error::Server { .. }) if self.retries < 0 || tries < self.retries => {
+                Err(Error::Server { .. } | Error::Connection(_))
+                    if self.retries < 0 || tries < self.retries =>
+                {
                     tries += 1;
                     printers::line(format!("Resuming copy at {done} bytes, retry {tries}/{}", self.retries))?;
                 }
@@ -196,9 +200,9 @@ impl Cp {
 /// Follows a command to its end; its output goes into the channel, counted,
 /// or nowhere.
 async fn drain(remote: &mut Remote, mut to: Option<(&mpsc::Sender<Bytes>, &mut u64)>) -> Result<(), Error> {
-    while let Some(message) = remote.outputs.message().await? {
-        match message.output {
-            Some(Output::Stdout(bytes)) => {
+    loop {
+        match remote.next().await? {
+            Output::Stdout(bytes) => {
                 if let Some((sender, done)) = &mut to {
                     **done += bytes.len() as u64;
                     if sender.send(bytes).await.is_err() {
@@ -207,21 +211,19 @@ async fn drain(remote: &mut Remote, mut to: Option<(&mpsc::Sender<Bytes>, &mut u
                     }
                 }
             }
-            Some(Output::Stderr(bytes)) => printers::error_bytes(&bytes)?,
-            Some(Output::Status(json)) => return remote::outcome(&json),
-            None => {}
+            Output::Stderr(bytes) => printers::error_bytes(&bytes)?,
+            Output::Status(json) => return remote::outcome(&json),
         }
     }
-    Ok(())
 }
 
 /// Standard input of a remote command, for one who writes and may block.
-struct Sink<'a>(&'a mpsc::Sender<wire::node::ExecInput>);
+struct Sink<'a>(&'a mpsc::Sender<Input>);
 
 impl std::io::Write for Sink<'_> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let piece = &bytes[..bytes.len().min(32 * 1024)];
-        match self.0.blocking_send(remote::stdin(piece)) {
+        match self.0.blocking_send(Input::Stdin(Bytes::copy_from_slice(piece))) {
             Ok(()) => Ok(piece.len()),
             Err(_) => Err(std::io::ErrorKind::BrokenPipe.into()),
         }
@@ -258,15 +260,15 @@ mod tests {
 
     #[test]
     fn places_are_read() {
-        let place = |namespace: Option<&str>, pod: Option<&str>, path: &str| Place {
+        let place = |namespace: Option<&str>, pod: Option<&str>, path: &str| FileSpec {
             namespace: namespace.map(str::to_owned),
             pod: pod.map(str::to_owned),
             path: path.to_owned(),
         };
-        assert_eq!(Place::parse("a/b").expect("local"), place(None, None, "a/b"));
-        assert_eq!(Place::parse("p:/x").expect("pod"), place(None, Some("p"), "/x"));
-        assert_eq!(Place::parse("n/p:x").expect("both"), place(Some("n"), Some("p"), "x"));
-        assert!(Place::parse(":x").is_err());
-        assert!(Place::parse("a/b/c:x").is_err());
+        assert_eq!(FileSpec::parse("a/b").expect("local"), place(None, None, "a/b"));
+        assert_eq!(FileSpec::parse("p:/x").expect("pod"), place(None, Some("p"), "/x"));
+        assert_eq!(FileSpec::parse("n/p:x").expect("both"), place(Some("n"), Some("p"), "x"));
+        assert!(FileSpec::parse(":x").is_err());
+        assert!(FileSpec::parse("a/b/c:x").is_err());
     }
 }

@@ -5,34 +5,45 @@ use std::path::Path;
 
 use base64::Engine as _;
 use clap::{Args, Subcommand};
+use client::{ClientFiles, Material, Trust};
 use serde_json::{Map, Value, json};
 
 use crate::changes::WriteFlags;
 use crate::error::Error;
+use crate::input;
 
 #[derive(Args)]
-pub(super) struct Data {
+struct Common {
     name: String,
-    /// A file, or every file of a directory; KEY=PATH names the key
+    /// Append a hash of the content to the name
     #[arg(long)]
-    from_file: Vec<String>,
-    /// KEY=VALUE
-    #[arg(long)]
-    from_literal: Vec<String>,
-    /// A file of KEY=VALUE lines
-    #[arg(long)]
-    from_env_file: Vec<String>,
+    append_hash: bool,
     #[command(flatten)]
     how: WriteFlags,
 }
 
+#[derive(Args)]
+pub(super) struct Data {
+    /// A file, or every file of a directory; KEY=PATH names the key
+    #[arg(long)]
+    from_file: Vec<String>,
+    /// Entry with a literal value
+    #[arg(long, value_name = "KEY=VALUE")]
+    from_literal: Vec<String>,
+    /// File of KEY=VALUE lines
+    #[arg(long, value_name = "FILE")]
+    from_env_file: Vec<String>,
+    #[command(flatten)]
+    common: Common,
+}
+
 #[derive(Subcommand)]
 pub(super) enum Secret {
-    /// From files and values
+    /// Create a Secret from files or literals
     Generic(Generic),
-    /// A certificate and its key
+    /// Create a TLS Secret from a certificate and key
     Tls(Tls),
-    /// Credentials of a registry
+    /// Create an image pull Secret
     DockerRegistry(Registry),
 }
 
@@ -40,174 +51,200 @@ pub(super) enum Secret {
 pub(super) struct Generic {
     #[command(flatten)]
     data: Data,
-    /// The secret's type
-    #[arg(long = "type", default_value = "")]
+    /// Secret type; defaults to Opaque
+    #[arg(long = "type", default_value = "", value_name = "TYPE")]
     kind: String,
 }
 
 #[derive(Args)]
 pub(super) struct Tls {
-    name: String,
-    /// The certificate, PEM
-    #[arg(long)]
+    /// Certificate chain, in PEM format
+    #[arg(long, value_name = "FILE")]
     cert: String,
-    /// Its key, PEM
-    #[arg(long)]
+    /// Private key of the certificate, in PEM format
+    #[arg(long, value_name = "FILE")]
     key: String,
     #[command(flatten)]
-    how: WriteFlags,
+    common: Common,
 }
 
 #[derive(Args)]
 pub(super) struct Registry {
-    name: String,
-    /// The registry
-    #[arg(long, default_value = "https://index.docker.io/v1/")]
+    /// Registry address
+    #[arg(long, default_value = "https://index.docker.io/v1/", value_name = "HOST")]
     docker_server: String,
-    /// The user
-    #[arg(long)]
+    /// Registry user name
+    #[arg(long, default_value = "", value_name = "NAME")]
     docker_username: String,
-    /// The password
-    #[arg(long)]
+    /// Existing Docker config.json to use instead of the --docker-* flags
+    #[arg(long, value_name = "[KEY=]FILE")]
+    from_file: Vec<String>,
+    /// Registry password or token
+    #[arg(long, default_value = "", value_name = "PASSWORD")]
     docker_password: String,
-    /// The user's address
-    #[arg(long, default_value = "")]
+    /// Email address of the registry account
+    #[arg(long, default_value = "", value_name = "EMAIL")]
     docker_email: String,
     #[command(flatten)]
-    how: WriteFlags,
+    common: Common,
 }
 
 fn encode(bytes: &[u8]) -> String {
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
 
-fn secret(name: &str, kind: &str, data: Map<String, Value>) -> Value {
-    let mut object = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}});
-    if !data.is_empty() {
-        object["data"] = Value::Object(data);
+type Entries = BTreeMap<String, Vec<u8>>;
+
+impl Common {
+    fn secret(self, kind: &str, entries: Entries) -> (Value, WriteFlags) {
+        let data: Map<_, _> = entries.into_iter().map(|(key, bytes)| (key, encode(&bytes).into())).collect();
+        self.object(json!({"kind": "Secret", "type": kind, "data": data}))
     }
-    if !kind.is_empty() {
-        object["type"] = kind.into();
+
+    /// Completes an object from the fields that its hash covers.
+    fn object(self, mut object: Value) -> (Value, WriteFlags) {
+        let mut hashed = object.clone();
+        hashed["name"] = self.name.as_str().into();
+        let name = if self.append_hash {
+            format!("{}-{}", self.name, kustomize::name_suffix(&hashed))
+        } else {
+            self.name
+        };
+        object["apiVersion"] = "v1".into();
+        object["metadata"] = json!({"name": name});
+        if let Some(fields) = object.as_object_mut() {
+            fields.retain(|_, value| *value != "" && *value != json!({}));
+        }
+        (object, self.how)
     }
-    object
 }
 
 impl Secret {
     pub(super) fn object(self) -> Result<(Value, WriteFlags), Error> {
-        match self {
-            Self::Generic(Generic { data, kind }) => {
-                let values =
-                    data.read()?.into_iter().map(|(key, bytes)| (key, encode(&bytes).into())).collect();
-                Ok((secret(&data.name, &kind, values), data.how))
-            }
-            Self::Tls(Tls { name, cert, key, how }) => {
-                let read = |path: &str| {
-                    std::fs::read(path).map_err(|error| Error::message(format!("open {path}: {error}")))
-                };
-                let (certificate, key) = (read(&cert)?, read(&key)?);
-                check_pair(&certificate, &key)?;
-                let mut data = Map::new();
-                data.insert("tls.crt".into(), encode(&certificate).into());
-                data.insert("tls.key".into(), encode(&key).into());
-                Ok((secret(&name, "kubernetes.io/tls", data), how))
-            }
+        let (entries, kind, common) = match self {
+            Self::Generic(Generic { data, kind }) => (data.read()?, kind, data.common),
+            Self::Tls(tls) => (tls.read()?, "kubernetes.io/tls".to_owned(), tls.common),
             Self::DockerRegistry(registry) => {
-                let Registry { name, docker_server, docker_username, docker_password, docker_email, how } =
-                    registry;
-                let mut entry = json!({"username": docker_username, "password": docker_password,
-                    "auth": encode(format!("{docker_username}:{docker_password}").as_bytes())});
-                if !docker_email.is_empty() {
-                    entry["email"] = docker_email.into();
-                }
-                let config = json!({"auths": {docker_server: entry}}).to_string();
-                let mut data = Map::new();
-                data.insert(".dockerconfigjson".into(), encode(config.as_bytes()).into());
-                Ok((secret(&name, "kubernetes.io/dockerconfigjson", data), how))
+                (registry.read()?, "kubernetes.io/dockerconfigjson".to_owned(), registry.common)
             }
-        }
+        };
+        Ok(common.secret(&kind, entries))
     }
 }
 
-/// Whether a key is a certificate's.
-fn check_pair(certificate: &[u8], key: &[u8]) -> Result<(), Error> {
-    use rustls::pki_types::pem::PemObject as _;
-    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-    let bad = |error: &dyn std::fmt::Display| Error::message(format!("tls: {error}"));
-    let chain: Vec<_> =
-        CertificateDer::pem_slice_iter(certificate).collect::<Result<_, _>>().map_err(|error| bad(&error))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| bad(&error))?;
-    let provider = rustls::crypto::aws_lc_rs::default_provider();
-    match rustls::sign::CertifiedKey::from_der(chain, key, &provider) {
-        Ok(_) => Ok(()),
-        Err(rustls::Error::InconsistentKeys(_)) => Err(bad(&"private key does not match public key")),
-        Err(error) => Err(bad(&error)),
+impl Tls {
+    fn read(&self) -> Result<Entries, Error> {
+        let (certificate, key) =
+            (input::read_text(&self.cert)?.into_bytes(), input::read_text(&self.key)?.into_bytes());
+        let identity = Some((Material::Bytes(certificate.clone()), Material::Bytes(key.clone())));
+        // Loading the pair checks that it is valid PEM and that the key matches.
+        client::client_tls(&ClientFiles { trust: Trust::Anybody, identity, server_name: None }, &[])
+            .map_err(|error| {
+                Error::message(format!("tls: cannot use {} with {}: {error}", self.cert, self.key))
+            })?;
+        Ok([("tls.crt".to_owned(), certificate), ("tls.key".to_owned(), key)].into())
+    }
+}
+
+impl Registry {
+    fn read(&self) -> Result<Entries, Error> {
+        const KEY: &str = ".dockerconfigjson";
+        let Self {
+            docker_server: server,
+            docker_username: username,
+            docker_password: password,
+            docker_email: email,
+            ..
+        } = self;
+        if !self.from_file.is_empty() {
+            return read_files(&self.from_file, Some(KEY));
+        }
+        if username.is_empty() || password.is_empty() || server.is_empty() {
+            return Err(Error::message(
+                "either --from-file or the combination of --docker-username, --docker-password and --docker-server is required",
+            ));
+        }
+        // Upstream's field order, so that both clients generate the same Secret.
+        let fields = [
+            ("username", username),
+            ("password", password),
+            ("email", email),
+            ("auth", &encode(format!("{username}:{password}").as_bytes())),
+        ];
+        let fields: Vec<_> = fields
+            .iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(name, value)| format!("{name:?}:{}", json!(value)))
+            .collect();
+        let config = format!(r#"{{"auths":{{{}:{{{}}}}}}}"#, json!(server), fields.join(","));
+        Ok([(KEY.to_owned(), api::json::escape_html(config).into_bytes())].into())
     }
 }
 
 impl Data {
     pub(super) fn config_map(self) -> Result<(Value, WriteFlags), Error> {
-        let (mut texts, mut binary) = (Map::new(), Map::new());
+        let mut object = json!({"kind": "ConfigMap", "data": {}});
         for (key, bytes) in self.read()? {
             match String::from_utf8(bytes) {
-                Ok(text) => texts.insert(key, text.into()),
-                Err(error) => binary.insert(key, encode(error.as_bytes()).into()),
-            };
+                Ok(text) => object["data"][key] = text.into(),
+                Err(error) => object["binaryData"][key] = encode(error.as_bytes()).into(),
+            }
         }
-        let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": self.name}});
-        if !texts.is_empty() {
-            object["data"] = Value::Object(texts);
-        }
-        if !binary.is_empty() {
-            object["binaryData"] = Value::Object(binary);
-        }
-        Ok((object, self.how))
+        Ok(self.common.object(object))
     }
 
-    fn read(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-        let mut found = BTreeMap::new();
-        let mut put = |key: String, bytes: Vec<u8>| match found.insert(key.clone(), bytes) {
-            Some(_) => Err(Error::message(format!(
-                "cannot add key {key:?}, another key by that name already exists"
-            ))),
-            None => Ok(()),
-        };
-        for source in &self.from_file {
-            let (key, path) = match source.split_once('=') {
-                Some((key, path)) => (Some(key), Path::new(path)),
-                None => (None, Path::new(source)),
-            };
-            let unreadable =
-                |error: std::io::Error| Error::message(format!("error reading {}: {error}", path.display()));
-            let base = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            if std::fs::metadata(path).map_err(unreadable)?.is_dir() {
-                for entry in std::fs::read_dir(path).map_err(unreadable)? {
-                    let path = entry.map_err(unreadable)?.path();
-                    if path.is_file() {
-                        put(base(&path), std::fs::read(&path).map_err(unreadable)?)?;
-                    }
-                }
-            } else {
-                put(key.map_or_else(|| base(path), str::to_owned), std::fs::read(path).map_err(unreadable)?)?;
-            }
-        }
-        let pair = |text: &str| {
-            text.split_once('=')
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .ok_or_else(|| Error::message(format!("invalid literal source {text}, expected key=value")))
-        };
+    fn read(&self) -> Result<Entries, Error> {
+        let mut entries = read_files(&self.from_file, None)?;
         for literal in &self.from_literal {
-            let (key, value) = pair(literal)?;
-            put(key, value.into_bytes())?;
+            let (key, value) = literal.split_once('=').ok_or_else(|| {
+                Error::message(format!("invalid literal source {literal}, expected key=value"))
+            })?;
+            insert(&mut entries, key, value.into())?;
         }
-        for path in &self.from_env_file {
-            let text = std::fs::read_to_string(path)?;
-            for line in
-                text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'))
-            {
-                let (key, value) = pair(line)?;
-                put(key, value.into_bytes())?;
+        for path in self.from_env_file.iter().flat_map(|list| input::split_paths(list)) {
+            for (key, value) in input::read_env_file(path)? {
+                insert(&mut entries, &key, value.into())?;
             }
         }
-        Ok(found)
+        Ok(entries)
+    }
+}
+
+fn read_files(sources: &[String], default_key: Option<&str>) -> Result<Entries, Error> {
+    let mut entries = Entries::new();
+    for source in sources.iter().flat_map(|list| input::split_paths(list)) {
+        let (key, path) =
+            source.split_once('=').map_or((default_key, source), |(key, path)| (Some(key), path));
+        let files = match (Path::new(path).is_dir(), key) {
+            (false, _) => vec![path.into()],
+            (true, Some(_)) => return Err(Error::message("cannot give a key name for a directory path")),
+            (true, None) => std::fs::read_dir(path)?
+                .collect::<Result<Vec<_>, _>>()?
+                .iter()
+                .map(std::fs::DirEntry::path)
+                .filter(|path| path.is_file())
+                .collect::<Vec<_>>(),
+        };
+        for file in files {
+            insert(
+                &mut entries,
+                key.unwrap_or(&file.file_name().unwrap_or_default().to_string_lossy()),
+                input::read_bytes(&file.to_string_lossy())?,
+            )?;
+        }
+    }
+    Ok(entries)
+}
+
+fn insert(entries: &mut Entries, key: &str, value: Vec<u8>) -> Result<(), Error> {
+    let reasons = api::names::config_map_key(key);
+    if !reasons.is_empty() {
+        return Err(Error::message(format!("{key:?} is not a valid key name: {}", reasons.join(";"))));
+    }
+    match entries.insert(key.to_owned(), value) {
+        Some(_) => {
+            Err(Error::message(format!("cannot add key {key:?}, another key by that name already exists")))
+        }
+        None => Ok(()),
     }
 }

@@ -9,17 +9,17 @@ use crate::error::Error;
 #[derive(Args)]
 pub(super) struct Ingress {
     name: String,
-    /// The class
-    #[arg(long, default_value = "")]
+    /// IngressClass to use
+    #[arg(long, default_value = "", value_name = "NAME")]
     class: String,
     /// HOST/PATH=SERVICE:PORT[,tls[=SECRET]]; a path that ends in * is a prefix
     #[arg(long)]
     rule: Vec<String>,
-    /// SERVICE:PORT for all that no rule is about
-    #[arg(long, default_value = "")]
+    /// Backend for requests that match no rule
+    #[arg(long, default_value = "", value_name = "SERVICE:PORT")]
     default_backend: String,
-    /// KEY=VALUE
-    #[arg(long)]
+    /// Annotation to set
+    #[arg(long, value_name = "KEY=VALUE")]
     annotation: Vec<String>,
     #[command(flatten)]
     how: WriteFlags,

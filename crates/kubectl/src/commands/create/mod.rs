@@ -8,32 +8,34 @@ mod service;
 mod token;
 mod workload;
 
-use api::Object;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Verb;
 use crate::changes::WriteFlags;
+use crate::editor::EditorFlags;
 use crate::editor::{HEADER, Results, Session};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::raw;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::resource_info::Info;
 
 #[derive(Args)]
-#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Create {
     #[command(flatten)]
     files: Files,
-    /// Send one file to this path of the server, as it is
+    /// Send the request to this API path and print the response
     #[arg(long, value_name = "PATH")]
     raw: Option<String>,
     /// Edit each object before it is created
     #[arg(long, conflicts_with = "raw")]
     edit: bool,
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "", hide_default_value = true)]
+    #[command(flatten)]
+    editor: EditorFlags,
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
     #[command(flatten)]
     how: WriteFlags,
@@ -50,57 +52,57 @@ struct Named {
 
 #[derive(Subcommand)]
 enum Kind {
-    /// A namespace
+    /// Create a Namespace
     #[command(alias = "ns")]
     Namespace(Named),
-    /// A config map
+    /// Create a ConfigMap from files or literals
     #[command(alias = "cm")]
     Configmap(data::Data),
-    /// A secret
+    /// Create a Secret
     #[command(subcommand)]
     Secret(data::Secret),
-    /// A service account
+    /// Create a ServiceAccount
     #[command(alias = "sa")]
     Serviceaccount(Named),
-    /// A deployment
+    /// Create a Deployment
     #[command(alias = "deploy")]
     Deployment(workload::Deployment),
-    /// A job
+    /// Create a Job
     Job(workload::Job),
-    /// A cron job
+    /// Create a CronJob
     #[command(alias = "cj")]
     Cronjob(workload::CronJob),
-    /// A service
+    /// Create a Service that selects app=NAME
     #[command(subcommand, alias = "svc")]
     Service(service::Service),
-    /// An ingress
+    /// Create an Ingress
     #[command(alias = "ing")]
     Ingress(ingress::Ingress),
-    /// A role
+    /// Create a Role
     Role(rbac::Role),
-    /// A cluster role
+    /// Create a ClusterRole
     Clusterrole(rbac::ClusterRole),
-    /// A role binding
+    /// Create a RoleBinding
     Rolebinding(rbac::Binding),
-    /// A cluster role binding
+    /// Create a ClusterRoleBinding
     Clusterrolebinding(rbac::ClusterBinding),
-    /// A resource quota
+    /// Create a ResourceQuota
     #[command(alias = "resourcequota")]
     Quota(policy::Quota),
-    /// A disruption budget
+    /// Create a PodDisruptionBudget
     #[command(alias = "pdb")]
     Poddisruptionbudget(policy::Budget),
-    /// A priority class
+    /// Create a PriorityClass
     #[command(alias = "pc")]
     Priorityclass(policy::PriorityClass),
-    /// A token of a service account
+    /// Request a ServiceAccount token
     Token(token::Token),
 }
 
 impl Verb for Create {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         if let Some(path) = &self.raw {
-            return raw::raw(kube, http::Method::POST, path, &self.files).await;
+            return raw::send(kube, http::Method::POST, path, &self.files).await;
         }
         let Some(kind) = self.kind else {
             if self.files.is_empty() {
@@ -108,9 +110,13 @@ impl Verb for Create {
             }
             let mut errors = Vec::new();
             let infos = resource_builder::from_files(kube, &self.files).await?;
-            for info in resource_builder::labelled(infos, &self.selector)? {
+            let infos = resource_builder::labelled(infos, &self.selector)?;
+            if infos.is_empty() {
+                return Err(Error::message("no objects passed to create"));
+            }
+            for info in infos {
                 let made = if self.edit {
-                    make_edited(kube, info.clone(), &self.how).await
+                    make_edited(kube, info.clone(), &self.how, self.editor).await
                 } else {
                     make(kube, &info, &self.how).await
                 };
@@ -122,27 +128,30 @@ impl Verb for Create {
             }
             return Error::aggregate(errors);
         };
+        let named = |kind: &str, Named { name, how }| {
+            (json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}), how)
+        };
         let (object, how) = match kind {
             Kind::Token(token) => return token.run(kube).await,
             Kind::Job(job) => job.object(kube).await?,
             Kind::Role(role) => role.object(kube.discovery().await?)?,
             Kind::Clusterrole(role) => role.object(kube.discovery().await?)?,
-            other => other.object()?,
+            Kind::Namespace(namespace) => named("Namespace", namespace),
+            Kind::Serviceaccount(account) => named("ServiceAccount", account),
+            Kind::Configmap(data) => data.config_map()?,
+            Kind::Secret(secret) => secret.object()?,
+            Kind::Deployment(deployment) => deployment.object(),
+            Kind::Cronjob(job) => job.object(),
+            Kind::Service(service) => service.object()?,
+            Kind::Ingress(ingress) => ingress.object()?,
+            Kind::Rolebinding(binding) => binding.object()?,
+            Kind::Clusterrolebinding(binding) => binding.object()?,
+            Kind::Quota(quota) => quota.object()?,
+            Kind::Poddisruptionbudget(budget) => budget.object()?,
+            Kind::Priorityclass(class) => class.object(),
         };
-        make_value(kube, object, &how).await
+        make(kube, &crate::generated::info(kube, &how, object).await?, &how).await
     }
-}
-
-/// Creates an object that was made from flags.
-pub(super) async fn make_value(kube: &Kube, value: Value, how: &WriteFlags) -> Result<(), Error> {
-    let mut object = Object::from_value(value).map_err(|error| Error::message(error.to_string()))?;
-    let resource = kube.discovery().await?.of_kind(object.api_version(), object.kind())?;
-    let namespace = if resource.namespaced { kube.namespace()? } else { String::new() };
-    if resource.namespaced && (how.dry_run == "none" || kube.explicit_namespace().is_some()) {
-        object.set_at(&["metadata", "namespace"], namespace.clone());
-    }
-    let name = object.name().to_owned();
-    make(kube, &Info { resource, namespace, name, object: Some(object), source: None }, how).await
 }
 
 async fn make(kube: &Kube, info: &Info, how: &WriteFlags) -> Result<(), Error> {
@@ -152,8 +161,8 @@ async fn make(kube: &Kube, info: &Info, how: &WriteFlags) -> Result<(), Error> {
 }
 
 /// Creates what the user makes of an object; nothing, if they change nothing.
-async fn make_edited(kube: &Kube, info: Info, how: &WriteFlags) -> Result<(), Error> {
-    let session = Session { infos: &[info], is_json: how.output == "json", header: HEADER };
+async fn make_edited(kube: &Kube, info: Info, how: &WriteFlags, flags: EditorFlags) -> Result<(), Error> {
+    let session = Session { infos: &[info], is_json: how.output == "json", header: HEADER, flags };
     let create = async |objects| {
         for object in objects {
             make(kube, &resource_builder::locate(kube, object, "edited-file").await?, how).await?;
@@ -161,31 +170,4 @@ async fn make_edited(kube: &Kube, info: Info, how: &WriteFlags) -> Result<(), Er
         Ok(Results::default())
     };
     session.run(create).await
-}
-
-impl Kind {
-    /// The object of a kind that flags alone describe.
-    fn object(self) -> Result<(Value, WriteFlags), Error> {
-        let named = |kind: &str, Named { name, how }: Named| {
-            (json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}), how)
-        };
-        match self {
-            Self::Namespace(one) => Ok(named("Namespace", one)),
-            Self::Serviceaccount(one) => Ok(named("ServiceAccount", one)),
-            Self::Configmap(data) => data.config_map(),
-            Self::Secret(secret) => secret.object(),
-            Self::Deployment(deployment) => Ok(deployment.object()),
-            Self::Cronjob(job) => Ok(job.object()),
-            Self::Service(service) => service.object(),
-            Self::Ingress(ingress) => ingress.object(),
-            Self::Rolebinding(binding) => binding.object(),
-            Self::Clusterrolebinding(binding) => binding.object(),
-            Self::Quota(quota) => quota.object(),
-            Self::Poddisruptionbudget(budget) => budget.object(),
-            Self::Priorityclass(class) => Ok(class.object()),
-            Self::Job(_) | Self::Role(_) | Self::Clusterrole(_) | Self::Token(_) => {
-                Err(Error::message("this kind is made with what the server knows"))
-            }
-        }
-    }
 }

@@ -5,15 +5,14 @@ use serde_json::{Map, Value, json};
 
 use crate::changes::WriteFlags;
 use crate::error::Error;
-use crate::pods;
 
 #[derive(Args)]
 pub(super) struct Quota {
     name: String,
-    /// Limits: cpu=1,memory=1G,pods=2
-    #[arg(long, default_value = "")]
+    /// Hard limits, such as cpu=1,memory=1Gi,pods=2
+    #[arg(long, default_value = "", value_name = "LIMITS")]
     hard: String,
-    /// Scopes: BestEffort,...
+    /// Quota scopes, such as BestEffort,NotTerminating
     #[arg(long, default_value = "")]
     scopes: String,
     #[command(flatten)]
@@ -23,14 +22,14 @@ pub(super) struct Quota {
 #[derive(Args)]
 pub(super) struct Budget {
     name: String,
-    /// The pods, by labels
+    /// Labels of the Pods to select
     #[arg(long)]
     selector: String,
-    /// How many pods must stay, or what percentage
-    #[arg(long, default_value = "", conflicts_with = "max_unavailable")]
+    /// Number or percentage of Pods that must stay available
+    #[arg(long, default_value = "", conflicts_with = "max_unavailable", value_name = "COUNT")]
     min_available: String,
-    /// How many pods may go, or what percentage
-    #[arg(long, default_value = "")]
+    /// Number or percentage of Pods that may be unavailable
+    #[arg(long, default_value = "", value_name = "COUNT")]
     max_unavailable: String,
     #[command(flatten)]
     how: WriteFlags,
@@ -39,18 +38,18 @@ pub(super) struct Budget {
 #[derive(Args)]
 pub(super) struct PriorityClass {
     name: String,
-    /// The priority
-    #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
+    /// Priority; higher values are scheduled first
+    #[arg(long, default_value_t = 0)]
     value: i32,
-    /// Of all pods that name no class
-    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true",
+    /// Apply to Pods without a priorityClassName
+    #[arg(long,
           action = clap::ArgAction::Set)]
     global_default: bool,
-    /// What it is for
-    #[arg(long, default_value = "")]
+    /// Description of the class
+    #[arg(long, default_value = "", value_name = "TEXT")]
     description: String,
-    /// PreemptLowerPriority, or Never
-    #[arg(long, default_value = "PreemptLowerPriority")]
+    /// Preemption policy: PreemptLowerPriority or Never
+    #[arg(long, default_value = "PreemptLowerPriority", value_name = "POLICY")]
     preemption_policy: String,
     #[command(flatten)]
     how: WriteFlags,
@@ -82,7 +81,7 @@ impl Quota {
 impl Budget {
     pub(super) fn object(self) -> Result<(Value, WriteFlags), Error> {
         let amount = |text: &str| text.parse::<i64>().map_or_else(|_| json!(text), |number| json!(number));
-        let mut spec = json!({"selector": {"matchLabels": pods::pairs(&self.selector)?}});
+        let mut spec = json!({"selector": selector(&self.selector)?});
         match (self.min_available.as_str(), self.max_unavailable.as_str()) {
             ("", "") => {
                 return Err(Error::message("one of min-available or max-unavailable must be specified"));
@@ -108,4 +107,28 @@ impl PriorityClass {
         }
         (object, self.how)
     }
+}
+
+/// A `LabelSelector` object from query syntax.
+fn selector(text: &str) -> Result<Value, Error> {
+    api::LabelSelector::parse(text).map_err(|error| Error::message(error.to_string()))?;
+    let term =
+        regex::Regex::new(r"(!?)\s*([^\s,=!()]+)\s*(?:(!=|==?)\s*([^\s,]*)|(in|notin)\s*\(([^)]*)\))?")
+            .expect("the pattern is valid");
+    let (mut selector, mut expressions) = (json!({}), Vec::new());
+    for term in term.captures_iter(text) {
+        let part = |index| term.get(index).map_or("", |part| part.as_str());
+        let values: std::collections::BTreeSet<_> = part(4).max(part(6)).split(',').map(str::trim).collect();
+        match (part(1), part(3), part(5)) {
+            (_, "=" | "==", _) => selector["matchLabels"][part(2)] = part(4).into(),
+            (_, _, "in") => expressions.push(json!({"key": part(2), "operator": "In", "values": values})),
+            ("", "", "") => expressions.push(json!({"key": part(2), "operator": "Exists"})),
+            ("!", ..) => expressions.push(json!({"key": part(2), "operator": "DoesNotExist"})),
+            _ => expressions.push(json!({"key": part(2), "operator": "NotIn", "values": values})),
+        }
+    }
+    if !expressions.is_empty() {
+        selector["matchExpressions"] = expressions.into();
+    }
+    Ok(selector)
 }

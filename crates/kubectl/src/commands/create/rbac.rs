@@ -15,14 +15,14 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 #[derive(Args)]
 pub(super) struct Role {
     name: String,
-    /// What may be done
+    /// Verbs to allow, such as get,list
     #[arg(long, value_delimiter = ',')]
     verb: Vec<String>,
-    /// With what: pods, deployments.apps, pods/log
-    #[arg(long, value_delimiter = ',')]
+    /// Resources of the rule, such as deployments.apps or pods/log
+    #[arg(long, value_delimiter = ',', value_name = "TYPE")]
     resource: Vec<String>,
-    /// Only with these objects
-    #[arg(long)]
+    /// Restrict the rule to this object
+    #[arg(long, value_name = "NAME")]
     resource_name: Vec<String>,
     #[command(flatten)]
     how: WriteFlags,
@@ -32,36 +32,41 @@ pub(super) struct Role {
 pub(super) struct ClusterRole {
     #[command(flatten)]
     role: Role,
-    /// Paths, such as /healthz
-    #[arg(long, value_delimiter = ',')]
+    /// Non-resource URLs of the rule, such as /healthz
+    #[arg(long, value_delimiter = ',', value_name = "PATH")]
     non_resource_url: Vec<String>,
-    /// The role is made of those with these labels
-    #[arg(long, default_value = "")]
+    /// Aggregate the ClusterRoles with these labels
+    #[arg(long, default_value = "", value_name = "SELECTOR")]
     aggregation_rule: String,
 }
 
 /// Whom a role is given to.
 #[derive(Args)]
 struct Subjects {
-    /// Users
-    #[arg(long)]
+    /// User to bind
+    #[arg(long, value_name = "NAME")]
     user: Vec<String>,
-    /// Groups
-    #[arg(long)]
+    /// Group to bind
+    #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// Service accounts: NAMESPACE:NAME
-    #[arg(long)]
+    /// ServiceAccount to bind
+    #[arg(long, value_name = "NAMESPACE:NAME")]
     serviceaccount: Vec<String>,
 }
 
 #[derive(Args)]
 pub(super) struct Binding {
     name: String,
-    /// The role
-    #[arg(long, required_unless_present = "clusterrole", conflicts_with = "clusterrole")]
+    /// Role to grant
+    #[arg(
+        long,
+        required_unless_present = "clusterrole",
+        conflicts_with = "clusterrole",
+        value_name = "NAME"
+    )]
     role: Option<String>,
-    /// The cluster role
-    #[arg(long)]
+    /// ClusterRole to grant
+    #[arg(long, value_name = "NAME")]
     clusterrole: Option<String>,
     #[command(flatten)]
     subjects: Subjects,
@@ -72,8 +77,8 @@ pub(super) struct Binding {
 #[derive(Args)]
 pub(super) struct ClusterBinding {
     name: String,
-    /// The cluster role
-    #[arg(long)]
+    /// ClusterRole to grant
+    #[arg(long, value_name = "NAME")]
     clusterrole: String,
     #[command(flatten)]
     subjects: Subjects,
@@ -91,11 +96,21 @@ impl Role {
         for word in &self.resource {
             let (kind, below) =
                 word.split_once('/').map_or((word.as_str(), None), |(kind, below)| (kind, Some(below)));
-            let (group, mut plural) = if kind == "*" {
-                ("*".to_owned(), "*".to_owned())
-            } else {
-                let found = discovery.find(kind)?;
-                (found.group.clone(), found.plural.clone())
+            let (group, mut plural) = match kind.split_once('.').unwrap_or((kind, "")) {
+                // Wildcards and the resources of impersonation and signing are not in discovery.
+                (name @ ("*" | "users" | "groups" | "userextras" | "uids" | "signers"), group)
+                | (name, group @ "*") => (group.to_owned(), name.to_owned()),
+                (_, group) => {
+                    let in_group = |error: Error| {
+                        if group.is_empty() {
+                            error
+                        } else {
+                            Error::message(format!("{} in group {group:?}", error.text()))
+                        }
+                    };
+                    let found = discovery.find(kind).map_err(in_group)?;
+                    (found.group.clone(), found.plural.clone())
+                }
             };
             if let Some(below) = below {
                 plural = format!("{plural}/{below}");
@@ -137,7 +152,7 @@ impl ClusterRole {
         if !self.aggregation_rule.is_empty() {
             let labels = pods::pairs(&self.aggregation_rule)?;
             object["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": labels}]});
-            object["rules"] = json!([]);
+            object["rules"] = Value::Null;
             return Ok((object, self.role.how));
         }
         let mut rules = self.role.rules(discovery)?;

@@ -8,21 +8,21 @@ use crate::error::Error;
 
 #[derive(Subcommand)]
 pub(super) enum Service {
-    /// On an address of the cluster
+    /// Create a ClusterIP Service
     Clusterip(ClusterIp),
-    /// On a port of every node
+    /// Create a NodePort Service
     Nodeport(NodePort),
-    /// Behind a load balancer
+    /// Create a LoadBalancer Service
     Loadbalancer(Plain),
-    /// Another name for a name outside
+    /// Create an ExternalName Service
     Externalname(ExternalName),
 }
 
 #[derive(Args)]
 pub(super) struct Plain {
     name: String,
-    /// PORT, or PORT:TARGET
-    #[arg(long, value_delimiter = ',')]
+    /// TCP port of the Service
+    #[arg(long, value_delimiter = ',', value_name = "PORT[:TARGET_PORT]")]
     tcp: Vec<String>,
     #[command(flatten)]
     how: WriteFlags,
@@ -32,8 +32,8 @@ pub(super) struct Plain {
 pub(super) struct ClusterIp {
     #[command(flatten)]
     plain: Plain,
-    /// The address, or None
-    #[arg(long, default_value = "")]
+    /// Cluster IP, or None for a headless Service
+    #[arg(long, default_value = "", value_name = "IP")]
     clusterip: String,
 }
 
@@ -41,8 +41,8 @@ pub(super) struct ClusterIp {
 pub(super) struct NodePort {
     #[command(flatten)]
     plain: Plain,
-    /// The port of the nodes
-    #[arg(long, default_value_t = 0)]
+    /// Port on every Node; 0 allocates one
+    #[arg(long, default_value_t = 0, value_name = "PORT")]
     node_port: u16,
 }
 
@@ -50,8 +50,8 @@ pub(super) struct NodePort {
 pub(super) struct ExternalName {
     #[command(flatten)]
     plain: Plain,
-    /// The name outside
-    #[arg(long)]
+    /// DNS name that the Service resolves to
+    #[arg(long, value_name = "HOST")]
     external_name: String,
 }
 
@@ -117,11 +117,11 @@ impl Plain {
 fn port(text: &str) -> Result<Value, Error> {
     let bad = |what: &str| Error::message(format!("{what} in --tcp {text:?}"));
     let (port, target) = text.split_once(':').unwrap_or((text, text));
-    let number: u16 = port.parse().map_err(|_| bad("no port number"))?;
+    let number: u16 = port.parse().map_err(|_| bad("invalid port"))?;
     let (target_port, name) = match target.parse::<u16>() {
         Ok(target) => (json!(target), format!("{number}-{target}")),
         Err(_) if !target.is_empty() => (json!(target), format!("{number}-{target}")),
-        Err(_) => return Err(bad("no target port")),
+        Err(_) => return Err(bad("missing target port")),
     };
     let name = if text.contains(':') { name } else { number.to_string() };
     Ok(json!({"name": name, "port": number, "protocol": "TCP", "targetPort": target_port}))

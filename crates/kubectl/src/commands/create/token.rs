@@ -1,5 +1,7 @@
 //! Tokens of service accounts.
 
+use std::io::IsTerminal as _;
+
 use clap::Args;
 use client::Target;
 use serde_json::{Value, json};
@@ -7,46 +9,53 @@ use serde_json::{Value, json};
 use crate::clock::parse_duration;
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::printers::{self, Format};
+use crate::printers::{self};
 
 #[derive(Args)]
 pub(super) struct Token {
     /// The service account
     name: String,
-    /// Whom the token is for
+    /// Audience of the token; defaults to the API server
     #[arg(long)]
     audience: Vec<String>,
-    /// How long it is to be valid; 0 for the server's choice
+    /// Lifetime of the token; 0 uses the server's default
     #[arg(long, default_value = "0s")]
     duration: String,
-    /// Pod, Secret or Node, whose end is the token's end
-    #[arg(long, default_value = "", requires = "bound_object_name")]
+    /// Bind the token to a Pod, Secret or Node; deleting that object invalidates it
+    #[arg(long, default_value = "", requires = "bound_object_name", value_name = "KIND")]
     bound_object_kind: String,
-    /// Its name
-    #[arg(long, default_value = "")]
+    /// Name of the bound object
+    #[arg(long, default_value = "", value_name = "NAME")]
     bound_object_name: String,
-    /// Its uid
-    #[arg(long, default_value = "")]
+    /// UID of the bound object
+    #[arg(long, default_value = "", value_name = "UID")]
     bound_object_uid: String,
-    /// json, yaml
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Token {
     pub(super) async fn run(&self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
+        let format = self.style.format(&self.output)?;
         let accounts = kube.discovery().await?.of_kind("v1", "ServiceAccount")?;
         let namespace = kube.namespace()?;
         let target = Target { subresource: "token".into(), ..accounts.target(&namespace, &self.name) };
-        let request =
-            api::Object::from_value(self.request()?).map_err(|error| Error::message(error.to_string()))?;
-        let answer = kube.create(target, &request, &client::WriteOptions::default()).await?.into_value();
+        let request = crate::kube::object(self.request()?)?;
+        let answer = kube
+            .create(target, &request, &crate::connection::transport::WriteOptions::default())
+            .await?
+            .into_value();
         if !format.is_table() {
             return printers::write(&format.print(&answer, true)?);
         }
         match answer["status"]["token"].as_str() {
-            Some(token) if !token.is_empty() => printers::line(token),
+            Some(token) if !token.is_empty() => printers::write(&format!(
+                "{token}{}",
+                if std::io::stdout().is_terminal() { "\n" } else { "" }
+            )),
             _ => Err(Error::message("failed to create token: no token in server response")),
         }
     }

@@ -14,8 +14,8 @@ pub(super) struct Deployment {
     /// The images to run
     #[arg(long, required = true, value_delimiter = ',')]
     image: Vec<String>,
-    /// How many replicas
-    #[arg(short = 'r', long, default_value_t = 1)]
+    /// Number of replicas
+    #[arg(short = 'r', long, default_value_t = 1, value_name = "COUNT")]
     replicas: u32,
     /// The port that the container listens on
     #[arg(long)]
@@ -23,7 +23,6 @@ pub(super) struct Deployment {
     #[command(flatten)]
     how: WriteFlags,
     /// The command to run
-    #[arg(last = true)]
     command: Vec<String>,
 }
 
@@ -33,13 +32,12 @@ pub(super) struct Job {
     /// The image to run
     #[arg(long, required_unless_present = "from", conflicts_with = "from")]
     image: Option<String>,
-    /// cronjob/NAME, whose job is run now
-    #[arg(long)]
+    /// CronJob whose template to use
+    #[arg(long, value_name = "cronjob/NAME")]
     from: Option<String>,
     #[command(flatten)]
     how: WriteFlags,
     /// The command to run
-    #[arg(last = true)]
     command: Vec<String>,
 }
 
@@ -49,23 +47,22 @@ pub(super) struct CronJob {
     /// The image to run
     #[arg(long)]
     image: String,
-    /// When, in cron's format
-    #[arg(long)]
+    /// Schedule in cron format
+    #[arg(long, value_name = "CRON")]
     schedule: String,
-    /// OnFailure, or Never
-    #[arg(long, default_value = "OnFailure")]
+    /// Restart policy: OnFailure or Never
+    #[arg(long, default_value = "OnFailure", value_name = "POLICY")]
     restart: String,
     #[command(flatten)]
     how: WriteFlags,
     /// The command to run
-    #[arg(last = true)]
     command: Vec<String>,
 }
 
 /// A container's name from its image: `nginx` of `registry/nginx:1`.
 fn name_of(image: &str) -> String {
     let last = image.rsplit('/').next().unwrap_or_default();
-    last.split([':', '@']).next().unwrap_or_default().replace('_', "-")
+    last.split([':', '@']).next().unwrap_or_default().to_lowercase().replace(['_', '.'], "-")
 }
 
 fn container(name: &str, image: &str, command: &[String]) -> Value {

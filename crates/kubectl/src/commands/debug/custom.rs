@@ -17,7 +17,7 @@ const FIXED: [&str; 5] = ["name", "command", "image", "lifecycle", "volumeDevice
 /// # Errors
 /// A file that cannot be read, or that says what it may not.
 pub(super) fn read(path: &Path) -> Result<Value, Error> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = api::yaml::read_text(path).map_err(|error| {
         Error::message(format!(
             "must pass a container spec json file for custom profile: open {}: {error}",
             path.display()

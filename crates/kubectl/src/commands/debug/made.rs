@@ -109,7 +109,7 @@ impl Debug {
             }
         }
         let copy = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
-        let mut copy = Object::from_value(copy).map_err(|error| Error::message(error.to_string()))?;
+        let mut copy = crate::kube::object(copy)?;
         if name.is_empty() {
             return Ok(Made { pod: copy, container: String::new() });
         }
@@ -145,7 +145,7 @@ impl Debug {
                 "tolerations": [{"operator": "Exists"}],
             },
         });
-        let mut pod = Object::from_value(pod).map_err(|error| Error::message(error.to_string()))?;
+        let mut pod = crate::kube::object(pod)?;
         self.allow(&mut pod, name, Place::Node);
         Ok(Made { pod, container: name.to_owned() })
     }

@@ -9,10 +9,11 @@ mod profile;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::connection::transport::WriteOptions;
 use api::Object;
 use api::text::name_part;
 use clap::Args;
-use client::{DeleteOptions, Patch, WriteOptions};
+use client::{DeleteOptions, Patch};
 use serde_json::{Value, json};
 
 use self::made::Made;
@@ -20,8 +21,9 @@ use self::profile::Profile;
 use super::exec::Streams;
 use super::{Verb, attach};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::{pods, printers};
 
 #[derive(Args)]
@@ -33,25 +35,25 @@ pub(crate) struct Debug {
     /// The image of the new container
     #[arg(long, default_value = "")]
     image: String,
-    /// The name of the new container, or of the one to change in a copy
-    #[arg(short = 'c', long, default_value = "")]
+    /// Name of the debugging container, or of the container to change in a copy
+    #[arg(short = 'c', long, default_value = "", value_name = "NAME")]
     container: String,
-    /// Leave the pod alone: debug a copy of this name
-    #[arg(long, default_value = "")]
+    /// Debug a copy of the Pod with this name
+    #[arg(long, default_value = "", value_name = "NAME")]
     copy_to: String,
-    /// Delete the pod that was copied
+    /// Delete the Pod that was copied
     #[arg(long, requires = "copy_to")]
     replace: bool,
-    /// Put the copy on the same node
+    /// Put the copy on the same Node
     #[arg(long, requires = "copy_to")]
     same_node: bool,
-    /// CONTAINER=IMAGE in a copy; * for all
-    #[arg(long, value_delimiter = ',', requires = "copy_to")]
+    /// Change an image in the copy; * selects all containers
+    #[arg(long, value_delimiter = ',', requires = "copy_to", value_name = "CONTAINER=IMAGE")]
     set_image: Vec<String>,
-    /// Let the containers of a copy see each other's processes
+    /// Share the PID namespace between the containers of the copy
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     share_processes: Option<bool>,
-    /// Keep the labels in a copy: it is then part of the same services
+    /// Keep labels in the copy, so that Services select it
     #[arg(long)]
     keep_labels: bool,
     /// Keep the annotations in a copy
@@ -67,39 +69,39 @@ pub(crate) struct Debug {
     #[arg(long)]
     keep_startup: bool,
     /// Run the init containers in a copy
-    #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = true)]
     keep_init_containers: bool,
-    /// See the processes of this container
-    #[arg(long, default_value = "", conflicts_with = "copy_to")]
+    /// Join the PID namespace of this container
+    #[arg(long, default_value = "", conflicts_with = "copy_to", value_name = "CONTAINER")]
     target: String,
-    /// KEY=VALUE
-    #[arg(long, value_delimiter = ',')]
+    /// Environment variable to set
+    #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE")]
     env: Vec<String>,
-    /// Always, IfNotPresent, or Never
-    #[arg(long, default_value = "")]
+    /// Image pull policy: Always, IfNotPresent or Never
+    #[arg(long, default_value = "", value_name = "POLICY")]
     image_pull_policy: String,
-    /// What the container may do
+    /// Security profile: general, baseline, restricted, netadmin, sysadmin or legacy
     #[arg(long, value_enum, default_value = "general")]
     profile: Profile,
-    /// A file with a part of a container, JSON or YAML, that is put over what the profile makes
+    /// Partial container spec, in JSON or YAML, to merge over the profile
     #[arg(long = "custom", value_name = "FILE")]
     custom_file: Option<PathBuf>,
     /// What that file says.
     #[arg(skip)]
     custom: Option<Value>,
-    /// The words after -- are arguments, not the command
+    /// Use the arguments after -- as args instead of command
     #[arg(long)]
     arguments_only: bool,
     /// Attach to the container; the default with -i
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     attach: Option<bool>,
-    /// Pass standard input on
+    /// Pass standard input to the container
     #[arg(short = 'i', long)]
     stdin: bool,
-    /// Give the container a terminal
+    /// Allocate a TTY
     #[arg(short = 't', long, requires = "stdin")]
     tty: bool,
-    /// Print only what the container prints
+    /// Print only the container's output
     #[arg(short = 'q', long)]
     quiet: bool,
     /// The command, or its arguments
@@ -246,9 +248,9 @@ impl Debug {
                 quiet: self.quiet,
                 pod_running_timeout: "0".to_owned(),
             };
-            return attach::join(kube, &pod, &streams).await;
+            return attach::join(kube, &pod, &streams, attach::DETACH_KEYS).await;
         }
-        pods::print_log(kube, &pod, &made.container).await
+        pods::print_log(kube, &pod, &made.container, false).await
     }
 
     async fn until_started(&self, kube: &Kube, made: &Made) -> Result<Object, Error> {

@@ -1,42 +1,49 @@
 //! Containers of pods and of their templates.
 
-use serde_json::Value;
+use super::text::{Text, bracketed, flag, time};
+use crate::typed::{
+    List, at, entries, int_or_string, is_empty, is_true, items, lookup, number, quantity_or, text, text_or,
+};
 
-use super::text::{Text, bracketed, entries, flag, items, number, text, text_or, time};
+use api::types::core::v1::{
+    Container, ContainerState, ContainerStatus, EnvVarSource, Pod, Probe, ResourceRequirements,
+};
 
 /// A group of containers. A pod, unlike a template, has statuses and values
 /// that its environment refers to.
 pub(super) struct Group<'a> {
     pub(super) title: &'a str,
-    pub(super) containers: &'a Value,
-    pub(super) statuses: &'a Value,
-    pub(super) pod: Option<&'a Value>,
+    pub(super) containers: List<'a, Container>,
+    pub(super) statuses: List<'a, ContainerStatus>,
+    pub(super) pod: Option<&'a Pod>,
     /// What stands before the lines.
     pub(super) space: &'a str,
 }
 
 pub(super) fn write(out: &mut Text, group: &Group<'_>) {
-    let none = if items(group.containers).next().is_none() { " <none>" } else { "" };
+    let none = if is_empty(group.containers) { " <none>" } else { "" };
     out.line(0, format_args!("{}{}:{none}", group.space, group.title));
     for container in items(group.containers) {
-        let status = items(group.statuses).find(|status| status["name"] == container["name"]);
+        let status = items(group.statuses).find(|status| at!(status.name) == at!(container.name));
         basics(out, container, status, group.space);
-        words(out, "Command", &container["command"]);
-        words(out, "Args", &container["args"]);
+        words(out, "Command", at!(container.command));
+        words(out, "Args", at!(container.args));
         if let Some(status) = status {
-            state(out, "State", &status["state"]);
-            if status["lastState"].get("terminated").is_some() {
-                state(out, "Last State", &status["lastState"]);
+            state(out, "State", at!(status.state));
+            if at!(status.last_state.terminated).is_some() {
+                state(out, "Last State", at!(status.last_state));
             }
-            out.field_at(2, "Ready", flag(&status["ready"], "False"));
-            out.field_at(2, "Restart Count", number(&status["restartCount"]));
+            out.field_at(2, "Ready", flag(at!(status.ready), "False"));
+            out.field_at(2, "Restart Count", number(at!(status.restart_count)));
         }
-        resources(out, &container["resources"], 2);
-        for (title, field) in
-            [("Liveness", "livenessProbe"), ("Readiness", "readinessProbe"), ("Startup", "startupProbe")]
-        {
-            if container.get(field).is_some() {
-                out.field_at(2, title, probe(&container[field]));
+        resources(out, at!(container.resources), 2);
+        for (title, value) in [
+            ("Liveness", at!(container.liveness_probe)),
+            ("Readiness", at!(container.readiness_probe)),
+            ("Startup", at!(container.startup_probe)),
+        ] {
+            if value.is_some() {
+                out.field_at(2, title, probe(value));
             }
         }
         environment(out, container, group.pod);
@@ -44,21 +51,25 @@ pub(super) fn write(out: &mut Text, group: &Group<'_>) {
     }
 }
 
-fn basics(out: &mut Text, container: &Value, status: Option<&Value>, space: &str) {
+fn basics(out: &mut Text, container: &Container, status: Option<&ContainerStatus>, space: &str) {
     let indent = if space.is_empty() { "" } else { " " };
-    out.line(1, format_args!("{indent}{}:", text(&container["name"])));
+    out.line(1, format_args!("{indent}{}:", text(at!(container.name))));
     if let Some(status) = status {
-        out.field_at(2, "Container ID", text(&status["containerID"]));
+        out.field_at(2, "Container ID", text(at!(status.container_id)));
     }
-    out.field_at(2, "Image", text(&container["image"]));
+    out.field_at(2, "Image", text(at!(container.image)));
     if let Some(status) = status {
-        out.field_at(2, "Image ID", text(&status["imageID"]));
+        out.field_at(2, "Image ID", text(at!(status.image_id)));
     }
-    for (title, field) in [("Port", "containerPort"), ("Host Port", "hostPort")] {
-        let ports: Vec<String> = items(&container["ports"])
+    for (title, is_host) in [("Port", false), ("Host Port", true)] {
+        let ports: Vec<String> = items(at!(container.ports))
             .map(|port| {
-                let plain = format!("{}/{}", number(&port[field]), text_or(&port["protocol"], "TCP"));
-                match text(&port["name"]) {
+                let plain = format!(
+                    "{}/{}",
+                    if is_host { port.host_port.unwrap_or(0) } else { port.container_port },
+                    text_or(at!(port.protocol), "TCP")
+                );
+                match text(at!(port.name)) {
                     "" => plain,
                     name => format!("{plain} ({name})"),
                 }
@@ -70,17 +81,17 @@ fn basics(out: &mut Text, container: &Value, status: Option<&Value>, space: &str
             _ => out.field_at(2, &format!("{title}s"), ports.join(", ")),
         }
     }
-    let profile = &container["securityContext"]["seccompProfile"];
-    if !profile.is_null() {
-        out.field_at(2, "SeccompProfile", text(&profile["type"]));
-        if profile["type"] == "Localhost" {
-            out.field_at(3, "LocalhostProfile", text(&profile["localhostProfile"]));
+    let profile = at!(container.security_context.seccomp_profile);
+    if profile.is_some() {
+        out.field_at(2, "SeccompProfile", text(at!(profile.type_)));
+        if text(at!(profile.type_)) == "Localhost" {
+            out.field_at(3, "LocalhostProfile", text(at!(profile.localhost_profile)));
         }
     }
 }
 
-fn words(out: &mut Text, title: &str, words: &Value) {
-    if items(words).next().is_none() {
+fn words(out: &mut Text, title: &str, words: List<'_, String>) {
+    if is_empty(words) {
         return;
     }
     out.line(2, format_args!("{title}:"));
@@ -89,26 +100,26 @@ fn words(out: &mut Text, title: &str, words: &Value) {
     }
 }
 
-fn state(out: &mut Text, title: &str, state: &Value) {
-    if let Some(running) = state.get("running") {
+fn state(out: &mut Text, title: &str, state: Option<&ContainerState>) {
+    if let Some(running) = at!(state.running) {
         out.field_at(2, title, "Running");
-        out.field_at(3, "Started", time(&running["startedAt"]));
-    } else if let Some(end) = state.get("terminated") {
+        out.field_at(3, "Started", time(at!(running.started_at)));
+    } else if let Some(end) = at!(state.terminated) {
         out.field_at(2, title, "Terminated");
-        for (title, field) in [("Reason", "reason"), ("Message", "message")] {
-            if !text(&end[field]).is_empty() {
-                out.field_at(3, title, text(&end[field]));
+        for (title, value) in [("Reason", at!(end.reason)), ("Message", at!(end.message))] {
+            if !text(value).is_empty() {
+                out.field_at(3, title, text(value));
             }
         }
-        out.field_at(3, "Exit Code", number(&end["exitCode"]));
-        if number(&end["signal"]) > 0 {
-            out.field_at(3, "Signal", number(&end["signal"]));
+        out.field_at(3, "Exit Code", number(at!(end.exit_code)));
+        if number(at!(end.signal)) > 0 {
+            out.field_at(3, "Signal", number(at!(end.signal)));
         }
-        out.field_at(3, "Started", time(&end["startedAt"]));
-        out.field_at(3, "Finished", time(&end["finishedAt"]));
+        out.field_at(3, "Started", time(at!(end.started_at)));
+        out.field_at(3, "Finished", time(at!(end.finished_at)));
     } else {
         out.field_at(2, title, "Waiting");
-        let reason = text(&state["waiting"]["reason"]);
+        let reason = text(at!(state.waiting.reason));
         if !reason.is_empty() {
             out.field_at(3, "Reason", reason);
         }
@@ -116,68 +127,67 @@ fn state(out: &mut Text, title: &str, state: &Value) {
 }
 
 /// Limits and requests.
-pub(super) fn resources(out: &mut Text, resources: &Value, level: usize) {
-    for (title, field) in [("Limits", "limits"), ("Requests", "requests")] {
-        if entries(&resources[field]).next().is_some() {
+pub(super) fn resources(out: &mut Text, resources: Option<&ResourceRequirements>, level: usize) {
+    for (title, value) in [("Limits", at!(resources.limits)), ("Requests", at!(resources.requests))] {
+        if entries(value).next().is_some() {
             out.line(level, format_args!("{title}:"));
         }
-        for (name, quantity) in entries(&resources[field]) {
-            out.field_at(level + 1, name, api::jsonpath::plain(quantity));
+        for (name, quantity) in entries(value) {
+            out.field_at(level + 1, name, &quantity.0);
         }
     }
 }
 
 /// A probe in one line.
-fn probe(probe: &Value) -> String {
-    let at = |field: &str, default: i64| probe[field].as_i64().unwrap_or(default);
+fn probe(probe: Option<&Probe>) -> String {
     let attributes = format!(
         "delay={}s timeout={}s period={}s #success={} #failure={}",
-        at("initialDelaySeconds", 0),
-        at("timeoutSeconds", 0),
-        at("periodSeconds", 0),
-        at("successThreshold", 0),
-        at("failureThreshold", 0)
+        number(at!(probe.initial_delay_seconds)),
+        number(at!(probe.timeout_seconds)),
+        number(at!(probe.period_seconds)),
+        number(at!(probe.success_threshold)),
+        number(at!(probe.failure_threshold))
     );
-    if let Some(exec) = probe.get("exec") {
-        format!("exec {} {attributes}", bracketed(&exec["command"]))
-    } else if let Some(http) = probe.get("httpGet") {
-        let port = api::jsonpath::plain(&http["port"]);
-        let scheme = text_or(&http["scheme"], "http").to_lowercase();
-        let path = text(&http["path"]);
+    if let Some(exec) = at!(probe.exec) {
+        format!("exec {} {attributes}", bracketed(at!(exec.command)))
+    } else if let Some(http) = at!(probe.http_get) {
+        let port = int_or_string(at!(http.port));
+        let scheme = text_or(at!(http.scheme), "http").to_lowercase();
+        let path = text(at!(http.path));
         let slash = if path.is_empty() || path.starts_with('/') { "" } else { "/" };
-        format!("http-get {scheme}://{}:{port}{slash}{path} {attributes}", text(&http["host"]))
-    } else if let Some(tcp) = probe.get("tcpSocket") {
-        format!("tcp-socket {}:{} {attributes}", text(&tcp["host"]), api::jsonpath::plain(&tcp["port"]))
-    } else if let Some(grpc) = probe.get("grpc") {
-        format!("grpc <pod>:{} {} {attributes}", number(&grpc["port"]), text(&grpc["service"]))
+        format!("http-get {scheme}://{}:{port}{slash}{path} {attributes}", text(at!(http.host)))
+    } else if let Some(tcp) = at!(probe.tcp_socket) {
+        format!("tcp-socket {}:{} {attributes}", text(at!(tcp.host)), int_or_string(at!(tcp.port)))
+    } else if let Some(grpc) = at!(probe.grpc) {
+        format!("grpc <pod>:{} {} {attributes}", number(at!(grpc.port)), text(at!(grpc.service)))
     } else {
         format!("unknown {attributes}")
     }
 }
 
-fn environment(out: &mut Text, container: &Value, pod: Option<&Value>) {
-    if items(&container["envFrom"]).next().is_some() {
+fn environment(out: &mut Text, container: &Container, pod: Option<&Pod>) {
+    if !is_empty(at!(container.env_from)) {
         out.line(2, "Environment Variables from:");
-        for one in items(&container["envFrom"]) {
-            let (from, reference) = match one.get("configMapRef") {
-                Some(reference) => ("ConfigMap", reference),
-                None => ("Secret", &one["secretRef"]),
+        for one in items(at!(container.env_from)) {
+            let (from, name, optional) = match at!(one.config_map_ref) {
+                Some(source) => ("ConfigMap", at!(source.name), at!(source.optional)),
+                None => ("Secret", at!(one.secret_ref.name), at!(one.secret_ref.optional)),
             };
-            let optional = reference["optional"] == true;
-            let with = match text(&one["prefix"]) {
+            let optional = is_true(optional);
+            let with = match text(at!(one.prefix)) {
                 "" => String::new(),
                 prefix => format!(" with prefix '{prefix}'"),
             };
-            out.line(3, format_args!("{}\t{from}{with}\tOptional: {optional}", text(&reference["name"])));
+            out.line(3, format_args!("{}\t{from}{with}\tOptional: {optional}", text(name)));
         }
     }
-    let none = if items(&container["env"]).next().is_none() { "\t<none>" } else { "" };
+    let none = if is_empty(at!(container.env)) { "\t<none>" } else { "" };
     out.line(2, format_args!("Environment:{none}"));
-    for one in items(&container["env"]) {
-        let name = text(&one["name"]);
-        let Some(from) = one.get("valueFrom") else {
+    for one in items(at!(container.env)) {
+        let name = text(at!(one.name));
+        let Some(from) = at!(one.value_from) else {
             let mut title = format!("{name}:");
-            for line in text(&one["value"]).split('\n') {
+            for line in text(at!(one.value)).split('\n') {
                 out.line(3, format_args!("{title}\t{line}"));
                 title.clear();
             }
@@ -190,93 +200,87 @@ fn environment(out: &mut Text, container: &Value, pod: Option<&Value>) {
 }
 
 /// What a variable is set to, and from where.
-fn referred(from: &Value, container: &Value, pod: Option<&Value>) -> Option<String> {
-    if let Some(field) = from.get("fieldRef") {
-        let path = text(&field["fieldPath"]);
+fn referred(from: &EnvVarSource, container: &Container, pod: Option<&Pod>) -> Option<String> {
+    if let Some(field) = at!(from.field_ref) {
+        let path = text(at!(field.field_path));
         let value = pod.map(|pod| field_of(pod, path)).unwrap_or_default();
-        return Some(format!("{value} ({}:{path})", text_or(&field["apiVersion"], "v1")));
+        return Some(format!("{value} ({}:{path})", text_or(at!(field.api_version), "v1")));
     }
-    if let Some(field) = from.get("resourceFieldRef") {
-        let resource = text(&field["resource"]);
+    if let Some(field) = at!(from.resource_field_ref) {
+        let resource = text(at!(field.resource));
         return Some(format!(
             "{} ({resource})",
-            resource_value(container, resource, text(&field["divisor"]))
+            resource_value(container, resource, quantity_or(at!(field.divisor), ""))
         ));
     }
-    let optional = |reference: &Value| reference["optional"] == true;
-    if let Some(key) = from.get("secretKeyRef") {
+    if let Some(key) = at!(from.secret_key_ref) {
         return Some(format!(
             "<set to the key '{}' in secret '{}'>\tOptional: {}",
-            text(&key["key"]),
-            text(&key["name"]),
-            optional(key)
+            text(at!(key.key)),
+            text(at!(key.name)),
+            is_true(at!(key.optional))
         ));
     }
-    let key = from.get("configMapKeyRef")?;
+    let key = at!(from.config_map_key_ref)?;
     Some(format!(
         "<set to the key '{}' of config map '{}'>\tOptional: {}",
-        text(&key["key"]),
-        text(&key["name"]),
-        optional(key)
+        text(at!(key.key)),
+        text(at!(key.name)),
+        is_true(at!(key.optional))
     ))
 }
 
-fn field_of(pod: &Value, path: &str) -> String {
-    if let Some((field, rest)) = path.split_once("['")
-        && let Some(key) = rest.strip_suffix("']")
-    {
-        return text(&pod["metadata"][field.trim_start_matches("metadata.")][key]).to_owned();
-    }
-    let mut at = pod;
-    for part in path.split('.') {
-        at = &at[part];
-    }
-    match at {
-        Value::Null => String::new(),
-        Value::Object(_) => entries(at)
-            .map(|(key, value)| format!("{key}=\"{}\"", text(value)))
-            .collect::<Vec<_>>()
-            .join("\n"),
-        value => api::jsonpath::plain(value),
+/// The value of a `fieldRef`.
+fn field_of(pod: &Pod, path: &str) -> String {
+    let (field, key) = path.trim_end_matches("']").split_once("['").unwrap_or((path, ""));
+    text(match field {
+        "metadata.name" => at!(pod.metadata.name),
+        "metadata.namespace" => at!(pod.metadata.namespace),
+        "metadata.uid" => at!(pod.metadata.uid),
+        "spec.nodeName" => at!(pod.spec.node_name),
+        "spec.serviceAccountName" => at!(pod.spec.service_account_name),
+        "status.hostIP" => at!(pod.status.host_ip),
+        "status.podIP" => at!(pod.status.pod_ip),
+        "metadata.labels" => lookup(at!(pod.metadata.labels), key),
+        "metadata.annotations" => lookup(at!(pod.metadata.annotations), key),
+        _ => None,
+    })
+    .to_owned()
+}
+
+fn resource_value(container: &Container, resource: &str, divisor: &str) -> String {
+    let (list, name) = resource.split_once('.').unwrap_or_default();
+    let amounts =
+        if list == "limits" { at!(container.resources.limits) } else { at!(container.resources.requests) };
+    match crate::pods::resource_field_value(quantity_or(lookup(amounts, name), "0"), divisor) {
+        0 if matches!(resource, "limits.cpu" | "limits.memory") => "node allocatable".into(),
+        value => value.to_string(),
     }
 }
 
-/// A resource of a container in units of a divisor, rounded up.
-fn resource_value(container: &Value, resource: &str, divisor: &str) -> String {
-    let (part, name) = resource.split_once('.').unwrap_or((resource, ""));
-    let read = |text: &str| text.parse::<api::Quantity>().map(|quantity| quantity.millis());
-    let set = container["resources"][part].get(name).map(api::jsonpath::plain);
-    let Ok(value) = read(set.as_deref().unwrap_or("0")) else { return String::new() };
-    let divisor = read(if ["", "0"].contains(&divisor) { "1" } else { divisor }).unwrap_or(1000).max(1);
-    match value {
-        0 if part == "limits" && ["cpu", "memory"].contains(&name) => "node allocatable".into(),
-        value => ((value + divisor - 1) / divisor).to_string(),
-    }
-}
-
-fn mounts(out: &mut Text, container: &Value) {
-    let none = if items(&container["volumeMounts"]).next().is_none() { "\t<none>" } else { "" };
+fn mounts(out: &mut Text, container: &Container) {
+    let none = if is_empty(at!(container.volume_mounts)) { "\t<none>" } else { "" };
     out.line(2, format_args!("Mounts:{none}"));
-    let mut mounts: Vec<&Value> = items(&container["volumeMounts"]).collect();
-    mounts.sort_by_key(|mount| text(&mount["mountPath"]));
+    let mut mounts: Vec<_> = items(at!(container.volume_mounts)).collect();
+    mounts.sort_by_key(|&mount| text(at!(mount.mount_path)));
     for mount in mounts {
-        let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
-        let path = match text(&mount["subPath"]) {
+        let mode = if is_true(at!(mount.read_only)) { "ro" } else { "rw" };
+        let path = match text(at!(mount.sub_path)) {
             "" => String::new(),
             path => format!(",path={path:?}"),
         };
         out.line(
             3,
-            format_args!("{} from {} ({mode}{path})", text(&mount["mountPath"]), text(&mount["name"])),
+            format_args!("{} from {} ({mode}{path})", text(at!(mount.mount_path)), text(at!(mount.name))),
         );
     }
-    let mut devices: Vec<&Value> = items(&container["volumeDevices"]).collect();
-    devices.sort_by_key(|device| text(&device["devicePath"]));
+    let mut devices: Vec<_> = items(at!(container.volume_devices)).collect();
+    devices.sort_by_key(|&device| text(at!(device.device_path)));
     if !devices.is_empty() {
         out.line(2, format_args!("Devices:{none}"));
     }
     for device in devices {
-        out.line(3, format_args!("{} from {}", text(&device["devicePath"]), text(&device["name"])));
+        out.line(3, format_args!("{} from {}", text(at!(device.device_path)), text(at!(device.name))));
     }
 }
 
@@ -285,6 +289,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::typed::fixture;
 
     #[test]
     fn probes_are_shown() {
@@ -299,7 +304,7 @@ mod tests {
         ];
         for (value, start) in table {
             assert_eq!(
-                probe(&value),
+                probe(Some(&fixture(&value))),
                 format!("{start} delay=0s timeout=0s period=10s #success=0 #failure=0")
             );
         }
@@ -323,7 +328,10 @@ mod tests {
             ),
         ];
         for (from, expected) in table {
-            assert_eq!(referred(&from, &container, Some(&pod)).as_deref(), Some(expected));
+            assert_eq!(
+                referred(&fixture(&from), &fixture(&container), Some(&fixture(&pod))).as_deref(),
+                Some(expected)
+            );
         }
     }
 }

@@ -1,42 +1,39 @@
-//! Cron jobs.
+//! Describes CronJob objects.
 
-use serde_json::Value;
+use api::types::batch::v1::CronJob;
 
-use super::text::{Text, flag, items, text, time};
+use super::text::{Text, flag, time, unset};
 use super::{Subject, template};
+use crate::typed::{at, items, selector_text, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, CronJob>) {
     let object = subject.object;
-    let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
-    let unset = |value: &Value, unit: &str| match value {
-        Value::Null => "<unset>".to_owned(),
-        value => format!("{}{unit}", api::jsonpath::plain(value)),
-    };
-    out.field("Name", text(&metadata["name"]));
-    out.field("Namespace", text(&metadata["namespace"]));
-    out.metadata(object);
-    out.field("Schedule", text(&spec["schedule"]));
-    out.field("Concurrency Policy", text(&spec["concurrencyPolicy"]));
-    out.field("Suspend", flag(&spec["suspend"], "<unset>"));
-    out.field("Time Zone", unset(&spec["timeZone"], ""));
-    out.field("Successful Job History Limit", unset(&spec["successfulJobsHistoryLimit"], ""));
-    out.field("Failed Job History Limit", unset(&spec["failedJobsHistoryLimit"], ""));
-    out.field("Starting Deadline Seconds", unset(&spec["startingDeadlineSeconds"], "s"));
-    let job = &spec["jobTemplate"]["spec"];
-    match job.get("selector") {
-        Some(selector) => out.field("Selector", crate::pods::selector_text(selector)),
+    let (metadata, spec, status) = (&object.metadata, at!(object.spec), at!(object.status));
+
+    out.name(metadata);
+    out.metadata(&object.metadata);
+    out.field("Schedule", text(at!(spec.schedule)));
+    out.field("Concurrency Policy", text(at!(spec.concurrency_policy)));
+    out.field("Suspend", flag(at!(spec.suspend), "<unset>"));
+    out.field("Time Zone", unset(at!(spec.time_zone), ""));
+    out.field("Successful Job History Limit", unset(at!(spec.successful_jobs_history_limit), ""));
+    out.field("Failed Job History Limit", unset(at!(spec.failed_jobs_history_limit), ""));
+    out.field("Starting Deadline Seconds", unset(at!(spec.starting_deadline_seconds), "s"));
+    let job = at!(spec.job_template.spec);
+    match at!(job.selector) {
+        Some(selector) => out.field("Selector", selector_text(selector)),
         None => out.field("Selector", "<unset>"),
     }
-    out.field("Parallelism", unset(&job["parallelism"], ""));
-    out.field("Completions", unset(&job["completions"], ""));
-    if job.get("activeDeadlineSeconds").is_some() {
-        out.field("Active Deadline Seconds", unset(&job["activeDeadlineSeconds"], "s"));
+    out.field("Parallelism", unset(at!(job.parallelism), ""));
+    out.field("Completions", unset(at!(job.completions), ""));
+    if at!(job.active_deadline_seconds).is_some() {
+        out.field("Active Deadline Seconds", unset(at!(job.active_deadline_seconds), "s"));
     }
-    template::write(out, &job["template"]);
-    match status.get("lastScheduleTime") {
+    template::write(out, at!(job.template));
+    match at!(status.last_schedule_time) {
         Some(last) => out.field("Last Schedule Time", time(last)),
         None => out.field("Last Schedule Time", "<unset>"),
     }
-    let active: Vec<&str> = items(&status["active"]).map(|one| text(&one["name"])).collect();
+    let active: Vec<&str> = items(at!(status.active)).map(|one| text(at!(one.name))).collect();
     out.field("Active Jobs", if active.is_empty() { "<none>".into() } else { active.join(", ") });
 }

@@ -1,31 +1,31 @@
-//! Certificate signing requests.
+//! Describes CertificateSigningRequest objects.
 
-use base64::Engine as _;
-use serde_json::Value;
+use api::types::certificates::v1::CertificateSigningRequest;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::X509Name;
 
 use super::Subject;
-use super::text::{Text, inline_labels, items, text, time};
+use super::text::{Text, inline_labels, time};
+use crate::typed::{at, items, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, CertificateSigningRequest>) {
     let object = subject.object;
-    let (metadata, spec) = (&object["metadata"], &object["spec"]);
-    out.field("Name", text(&metadata["name"]));
-    out.field("Labels", inline_labels(&metadata["labels"]));
-    out.field("Annotations", inline_labels(&metadata["annotations"]));
-    out.field("CreationTimestamp", time(&metadata["creationTimestamp"]));
-    out.field("Requesting User", text(&spec["username"]));
-    if !text(&spec["signerName"]).is_empty() {
-        out.field("Signer", text(&spec["signerName"]));
+    let (metadata, spec) = (&object.metadata, at!(object.spec));
+    out.field("Name", text(at!(metadata.name)));
+    out.field("Labels", inline_labels(at!(metadata.labels)));
+    out.field("Annotations", inline_labels(at!(metadata.annotations)));
+    out.field("CreationTimestamp", time(at!(metadata.creation_timestamp)));
+    out.field("Requesting User", text(at!(spec.username)));
+    if !text(at!(spec.signer_name)).is_empty() {
+        out.field("Signer", text(at!(spec.signer_name)));
     }
-    if let Some(seconds) = spec["expirationSeconds"].as_i64() {
-        out.field("Requested Duration", api::time::human_duration(seconds));
+    if let Some(seconds) = at!(spec.expiration_seconds).copied() {
+        out.field("Requested Duration", api::time::human_duration(seconds.into()));
     }
     out.field("Status", status(object));
-    match request(text(&spec["request"])) {
+    match at!(spec.request).and_then(|pem| request(&pem.0)) {
         Some(der) => match X509CertificationRequest::from_der(&der) {
             Ok((_, request)) => contents(out, &request),
             Err(error) => out.line(0, format_args!("Error parsing CSR: {error}")),
@@ -35,8 +35,8 @@ pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
 }
 
 /// `Approved,Issued`.
-fn status(object: &Value) -> String {
-    let has = |kind: &str| items(&object["status"]["conditions"]).any(|one| one["type"] == kind);
+fn status(object: &CertificateSigningRequest) -> String {
+    let has = |kind: &str| items(at!(object.status.conditions)).any(|one| text(at!(one.type_)) == kind);
     let mut words = vec![match (has("Denied"), has("Approved")) {
         (true, _) => "Denied",
         (false, true) => "Approved",
@@ -45,15 +45,14 @@ fn status(object: &Value) -> String {
     if has("Failed") {
         words.push("Failed");
     }
-    if !text(&object["status"]["certificate"]).is_empty() {
+    if at!(object.status.certificate).is_some_and(|pem| !pem.0.is_empty()) {
         words.push("Issued");
     }
     words.join(",")
 }
 
-fn request(base64: &str) -> Option<Vec<u8>> {
-    let pem = base64::engine::general_purpose::STANDARD.decode(base64).ok()?;
-    let (_, block) = x509_parser::pem::parse_x509_pem(&pem).ok()?;
+fn request(pem: &[u8]) -> Option<Vec<u8>> {
+    let (_, block) = x509_parser::pem::parse_x509_pem(pem).ok()?;
     (block.label == "CERTIFICATE REQUEST").then_some(block.contents)
 }
 

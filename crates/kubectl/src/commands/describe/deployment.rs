@@ -1,53 +1,56 @@
-//! Deployments.
+//! Describes Deployment objects.
 
-use serde_json::Value;
+use api::types::apps::v1::{Deployment, ReplicaSet};
 
-use super::text::{Text, items, number, text, time};
-use super::{Query, Subject, template};
+use super::text::{Text, time};
+use super::{Subject, template};
+use crate::related::Query;
+use crate::typed::{at, int_or_string, is_owned_by, items, lookup, number, selector_text, text};
 
 /// The annotation with a deployment's, or its replica set's, revision.
 pub(in super::super) const REVISION: &str = "deployment.kubernetes.io/revision";
 
-pub(super) fn related(deployment: &Value) -> Vec<Query> {
-    vec![Query {
-        api_version: "apps/v1",
-        kind: "ReplicaSet",
-        namespace: text(&deployment["metadata"]["namespace"]).to_owned(),
-        labels: crate::pods::selector_text(&deployment["spec"]["selector"]),
-        ..Query::default()
-    }]
+pub(super) fn related(deployment: &Deployment) -> Vec<Query> {
+    vec![
+        Query::of::<ReplicaSet>(text(at!(deployment.metadata.namespace)))
+            .labels(selector_text(at!(deployment.spec.selector))),
+    ]
 }
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, Deployment>) {
     let object = subject.object;
-    let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
-    out.field("Name", text(&metadata["name"]));
-    out.field("Namespace", text(&metadata["namespace"]));
-    out.field("CreationTimestamp", time(&metadata["creationTimestamp"]));
-    out.metadata(object);
-    out.field("Selector", crate::pods::selector_text(&spec["selector"]));
+    let (metadata, spec, status) = (&object.metadata, at!(object.spec), at!(object.status));
+    out.name(metadata);
+    out.field("CreationTimestamp", time(at!(metadata.creation_timestamp)));
+    out.metadata(&object.metadata);
+    out.field("Selector", selector_text(at!(spec.selector)));
     out.field(
         "Replicas",
         format_args!(
             "{} desired | {} updated | {} total | {} available | {} unavailable",
-            number(&spec["replicas"]),
-            number(&status["updatedReplicas"]),
-            number(&status["replicas"]),
-            number(&status["availableReplicas"]),
-            number(&status["unavailableReplicas"])
+            number(at!(spec.replicas)),
+            number(at!(status.updated_replicas)),
+            number(at!(status.replicas)),
+            number(at!(status.available_replicas)),
+            number(at!(status.unavailable_replicas))
         ),
     );
-    out.field("StrategyType", text(&spec["strategy"]["type"]));
-    out.field("MinReadySeconds", number(&spec["minReadySeconds"]));
-    if let Some(rolling) = spec["strategy"].get("rollingUpdate") {
-        let shown = |field: &str| api::jsonpath::plain(&rolling[field]);
+    out.field("StrategyType", text(at!(spec.strategy.type_)));
+    out.field("MinReadySeconds", number(at!(spec.min_ready_seconds)));
+    if let Some(rolling) = at!(spec.strategy.rolling_update) {
         out.field(
             "RollingUpdateStrategy",
-            format_args!("{} max unavailable, {} max surge", shown("maxUnavailable"), shown("maxSurge")),
+            format_args!(
+                "{} max unavailable, {} max surge",
+                int_or_string(at!(rolling.max_unavailable)),
+                int_or_string(at!(rolling.max_surge))
+            ),
         );
     }
-    template::write(out, &spec["template"]);
-    out.conditions(&status["conditions"]);
+    template::write(out, at!(spec.template));
+    out.conditions(
+        items(at!(status.conditions)).map(|row| [&*row.type_, &row.status, text(at!(row.reason))]),
+    );
     let (old, new) = replica_sets(subject);
     if old.is_some() || new.is_some() {
         out.field("OldReplicaSets", old.as_deref().unwrap_or("<none>"));
@@ -56,22 +59,19 @@ pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
 }
 
 /// The old replica sets, and the one whose template is the deployment's.
-fn replica_sets(subject: &Subject<'_>) -> (Option<String>, Option<String>) {
-    let metadata = &subject.object["metadata"];
-    let is_own = |set: &&Value| {
-        items(&set["metadata"]["ownerReferences"])
-            .any(|one| one["controller"] == true && one["uid"] == metadata["uid"])
-    };
-    let revision = &metadata["annotations"][REVISION];
-    let own = subject.related(0).iter().filter(is_own);
-    let (new, old): (Vec<&Value>, Vec<&Value>) =
-        own.partition(|set| revision.is_string() && set["metadata"]["annotations"][REVISION] == *revision);
-    let shown = |sets: &[&Value]| {
+fn replica_sets(subject: &Subject<'_, Deployment>) -> (Option<String>, Option<String>) {
+    let metadata = &subject.object.metadata;
+
+    let revision = lookup(at!(metadata.annotations), REVISION);
+    let own = subject.related.replica_sets.iter().filter(|set| is_owned_by(&set.metadata, metadata));
+    let (new, old): (Vec<_>, Vec<_>) = own
+        .partition(|set| revision.is_some() && lookup(at!(set.metadata.annotations), REVISION).eq(&revision));
+    let shown = |sets: &[&ReplicaSet]| {
         let lines: Vec<String> = sets
             .iter()
             .map(|set| {
-                let name = text(&set["metadata"]["name"]);
-                let (now, wanted) = (number(&set["status"]["replicas"]), number(&set["spec"]["replicas"]));
+                let name = text(at!(set.metadata.name));
+                let (now, wanted) = (number(at!(set.status.replicas)), number(at!(set.spec.replicas)));
                 format!("{name} ({now}/{wanted} replicas created)")
             })
             .collect();

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use super::Subject;
-use super::text::{Text, text};
+use super::text::Text;
 use crate::printers::gotemplate::shown;
+use crate::typed::decode;
 
 /// Fields that are shown apart, or not at all.
 const SKIPPED: [&str; 5] = [
@@ -16,11 +16,10 @@ const SKIPPED: [&str; 5] = [
 ];
 const ACRONYMS: [&str; 4] = ["API", "URL", "UID", "GUID"];
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
-    let object = subject.object;
-    out.field("Name", text(&object["metadata"]["name"]));
-    out.field("Namespace", text(&object["metadata"]["namespace"]));
-    out.metadata(object);
+pub(super) fn write(out: &mut Text, object: &Value) {
+    let metadata = object.get("metadata").and_then(decode).unwrap_or_default();
+    out.name(&metadata);
+    out.metadata(&metadata);
     if let Some(fields) = object.as_object() {
         fields_of(out, 0, fields, "");
     }

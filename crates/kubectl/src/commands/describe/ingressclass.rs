@@ -1,19 +1,22 @@
-//! Ingress classes.
+//! Describes IngressClass objects.
+
+use api::types::networking::v1::IngressClass;
 
 use super::Subject;
-use super::text::{Text, text};
+use super::text::Text;
+use crate::typed::{at, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, IngressClass>) {
     let object = subject.object;
-    out.field("Name", text(&object["metadata"]["name"]));
-    out.metadata(object);
-    out.field("Controller", text(&object["spec"]["controller"]));
-    if let Some(parameters) = object["spec"].get("parameters") {
+    out.field("Name", text(at!(object.metadata.name)));
+    out.metadata(&object.metadata);
+    out.field("Controller", text(at!(object.spec.controller)));
+    if let Some(parameters) = at!(object.spec.parameters) {
         out.line(0, "Parameters:");
-        if parameters.get("apiGroup").is_some() {
-            out.field_at(1, "APIGroup", text(&parameters["apiGroup"]));
+        if at!(parameters.api_group).is_some() {
+            out.field_at(1, "APIGroup", text(at!(parameters.api_group)));
         }
-        out.field_at(1, "Kind", text(&parameters["kind"]));
-        out.field_at(1, "Name", text(&parameters["name"]));
+        out.field_at(1, "Kind", text(at!(parameters.kind)));
+        out.field_at(1, "Name", text(at!(parameters.name)));
     }
 }

@@ -1,71 +1,60 @@
-//! Jobs.
+//! Describes Job objects.
 
-use serde_json::Value;
+use api::types::batch::v1::{Job, JobSpec};
 
-use super::text::{Text, controller, number, text, time};
+use super::text::{Text, controller, time, unset};
 use super::{Subject, template};
+use crate::typed::{at, number, selector_text, text};
 
 /// How much is shown of the list of completed indexes.
 const INDEXES: usize = 50;
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, Job>) {
     let object = subject.object;
-    let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
-    out.field("Name", text(&metadata["name"]));
-    out.field("Namespace", text(&metadata["namespace"]));
-    out.field("Selector", crate::pods::selector_text(&spec["selector"]));
-    out.metadata(object);
-    if let Some(owner) = controller(object) {
+    let (metadata, spec, status) = (&object.metadata, at!(object.spec), at!(object.status));
+    out.name(metadata);
+    out.field("Selector", selector_text(at!(spec.selector)));
+    out.metadata(&object.metadata);
+    if let Some(owner) = controller(&object.metadata) {
         out.field("Controlled By", owner);
     }
     settings(out, spec);
-    for (title, field) in [("Start Time", "startTime"), ("Completed At", "completionTime")] {
-        if status.get(field).is_some() {
-            out.field(title, time(&status[field]));
+    for (title, value) in
+        [("Start Time", at!(status.start_time)), ("Completed At", at!(status.completion_time))]
+    {
+        if value.is_some() {
+            out.field(title, time(value));
         }
     }
-    let moment = |field: &str| status[field].as_str().and_then(api::time::parse);
-    if let (Some(start), Some(end)) = (moment("startTime"), moment("completionTime")) {
-        out.field("Duration", api::time::human_duration(end.as_second() - start.as_second()));
+    if let (Some(start), Some(end)) = (at!(status.start_time), at!(status.completion_time)) {
+        out.field("Duration", api::time::human_duration(end.0.as_second() - start.0.as_second()));
     }
-    if let Some(seconds) = spec["activeDeadlineSeconds"].as_i64() {
+    if let Some(seconds) = at!(spec.active_deadline_seconds).copied() {
         out.field("Active Deadline Seconds", format_args!("{seconds}s"));
     }
-    let ready = status["ready"].as_i64().map(|ready| format!(" ({ready} Ready)")).unwrap_or_default();
+    let ready = at!(status.ready).copied().map(|ready| format!(" ({ready} Ready)")).unwrap_or_default();
     out.field(
         "Pods Statuses",
         format_args!(
             "{} Active{ready} / {} Succeeded / {} Failed",
-            number(&status["active"]),
-            number(&status["succeeded"]),
-            number(&status["failed"])
+            number(at!(status.active)),
+            number(at!(status.succeeded)),
+            number(at!(status.failed))
         ),
     );
-    if spec["completionMode"] == "Indexed" {
-        out.field("Completed Indexes", shortened(text(&status["completedIndexes"])));
+    if text(at!(spec.completion_mode)) == "Indexed" {
+        out.field("Completed Indexes", shortened(text(at!(status.completed_indexes))));
     }
-    template::write(out, &spec["template"]);
+    template::write(out, at!(spec.template));
 }
 
-fn settings(out: &mut Text, spec: &Value) {
-    let set = |field: &str| match &spec[field] {
-        Value::Null => None,
-        value => Some(api::jsonpath::plain(value)),
-    };
-    for (title, field) in [
-        ("Parallelism", "parallelism"),
-        ("Completions", "completions"),
-        ("Completion Mode", "completionMode"),
-        ("Suspend", "suspend"),
-        ("Backoff Limit", "backoffLimit"),
-        ("TTL Seconds After Finished", "ttlSecondsAfterFinished"),
-    ] {
-        match set(field) {
-            Some(value) => out.field(title, value),
-            None if field == "completions" => out.field(title, "<unset>"),
-            None => {}
-        }
-    }
+fn settings(out: &mut Text, spec: Option<&JobSpec>) {
+    out.optional("Parallelism", at!(spec.parallelism));
+    out.field("Completions", unset(at!(spec.completions), ""));
+    out.optional("Completion Mode", at!(spec.completion_mode));
+    out.optional("Suspend", at!(spec.suspend));
+    out.optional("Backoff Limit", at!(spec.backoff_limit));
+    out.optional("TTL Seconds After Finished", at!(spec.ttl_seconds_after_finished));
 }
 
 /// The list, cut after the first comma behind the limit.

@@ -1,7 +1,5 @@
-//! `describe`: one file per kind that has a layout of its own, and a line in
-//! [`KINDS`]; every other kind is written field by field. What a description
-//! needs beside the object is asked for by queries, which are data, so that
-//! each layout is a pure function.
+//! `describe`: one pure function per kind, listed in [`DESCRIBERS`]. Other kinds, and objects that
+//! do not match their type, are printed field by field.
 
 mod configmap;
 mod containers;
@@ -44,25 +42,25 @@ mod tests;
 mod text;
 mod volumes;
 
-use std::sync::Arc;
-
-use api::Object;
+use api::json::Fields as _;
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::Value;
 
+use self::text::Text;
 use super::Verb;
-use crate::connection::discovery::{Discovery, Resource};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers;
-use crate::resource_builder::{self, Files, Selection};
+use crate::related::{Query, Related};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
+use crate::typed::decode;
 pub(super) use deployment::REVISION;
 pub(super) use events::interval;
 pub(super) use role::compact_lines as compact_rules;
 pub(super) use template::raw as raw_template;
-use text::Text;
 
 #[derive(Args)]
 pub(crate) struct Describe {
@@ -70,244 +68,125 @@ pub(crate) struct Describe {
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Show the events of the objects
-    #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true,
-          default_missing_value = "true", action = clap::ArgAction::Set)]
-    show_events: bool,
-    /// Read lists in chunks of this size
-    #[arg(long, default_value_t = 500)]
+    /// Show Events; the default for a single object
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    show_events: Option<bool>,
+    /// Number of objects per list request; 0 disables pagination
+    #[arg(long, default_value_t = 500, value_name = "COUNT")]
     chunk_size: u64,
 }
 
-/// A kind with a layout of its own.
-struct Kind {
-    group: &'static str,
-    kind: &'static str,
-    /// Whether events are part of its description.
-    events: bool,
-    /// What else it shows.
-    related: fn(&Value) -> Vec<Query>,
-    write: fn(&mut Text, &Subject<'_>),
-}
-
-/// Objects that a description shows beside its own.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Query {
-    api_version: &'static str,
-    kind: &'static str,
-    namespace: String,
-    labels: String,
-    fields: String,
-}
-
-/// What a layout is given.
-struct Subject<'a> {
-    object: &'a Value,
-    /// The answers to the queries, in their order.
-    related: Vec<Result<Vec<Value>, String>>,
+/// The input of a describer.
+struct Subject<'a, K> {
+    object: &'a K,
+    related: &'a Related,
     now: Timestamp,
 }
 
-impl Subject<'_> {
-    /// The answer to a query; nothing where it was refused.
-    fn related(&self, index: usize) -> &[Value] {
-        self.related.get(index).and_then(|answer| answer.as_deref().ok()).unwrap_or_default()
+/// The functions that request a kind's related objects and write its description.
+struct Typed<K>(fn(&K) -> Vec<Query>, fn(&mut Text, &Subject<'_, K>));
+
+trait Describer {
+    fn handles(&self, api_version: &str, kind: &str) -> bool;
+    fn queries(&self, object: &Value) -> Option<Vec<Query>>;
+    fn write(&self, out: &mut Text, subject: &Subject<'_, Value>) -> Option<()>;
+}
+
+impl<K: api::Resource + serde::de::DeserializeOwned> Describer for Typed<K> {
+    fn handles(&self, api_version: &str, kind: &str) -> bool {
+        (api_version, kind) == (K::API_VERSION, K::KIND)
+    }
+
+    fn queries(&self, object: &Value) -> Option<Vec<Query>> {
+        decode(object).as_ref().map(self.0)
+    }
+
+    fn write(&self, out: &mut Text, subject: &Subject<'_, Value>) -> Option<()> {
+        decode(subject.object).map(|object| {
+            (self.1)(out, &Subject { object: &object, related: subject.related, now: subject.now })
+        })
     }
 }
 
-const fn nothing(_object: &Value) -> Vec<Query> {
+const fn none<K>(_: &K) -> Vec<Query> {
     Vec::new()
 }
 
-/// The kinds with layouts of their own.
-const KINDS: &[Kind] = &[
-    Kind { group: "", kind: "Pod", events: true, related: nothing, write: pod::write },
-    Kind { group: "", kind: "Node", events: true, related: node::related, write: node::write },
-    Kind {
-        group: "apps",
-        kind: "Deployment",
-        events: true,
-        related: deployment::related,
-        write: deployment::write,
-    },
-    Kind {
-        group: "apps",
-        kind: "ReplicaSet",
-        events: true,
-        related: template::own_pods,
-        write: replicaset::write,
-    },
-    Kind {
-        group: "",
-        kind: "ReplicationController",
-        events: true,
-        related: template::own_pods,
-        write: replicaset::write_controller,
-    },
-    Kind {
-        group: "apps",
-        kind: "DaemonSet",
-        events: true,
-        related: template::own_pods,
-        write: daemonset::write,
-    },
-    Kind {
-        group: "apps",
-        kind: "StatefulSet",
-        events: true,
-        related: template::own_pods,
-        write: statefulset::write,
-    },
-    Kind { group: "batch", kind: "Job", events: true, related: nothing, write: job::write },
-    Kind { group: "batch", kind: "CronJob", events: true, related: nothing, write: cronjob::write },
-    Kind { group: "", kind: "Service", events: true, related: service::related, write: service::write },
-    Kind { group: "", kind: "Endpoints", events: true, related: nothing, write: endpoints::write },
-    Kind {
-        group: "discovery.k8s.io",
-        kind: "EndpointSlice",
-        events: true,
-        related: nothing,
-        write: endpointslice::write,
-    },
-    Kind {
-        group: "networking.k8s.io",
-        kind: "Ingress",
-        events: true,
-        related: ingress::related,
-        write: ingress::write,
-    },
-    Kind {
-        group: "networking.k8s.io",
-        kind: "IngressClass",
-        events: true,
-        related: nothing,
-        write: ingressclass::write,
-    },
-    Kind {
-        group: "networking.k8s.io",
-        kind: "NetworkPolicy",
-        events: false,
-        related: nothing,
-        write: networkpolicy::write,
-    },
-    Kind {
-        group: "networking.k8s.io",
-        kind: "ServiceCIDR",
-        events: true,
-        related: nothing,
-        write: servicecidr::write,
-    },
-    Kind {
-        group: "networking.k8s.io",
-        kind: "IPAddress",
-        events: true,
-        related: nothing,
-        write: ipaddress::write,
-    },
-    Kind { group: "", kind: "ConfigMap", events: true, related: nothing, write: configmap::write },
-    Kind { group: "", kind: "Secret", events: false, related: nothing, write: secret::write },
-    Kind { group: "", kind: "ServiceAccount", events: true, related: nothing, write: serviceaccount::write },
-    Kind {
-        group: "",
-        kind: "Namespace",
-        events: false,
-        related: namespace::related,
-        write: namespace::write,
-    },
-    Kind { group: "", kind: "ResourceQuota", events: false, related: nothing, write: resourcequota::write },
-    Kind { group: "", kind: "LimitRange", events: false, related: nothing, write: limitrange::write },
-    Kind {
-        group: "",
-        kind: "PersistentVolume",
-        events: true,
-        related: nothing,
-        write: persistentvolume::write,
-    },
-    Kind {
-        group: "",
-        kind: "PersistentVolumeClaim",
-        events: true,
-        related: persistentvolumeclaim::related,
-        write: persistentvolumeclaim::write,
-    },
-    Kind {
-        group: "storage.k8s.io",
-        kind: "StorageClass",
-        events: true,
-        related: nothing,
-        write: storageclass::write,
-    },
-    Kind { group: "storage.k8s.io", kind: "CSINode", events: true, related: nothing, write: csinode::write },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "Role",
-        events: false,
-        related: nothing,
-        write: role::write,
-    },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "ClusterRole",
-        events: false,
-        related: nothing,
-        write: role::write,
-    },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "RoleBinding",
-        events: false,
-        related: nothing,
-        write: rolebinding::write,
-    },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "ClusterRoleBinding",
-        events: false,
-        related: nothing,
-        write: rolebinding::write,
-    },
-    Kind {
-        group: "autoscaling",
-        kind: "HorizontalPodAutoscaler",
-        events: true,
-        related: nothing,
-        write: horizontalpodautoscaler::write,
-    },
-    Kind {
-        group: "policy",
-        kind: "PodDisruptionBudget",
-        events: true,
-        related: nothing,
-        write: poddisruptionbudget::write,
-    },
-    Kind {
-        group: "scheduling.k8s.io",
-        kind: "PriorityClass",
-        events: true,
-        related: nothing,
-        write: priorityclass::write,
-    },
-    Kind {
-        group: "certificates.k8s.io",
-        kind: "CertificateSigningRequest",
-        events: true,
-        related: nothing,
-        write: csr::write,
-    },
+const DESCRIBERS: &[&dyn Describer] = &[
+    &Typed(none, configmap::write),
+    &Typed(none, cronjob::write),
+    &Typed(none, csinode::write),
+    &Typed(none, csr::write),
+    &Typed(daemonset::related, daemonset::write),
+    &Typed(deployment::related, deployment::write),
+    &Typed(none, endpoints::write),
+    &Typed(none, endpointslice::write),
+    &Typed(none, horizontalpodautoscaler::write),
+    &Typed(ingress::related, ingress::write),
+    &Typed(none, ingressclass::write),
+    &Typed(none, ipaddress::write),
+    &Typed(none, job::write),
+    &Typed(none, limitrange::write),
+    &Typed(namespace::related, namespace::write),
+    &Typed(none, networkpolicy::write),
+    &Typed(node::related, node::write),
+    &Typed(none, persistentvolume::write),
+    &Typed(persistentvolumeclaim::related, persistentvolumeclaim::write),
+    &Typed(none, pod::write),
+    &Typed(none, poddisruptionbudget::write),
+    &Typed(none, priorityclass::write),
+    &Typed(replicaset::related, replicaset::write),
+    &Typed(none, resourcequota::write),
+    &Typed(none, role::write),
+    &Typed(none, rolebinding::write),
+    &Typed(none, secret::write),
+    &Typed(service::related, service::write),
+    &Typed(none, serviceaccount::write),
+    &Typed(none, servicecidr::write),
+    &Typed(statefulset::related, statefulset::write),
+    &Typed(none, storageclass::write),
 ];
 
-/// Every kind that has no layout of its own.
-const OTHERS: Kind = Kind { group: "", kind: "", events: true, related: nothing, write: generic::write };
+const WITHOUT_EVENTS: [&str; 9] = [
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "LimitRange",
+    "Namespace",
+    "NetworkPolicy",
+    "ResourceQuota",
+    "Role",
+    "RoleBinding",
+    "Secret",
+];
 
-fn kind_of(resource: &Resource) -> &'static Kind {
-    let fits = |one: &&Kind| one.group == resource.group && one.kind == resource.kind;
-    KINDS.iter().find(fits).unwrap_or(&OTHERS)
+/// Finds an object's describer. A ReplicationController is reshaped into a ReplicaSet for it.
+fn describer(object: &mut Value) -> Option<&'static dyn Describer> {
+    let (api_version, kind) = match (object.text("apiVersion"), object.text("kind")) {
+        ("v1", "ReplicationController") => {
+            let selector = object.pointer_mut("/spec/selector")?;
+            *selector = serde_json::json!({"matchLabels": selector.take()});
+            ("apps/v1", "ReplicaSet")
+        }
+        (version, kind @ ("ClusterRole" | "ClusterRoleBinding")) => {
+            (version, kind.trim_start_matches("Cluster"))
+        }
+        other => other,
+    };
+    DESCRIBERS.iter().find(|describer| describer.handles(api_version, kind)).copied()
+}
+
+fn render(describer: Option<&dyn Describer>, subject: &Subject<'_, Value>) -> Text {
+    let mut out = Text::default();
+    if describer.and_then(|describer| describer.write(&mut out, subject)).is_none() {
+        generic::write(&mut out, subject.object);
+    }
+    out
 }
 
 impl Verb for Describe {
@@ -328,9 +207,10 @@ impl Verb for Describe {
                 eprintln!("No resources found in {} namespace.", kube.namespace()?);
             }
         }
+        let mut show_events = self.show_events.unwrap_or(infos.len() == 1);
         while !infos.is_empty() {
             let info = infos.remove(0);
-            match self.one(kube, &info).await {
+            match describe(kube, &info, show_events).await {
                 Ok(text) => {
                     printers::write(&format!(
                         "{}{}",
@@ -342,7 +222,7 @@ impl Verb for Describe {
                 Err(error) if error.is_not_found() && self.is_one_word() => {
                     match self.of_prefix(kube, &info).await? {
                         none if none.is_empty() => return Err(error),
-                        found => infos = found,
+                        found => (infos, show_events) = (found, self.show_events.unwrap_or(false)),
                     }
                 }
                 Err(error) => errors.push(error),
@@ -371,48 +251,29 @@ impl Describe {
     /// The objects whose names start as a word does that names none.
     async fn of_prefix(&self, kube: &Kube, info: &Info) -> Result<Vec<Info>, Error> {
         let objects = kube.list(info.resource.target(&info.namespace, ""), &self.selector, "").await?;
-        let of = |object: Object| Info {
-            resource: info.resource.clone(),
-            namespace: object.namespace().to_owned(),
-            name: object.name().to_owned(),
-            object: Some(object),
-            source: None,
-        };
+        let of = |object| Info::new(info.resource.clone(), object);
         Ok(objects.into_iter().filter(|one| one.name().starts_with(&info.name)).map(of).collect())
-    }
-
-    async fn one(&self, kube: &Kube, info: &Info) -> Result<String, Error> {
-        let kind = kind_of(&info.resource);
-        let mut object = kube.get(info.target()).await?.into_value();
-        // The object of a get has its type; a server may leave it out in lists.
-        object["kind"] = info.resource.kind.clone().into();
-        object["apiVersion"] = info.resource.api_version().into();
-        let discovery = kube.discovery().await?;
-        let mut related = Vec::new();
-        for query in (kind.related)(&object) {
-            related.push(ask(kube, discovery, &query).await);
-        }
-        let now = crate::clock::now();
-        let mut out = Text::default();
-        (kind.write)(&mut out, &Subject { object: &object, related, now });
-        if kind.events && self.show_events {
-            let mut found = Vec::new();
-            for query in events::of(&object) {
-                found.extend(ask(kube, discovery, &query).await.unwrap_or_default());
-            }
-            events::write(&mut out, &mut found, now);
-        }
-        Ok(out.laid_out())
     }
 }
 
-async fn ask(kube: &Kube, discovery: &Discovery, query: &Query) -> Result<Vec<Value>, String> {
-    let resource: Arc<Resource> =
-        discovery.of_kind(query.api_version, query.kind).map_err(|error| error.to_string())?;
-    let target = resource.target(&query.namespace, "");
-    match kube.list(target, &query.labels, &query.fields).await {
-        Ok(objects) => Ok(objects.into_iter().map(Object::into_value).collect()),
-        Err(Error::Server { status, .. }) => Err(status.message),
-        Err(error) => Err(error.to_string()),
+async fn describe(kube: &Kube, info: &Info, show_events: bool) -> Result<String, Error> {
+    let resource = match info.resource.group.as_str() {
+        // Only the preferred version has all metrics.
+        "autoscaling" => kube.discovery().await?.find(&info.resource.qualified())?,
+        _ => info.resource.clone(),
+    };
+    let mut object = kube.get(resource.target(&info.namespace, &info.name)).await?.into_value();
+    let describer = describer(&mut object);
+    let mut queries = describer.and_then(|describer| describer.queries(&object)).unwrap_or_default();
+    let show_events =
+        show_events && (describer.is_none() || !WITHOUT_EVENTS.contains(&resource.kind.as_str()));
+    if show_events {
+        queries.extend(events::of(&resource.kind, &decode(object.field("metadata")).unwrap_or_default()));
     }
+    let (mut related, now) = (Related::fetch(kube, &queries).await, crate::clock::now());
+    let mut out = render(describer, &Subject { object: &object, related: &related, now });
+    if show_events {
+        events::write(&mut out, &mut related.events, now);
+    }
+    Ok(out.laid_out())
 }

@@ -1,67 +1,52 @@
-//! Persistent volumes.
+//! Describes PersistentVolume objects.
 
-use serde_json::Value;
+use api::types::core::v1::{PersistentVolume, PersistentVolumeSpec};
 
 use super::Subject;
-use super::text::{Text, bracketed, items, joined, text};
+use super::persistentvolumeclaim::{class, modes, phase};
+use super::text::{Text, bracketed};
 use super::volumes;
+use crate::typed::{at, is_empty, items, joined, lookup, quantity_or, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, PersistentVolume>) {
     let object = subject.object;
-    let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
-    out.field("Name", text(&metadata["name"]));
-    out.metadata(object);
-    out.field("Finalizers", bracketed(&metadata["finalizers"]));
-    out.field("StorageClass", super::persistentvolumeclaim::class(object));
-    super::persistentvolumeclaim::phase(out, subject);
-    match spec.get("claimRef") {
+    let (metadata, spec, status) = (&object.metadata, at!(object.spec), at!(object.status));
+    out.field("Name", text(at!(metadata.name)));
+    out.metadata(&object.metadata);
+    out.field("Finalizers", bracketed(at!(metadata.finalizers)));
+    out.field("StorageClass", class(metadata, at!(spec.storage_class_name)));
+    phase(out, metadata, at!(status.phase), subject.now);
+    match at!(spec.claim_ref) {
         Some(claim) => {
-            out.field("Claim", format_args!("{}/{}", text(&claim["namespace"]), text(&claim["name"])));
+            out.field("Claim", format_args!("{}/{}", text(at!(claim.namespace)), text(at!(claim.name))));
         }
         None => out.field("Claim", ""),
     }
-    out.field("Reclaim Policy", text(&spec["persistentVolumeReclaimPolicy"]));
-    out.field("Access Modes", modes(&spec["accessModes"]));
-    if spec.get("volumeMode").is_some() {
-        out.field("VolumeMode", text(&spec["volumeMode"]));
-    }
-    out.field("Capacity", size(&spec["capacity"]["storage"]));
+    out.field("Reclaim Policy", text(at!(spec.persistent_volume_reclaim_policy)));
+    out.field("Access Modes", modes(at!(spec.access_modes)));
+    out.optional("VolumeMode", at!(spec.volume_mode));
+    out.field("Capacity", quantity_or(lookup(at!(spec.capacity), "storage"), "0"));
     affinity(out, spec);
-    out.field("Message", text(&status["message"]));
+    out.field("Message", text(at!(status.message)));
     out.line(0, "Source:");
-    volumes::source(out, spec);
+    if let Some(spec) = spec {
+        volumes::persistent_source(out, spec);
+    }
 }
 
-/// A size; nothing is zero.
-pub(super) fn size(value: &Value) -> String {
-    if value.is_null() { "0".into() } else { api::jsonpath::plain(value) }
-}
-
-/// Access modes in short: `RWO,ROX`.
-pub(super) fn modes(modes: &Value) -> String {
-    const SHORT: [(&str, &str); 4] = [
-        ("ReadWriteOnce", "RWO"),
-        ("ReadOnlyMany", "ROX"),
-        ("ReadWriteMany", "RWX"),
-        ("ReadWriteOncePod", "RWOP"),
-    ];
-    let has = |long: &str| items(modes).any(|one| one == long);
-    SHORT.iter().filter(|(long, _)| has(long)).map(|(_, short)| *short).collect::<Vec<_>>().join(",")
-}
-
-fn affinity(out: &mut Text, spec: &Value) {
-    let Some(required) = spec["nodeAffinity"].get("required") else {
+fn affinity(out: &mut Text, spec: Option<&PersistentVolumeSpec>) {
+    let Some(required) = at!(spec.node_affinity.required) else {
         return out.field("Node Affinity", "<none>");
     };
     out.field("Node Affinity", "");
-    if items(&required["nodeSelectorTerms"]).next().is_none() {
+    if is_empty(at!(required.node_selector_terms)) {
         return out.field_at(1, "Required Terms", "<none>");
     }
     out.field_at(1, "Required Terms", "");
-    for (index, term) in items(&required["nodeSelectorTerms"]).enumerate() {
-        let expressions = items(&term["matchExpressions"]).map(|one| {
-            let start = format!("{} {}", text(&one["key"]), text(&one["operator"]).to_lowercase());
-            match joined(&one["values"], ", ") {
+    for (index, term) in items(at!(required.node_selector_terms)).enumerate() {
+        let expressions = items(at!(term.match_expressions)).map(|one| {
+            let start = format!("{} {}", text(at!(one.key)), text(at!(one.operator)).to_lowercase());
+            match joined(at!(one.values), ", ") {
                 none if none.is_empty() => start,
                 values => format!("{start} [{values}]"),
             }
@@ -86,6 +71,9 @@ mod tests {
 
     #[test]
     fn modes_are_short() {
-        assert_eq!(super::modes(&json!(["ReadWriteMany", "ReadWriteOnce"])), "RWO,RWX");
+        assert_eq!(
+            super::modes(Some(&crate::typed::fixture(&json!(["ReadWriteMany", "ReadWriteOnce"])))),
+            "RWO,RWX"
+        );
     }
 }

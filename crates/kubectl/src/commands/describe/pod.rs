@@ -1,122 +1,126 @@
-//! Pods.
+//! Describes Pod objects.
+
+use api::types::core::v1::Pod;
 
 use super::Subject;
 use super::containers::{self, Group};
 use super::template::{tolerations, topology};
-use super::text::{Text, age, controller, items, number, text, text_or, time};
+use super::text::{Text, age, controller, time};
 use super::volumes;
+use crate::typed::{at, decode, is_empty, items, number, text, text_or};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, Pod>) {
     let pod = subject.object;
-    let (spec, status) = (&pod["spec"], &pod["status"]);
+    let (spec, status) = (at!(pod.spec), at!(pod.status));
     head(out, subject);
-    out.field("IP", text(&status["podIP"]));
-    if items(&status["podIPs"]).next().is_none() {
+    out.field("IP", text(at!(status.pod_ip)));
+    if is_empty(at!(status.pod_ips)) {
         out.field("IPs", "<none>");
     } else {
         out.line(0, "IPs:");
-        for one in items(&status["podIPs"]) {
-            out.field_at(1, "IP", text(&one["ip"]));
+        for one in items(at!(status.pod_ips)) {
+            out.field_at(1, "IP", text(at!(one.ip)));
         }
     }
-    if let Some(owner) = controller(pod) {
+    if let Some(owner) = controller(&pod.metadata) {
         out.field("Controlled By", owner);
     }
-    if !text(&status["nominatedNodeName"]).is_empty() {
-        out.field("NominatedNodeName", text(&status["nominatedNodeName"]));
+    if !text(at!(status.nominated_node_name)).is_empty() {
+        out.field("NominatedNodeName", text(at!(status.nominated_node_name)));
     }
-    if spec.get("resources").is_some() {
+    if at!(spec.resources).is_some() {
         out.line(0, "Resources:");
-        containers::resources(out, &spec["resources"], 1);
+        containers::resources(out, at!(spec.resources), 1);
     }
-    for (title, field, statuses) in [
-        ("Init Containers", "initContainers", "initContainerStatuses"),
-        ("Containers", "containers", "containerStatuses"),
-        ("Ephemeral Containers", "ephemeralContainers", "ephemeralContainerStatuses"),
+    // An EphemeralContainer has all the fields of a Container.
+    let ephemeral = decode(&serde_json::json!(at!(spec.ephemeral_containers)));
+    for (title, containers, statuses) in [
+        ("Init Containers", at!(spec.init_containers), at!(status.init_container_statuses)),
+        ("Containers", at!(spec.containers), at!(status.container_statuses)),
+        ("Ephemeral Containers", ephemeral.as_ref(), at!(status.ephemeral_container_statuses)),
     ] {
-        if field != "containers" && items(&spec[field]).next().is_none() {
+        if title != "Containers" && is_empty(containers) {
             continue;
         }
-        let group =
-            Group { title, containers: &spec[field], statuses: &status[statuses], pod: Some(pod), space: "" };
+        let group = Group { title, containers, statuses, pod: Some(pod), space: "" };
         containers::write(out, &group);
     }
     conditions(out, subject);
-    volumes::of_pod(out, &spec["volumes"], "");
-    out.field("QoS Class", text_or(&status["qosClass"], "BestEffort"));
-    out.labels("Node-Selectors", &spec["nodeSelector"]);
-    tolerations(out, "Tolerations", &spec["tolerations"]);
-    topology(out, &spec["topologySpreadConstraints"], "");
-    if let Some(group) = spec.get("schedulingGroup") {
+    volumes::of_pod(out, at!(spec.volumes), "");
+    out.field("QoS Class", text_or(at!(status.qos_class), "BestEffort"));
+    out.labels("Node-Selectors", at!(spec.node_selector));
+    tolerations(out, "Tolerations", at!(spec.tolerations));
+    topology(out, at!(spec.topology_spread_constraints), "");
+    if let Some(group) = at!(spec.scheduling_group) {
         out.line(0, "SchedulingGroup:");
-        out.field_at(1, "PodGroupName", text(&group["podGroupName"]));
+        out.field_at(1, "PodGroupName", text(at!(group.pod_group_name)));
     }
 }
 
-fn head(out: &mut Text, subject: &Subject<'_>) {
+fn head(out: &mut Text, subject: &Subject<'_, Pod>) {
     let pod = subject.object;
-    let (metadata, spec, status) = (&pod["metadata"], &pod["spec"], &pod["status"]);
-    out.field("Name", text(&metadata["name"]));
-    out.field("Namespace", text(&metadata["namespace"]));
-    if let Some(priority) = spec["priority"].as_i64() {
+    let (metadata, spec, status) = (&pod.metadata, at!(pod.spec), at!(pod.status));
+    out.name(metadata);
+    if let Some(priority) = at!(spec.priority).copied() {
         out.field("Priority", priority);
     }
-    for (title, field) in [
-        ("Priority Class Name", "priorityClassName"),
-        ("Runtime Class Name", "runtimeClassName"),
-        ("Service Account", "serviceAccountName"),
+    for (title, value) in [
+        ("Priority Class Name", at!(spec.priority_class_name)),
+        ("Runtime Class Name", at!(spec.runtime_class_name)),
+        ("Service Account", at!(spec.service_account_name)),
     ] {
-        if !text(&spec[field]).is_empty() {
-            out.field(title, text(&spec[field]));
+        if !text(value).is_empty() {
+            out.field(title, text(value));
         }
     }
-    match text(&spec["nodeName"]) {
+    match text(at!(spec.node_name)) {
         "" => out.field("Node", "<none>"),
-        node => out.field("Node", format_args!("{node}/{}", text(&status["hostIP"]))),
+        node => out.field("Node", format_args!("{node}/{}", text(at!(status.host_ip)))),
     }
-    if status.get("startTime").is_some() {
-        out.field("Start Time", time(&status["startTime"]));
+    if at!(status.start_time).is_some() {
+        out.field("Start Time", time(at!(status.start_time)));
     }
-    out.metadata(pod);
-    let done = ["Failed", "Succeeded"].contains(&text(&status["phase"]));
-    if metadata.get("deletionTimestamp").is_some() && !done {
-        let since = age(&metadata["deletionTimestamp"], subject.now);
+    out.metadata(&pod.metadata);
+    let done = ["Failed", "Succeeded"].contains(&text(at!(status.phase)));
+    if at!(metadata.deletion_timestamp).is_some() && !done {
+        let since = age(at!(metadata.deletion_timestamp), subject.now);
         out.field("Status", format_args!("Terminating (lasts {since})"));
         out.field(
             "Termination Grace Period",
-            format_args!("{}s", number(&metadata["deletionGracePeriodSeconds"])),
+            format_args!("{}s", number(at!(metadata.deletion_grace_period_seconds))),
         );
     } else {
-        out.field("Status", text(&status["phase"]));
+        out.field("Status", text(at!(status.phase)));
     }
-    for (title, field) in [("Reason", "reason"), ("Message", "message")] {
-        if !text(&status[field]).is_empty() {
-            out.field(title, text(&status[field]));
+    for (title, value) in [("Reason", at!(status.reason)), ("Message", at!(status.message))] {
+        if !text(value).is_empty() {
+            out.field(title, text(value));
         }
     }
-    let profile = &spec["securityContext"]["seccompProfile"];
-    if !profile.is_null() {
-        out.field("SeccompProfile", text(&profile["type"]));
-        if profile["type"] == "Localhost" {
-            out.field("LocalhostProfile", text(&profile["localhostProfile"]));
+    let profile = at!(spec.security_context.seccomp_profile);
+    if profile.is_some() {
+        out.field("SeccompProfile", text(at!(profile.type_)));
+        if text(at!(profile.type_)) == "Localhost" {
+            out.field("LocalhostProfile", text(at!(profile.localhost_profile)));
         }
     }
 }
 
-fn conditions(out: &mut Text, subject: &Subject<'_>) {
-    let (spec, status) = (&subject.object["spec"], &subject.object["status"]);
-    if items(&spec["readinessGates"]).next().is_some() {
+fn conditions(out: &mut Text, subject: &Subject<'_, Pod>) {
+    let (spec, status) = (at!(subject.object.spec), at!(subject.object.status));
+    if !is_empty(at!(spec.readiness_gates)) {
         out.line(0, "Readiness Gates:\n  Type\tStatus");
-        for gate in items(&spec["readinessGates"]) {
-            let condition = items(&status["conditions"]).find(|one| one["type"] == gate["conditionType"]);
-            let now = condition.map_or("<none>", |one| text(&one["status"]));
-            out.line(1, format_args!("{} \t{now} ", text(&gate["conditionType"])));
+        for gate in items(at!(spec.readiness_gates)) {
+            let condition =
+                items(at!(status.conditions)).find(|one| at!(one.type_) == at!(gate.condition_type));
+            let now = condition.map_or("<none>", |one| text(at!(one.status)));
+            out.line(1, format_args!("{} \t{now} ", text(at!(gate.condition_type))));
         }
     }
-    if items(&status["conditions"]).next().is_some() {
+    if !is_empty(at!(status.conditions)) {
         out.line(0, "Conditions:\n  Type\tStatus");
-        for one in items(&status["conditions"]) {
-            out.line(1, format_args!("{} \t{} ", text(&one["type"]), text(&one["status"])));
+        for one in items(at!(status.conditions)) {
+            out.line(1, format_args!("{} \t{} ", text(at!(one.type_)), text(at!(one.status))));
         }
     }
 }

@@ -1,29 +1,31 @@
-//! Disruption budgets.
+//! Describes PodDisruptionBudget objects.
+
+use api::types::policy::v1::PodDisruptionBudget;
 
 use super::Subject;
-use super::text::{Text, number, selector, text};
+use super::text::{Text, selector};
+use crate::typed::{at, int_or_string, number};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, PodDisruptionBudget>) {
     let object = subject.object;
-    let (spec, status) = (&object["spec"], &object["status"]);
-    out.field("Name", text(&object["metadata"]["name"]));
-    out.field("Namespace", text(&object["metadata"]["namespace"]));
-    if spec.get("minAvailable").is_some() {
-        out.field("Min available", api::jsonpath::plain(&spec["minAvailable"]));
-    } else if spec.get("maxUnavailable").is_some() {
-        out.field("Max unavailable", api::jsonpath::plain(&spec["maxUnavailable"]));
+    let (spec, status) = (at!(object.spec), at!(object.status));
+    out.name(&object.metadata);
+    if at!(spec.min_available).is_some() {
+        out.field("Min available", int_or_string(at!(spec.min_available)));
+    } else if at!(spec.max_unavailable).is_some() {
+        out.field("Max unavailable", int_or_string(at!(spec.max_unavailable)));
     }
-    match spec.get("selector") {
+    match at!(spec.selector) {
         Some(of) => out.field("Selector", selector(of)),
         None => out.field("Selector", "<unset>"),
     }
     out.line(0, "Status:");
-    for (title, field) in [
-        ("Allowed disruptions", "disruptionsAllowed"),
-        ("Current", "currentHealthy"),
-        ("Desired", "desiredHealthy"),
-        ("Total", "expectedPods"),
+    for (title, value) in [
+        ("Allowed disruptions", at!(status.disruptions_allowed)),
+        ("Current", at!(status.current_healthy)),
+        ("Desired", at!(status.desired_healthy)),
+        ("Total", at!(status.expected_pods)),
     ] {
-        out.field_at(2, title, number(&status[field]));
+        out.field_at(2, title, number(value));
     }
 }

@@ -1,9 +1,10 @@
-//! Resource quotas.
+//! Describes ResourceQuota objects.
 
-use serde_json::Value;
+use api::types::core::v1::ResourceQuota;
 
 use super::Subject;
-use super::text::{Text, entries, items, text};
+use super::text::Text;
+use crate::typed::{at, entries, items, lookup, quantity_or, text};
 
 const SCOPES: [(&str, &str); 4] = [
     (
@@ -28,10 +29,9 @@ const SCOPES: [(&str, &str); 4] = [
     ),
 ];
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, ResourceQuota>) {
     let quota = subject.object;
-    out.field("Name", text(&quota["metadata"]["name"]));
-    out.field("Namespace", text(&quota["metadata"]["namespace"]));
+    out.name(&quota.metadata);
     scopes(out, quota, 0, " * ");
     out.line(0, "Resource\tUsed\tHard");
     out.line(0, "--------\t----\t----");
@@ -39,13 +39,13 @@ pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
 }
 
 /// All quotas of a namespace.
-pub(super) fn of_namespace(out: &mut Text, quotas: &[Value]) {
+pub(super) fn of_namespace(out: &mut Text, quotas: &[ResourceQuota]) {
     if quotas.is_empty() {
         return out.line(0, "No resource quota.");
     }
     out.line(0, "Resource Quotas");
     for quota in quotas {
-        out.field_at(1, "Name", text(&quota["metadata"]["name"]));
+        out.field_at(1, "Name", text(at!(quota.metadata.name)));
         scopes(out, quota, 1, "* ");
         out.line(1, "Resource\tUsed\tHard");
         out.line(1, "--------\t---\t---");
@@ -53,8 +53,8 @@ pub(super) fn of_namespace(out: &mut Text, quotas: &[Value]) {
     }
 }
 
-fn scopes(out: &mut Text, quota: &Value, level: usize, bullet: &str) {
-    let mut scopes: Vec<&str> = items(&quota["spec"]["scopes"]).map(text).collect();
+fn scopes(out: &mut Text, quota: &ResourceQuota, level: usize, bullet: &str) {
+    let mut scopes: Vec<&str> = items(at!(quota.spec.scopes)).map(text).collect();
     scopes.sort_unstable();
     if scopes.is_empty() {
         return;
@@ -67,12 +67,9 @@ fn scopes(out: &mut Text, quota: &Value, level: usize, bullet: &str) {
     }
 }
 
-fn figures(out: &mut Text, quota: &Value, level: usize) {
-    for (name, hard) in entries(&quota["status"]["hard"]) {
-        let used = match &quota["status"]["used"][name] {
-            Value::Null => "0".to_owned(),
-            used => api::jsonpath::plain(used),
-        };
-        out.line(level, format_args!("{name}\t{used}\t{}", api::jsonpath::plain(hard)));
+fn figures(out: &mut Text, quota: &ResourceQuota, level: usize) {
+    for (name, hard) in entries(at!(quota.status.hard)) {
+        let used = quantity_or(lookup(at!(quota.status.used), name), "0");
+        out.line(level, format_args!("{name}\t{used}\t{}", hard.0));
     }
 }

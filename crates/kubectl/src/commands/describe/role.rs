@@ -1,24 +1,25 @@
-//! Roles, of namespaces and of the cluster.
+//! Describes Role objects.
 
-use serde_json::Value;
+use api::types::rbac::v1::{PolicyRule, Role};
 
 use super::Subject;
-use super::text::{Text, items, text};
+use super::text::Text;
+use crate::typed::{List, at, items, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, Role>) {
     let object = subject.object;
-    out.field("Name", text(&object["metadata"]["name"]));
-    out.metadata(object);
+    out.field("Name", text(at!(object.metadata.name)));
+    out.metadata(&object.metadata);
     out.line(0, "PolicyRule:");
     out.line(1, "Resources\tNon-Resource URLs\tResource Names\tVerbs");
     out.line(1, "---------\t-----------------\t--------------\t-----");
-    for line in compact_lines(items(&object["rules"])) {
+    for line in compact_lines(items(at!(object.rules))) {
         out.line(1, line);
     }
 }
 
 /// Rules as lines of four columns, for all who show rules.
-pub(in super::super) fn compact_lines<'a>(rules: impl Iterator<Item = &'a Value>) -> Vec<String> {
+pub(in super::super) fn compact_lines<'a>(rules: impl Iterator<Item = &'a PolicyRule>) -> Vec<String> {
     compact(rules).iter().map(Rule::line).collect()
 }
 
@@ -66,29 +67,33 @@ impl Rule {
 
 /// Rules taken apart, so that each is about one thing, and put together again
 /// by that thing, with all its verbs.
-fn compact<'a>(rules: impl Iterator<Item = &'a Value>) -> Vec<Rule> {
+fn compact<'a>(rules: impl Iterator<Item = &'a PolicyRule>) -> Vec<Rule> {
     let mut found: Vec<Rule> = Vec::new();
     for rule in rules {
-        let texts = |field: &str| items(&rule[field]).map(|one| text(one).to_owned()).collect::<Vec<_>>();
-        let names: Vec<Option<String>> = match texts("resourceNames") {
+        let texts = |list: List<'_, String>| list.cloned().unwrap_or_default();
+        let names: Vec<Option<String>> = match texts(at!(rule.resource_names)) {
             none if none.is_empty() => vec![None],
             names => names.into_iter().map(Some).collect(),
         };
-        for (group, resource, name) in combined(&texts("apiGroups"), &texts("resources"), &names) {
+        for (group, resource, name) in
+            combined(&texts(at!(rule.api_groups)), &texts(at!(rule.resources)), &names)
+        {
             let known = found.iter_mut().find(|one| {
                 one.url.is_none() && one.group == group && one.resource == resource && one.name == name
             });
             match known {
                 Some(known) => {
-                    let new: Vec<String> =
-                        texts("verbs").into_iter().filter(|verb| !known.verbs.contains(verb)).collect();
+                    let new: Vec<String> = texts(at!(rule.verbs))
+                        .into_iter()
+                        .filter(|verb| !known.verbs.contains(verb))
+                        .collect();
                     known.verbs.extend(new);
                 }
-                None => found.push(Rule { group, resource, name, url: None, verbs: texts("verbs") }),
+                None => found.push(Rule { group, resource, name, url: None, verbs: texts(at!(rule.verbs)) }),
             }
         }
-        for url in texts("nonResourceURLs") {
-            for verb in texts("verbs") {
+        for url in texts(at!(rule.non_resource_urls)) {
+            for verb in texts(at!(rule.verbs)) {
                 found.push(Rule {
                     group: String::new(),
                     resource: String::new(),
@@ -122,6 +127,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::typed::fixture;
 
     #[test]
     fn rules_are_put_together() {
@@ -131,7 +137,8 @@ mod tests {
             json!({"apiGroups": ["*"], "resources": ["*"], "resourceNames": ["a"], "verbs": ["*"]}),
             json!({"nonResourceURLs": ["/x"], "verbs": ["get"]}),
         ];
-        let lines: Vec<String> = compact(rules.iter()).iter().map(Rule::line).collect();
+        let lines: Vec<String> =
+            compact(rules.each_ref().map(fixture).iter()).iter().map(Rule::line).collect();
         assert_eq!(
             lines,
             [

@@ -1,30 +1,24 @@
-//! Secrets: the sizes of their values, not the values.
+//! Describes Secret objects.
 
-use base64::Engine as _;
-use serde_json::Value;
+use api::types::core::v1::Secret;
 
 use super::Subject;
-use super::text::{Text, entries, text};
+use super::text::Text;
+use crate::typed::{at, entries, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, Secret>) {
     let object = subject.object;
-    out.field("Name", text(&object["metadata"]["name"]));
-    out.field("Namespace", text(&object["metadata"]["namespace"]));
-    out.metadata(object);
-    let kind = text(&object["type"]);
+    out.name(&object.metadata);
+    out.metadata(&object.metadata);
+    let kind = text(at!(object.type_));
     out.line(0, format_args!("\nType:\t{kind}"));
     out.line(0, "\nData\n====");
-    for (key, value) in entries(&object["data"]) {
-        let bytes = decoded(value);
+    for (key, value) in entries(at!(object.data)) {
+        let bytes = &value.0;
         if key == "token" && kind == "kubernetes.io/service-account-token" {
-            out.field(key, String::from_utf8_lossy(&bytes));
+            out.field(key, String::from_utf8_lossy(bytes));
         } else {
             out.field(key, format_args!("{} bytes", bytes.len()));
         }
     }
-}
-
-/// The bytes of a value in base64.
-pub(super) fn decoded(value: &Value) -> Vec<u8> {
-    base64::engine::general_purpose::STANDARD.decode(text(value)).unwrap_or_default()
 }

@@ -1,34 +1,23 @@
-//! Service address ranges.
+//! Describes ServiceCIDR objects.
+
+use api::types::networking::v1::ServiceCIDR;
 
 use super::Subject;
-use super::text::{Text, items, joined, text, time};
+use super::text::{Text, time};
+use crate::typed::{at, is_empty, items, joined, text};
 
-pub(super) fn write(out: &mut Text, subject: &Subject<'_>) {
+pub(super) fn write(out: &mut Text, subject: &Subject<'_, ServiceCIDR>) {
     let object = subject.object;
-    out.field("Name", text(&object["metadata"]["name"]));
-    out.metadata(object);
-    out.field("CIDRs", joined(&object["spec"]["cidrs"], ", "));
-    if items(&object["status"]["conditions"]).next().is_none() {
+    out.field("Name", text(at!(object.metadata.name)));
+    out.metadata(&object.metadata);
+    out.field("CIDRs", joined(at!(object.spec.cidrs), ", "));
+    if is_empty(at!(object.status.conditions)) {
         return;
     }
     out.line(0, "Status:");
-    dated_conditions(out, &object["status"]["conditions"]);
-}
-
-/// Conditions with the time of their last change.
-pub(super) fn dated_conditions(out: &mut Text, conditions: &serde_json::Value) {
-    out.line(0, "Conditions:");
-    out.line(1, "Type\tStatus\tLastTransitionTime\tReason\tMessage");
-    out.line(1, "----\t------\t------------------\t------\t-------");
-    for one in items(conditions) {
-        let line = format!(
-            "{}\t{}\t{}\t{}\t{}",
-            text(&one["type"]),
-            text(&one["status"]),
-            time(&one["lastTransitionTime"]),
-            text(&one["reason"]),
-            text(&one["message"])
-        );
-        out.line(1, line);
-    }
+    out.dated_conditions(
+        items(at!(object.status.conditions)).map(|row| {
+            ([&*row.type_, &row.status, &row.reason, &row.message], time(&row.last_transition_time))
+        }),
+    );
 }

@@ -1,52 +1,57 @@
 //! Pod templates, and what all workloads show about their pods.
 
+use api::metav1::ObjectMeta;
+use api::types::core::v1::{Pod, PodTemplateSpec, Toleration, TopologySpreadConstraint};
 use serde_json::Value;
 
 use super::containers::{self, Group};
-use super::text::{Text, entries, items, selector, text};
-use super::{Query, Subject, volumes};
+use super::text::{Text, selector};
+use super::volumes;
+use crate::related::Related;
+use crate::typed::{List, at, decode, entries, is_empty, is_owned_by, items, text};
 
 /// A template as `rollout history` shows it: its tabs are left as they are.
-pub(in super::super) fn raw(template: &Value) -> String {
+pub(in super::super) fn raw(json: &Value) -> String {
     let mut out = Text::default();
-    write(&mut out, template);
+    write(&mut out, decode(json).as_ref());
     out.raw()
 }
 
-pub(super) fn write(out: &mut Text, template: &Value) {
-    let (metadata, spec) = (&template["metadata"], &template["spec"]);
+pub(super) fn write(out: &mut Text, template: Option<&PodTemplateSpec>) {
+    let (metadata, spec) = (at!(template.metadata), at!(template.spec));
     out.line(0, "Pod Template:");
-    out.labels("  Labels", &metadata["labels"]);
-    if entries(&metadata["annotations"]).next().is_some() {
-        out.annotations("  Annotations", &metadata["annotations"]);
+    out.labels("  Labels", at!(metadata.labels));
+    if entries(at!(metadata.annotations)).next().is_some() {
+        out.annotations("  Annotations", at!(metadata.annotations));
     }
-    if !text(&spec["serviceAccountName"]).is_empty() {
-        out.field_at(1, "Service Account", text(&spec["serviceAccountName"]));
+    if !text(at!(spec.service_account_name)).is_empty() {
+        out.field_at(1, "Service Account", text(at!(spec.service_account_name)));
     }
-    for (title, field) in [("Init Containers", "initContainers"), ("Containers", "containers")] {
-        if field == "containers" || items(&spec[field]).next().is_some() {
-            let group =
-                Group { title, containers: &spec[field], statuses: &Value::Null, pod: None, space: "  " };
+    for (title, value) in
+        [("Init Containers", at!(spec.init_containers)), ("Containers", at!(spec.containers))]
+    {
+        if title == "Containers" || !is_empty(value) {
+            let group = Group { title, containers: value, statuses: None, pod: None, space: "  " };
             containers::write(out, &group);
         }
     }
-    volumes::of_pod(out, &spec["volumes"], "  ");
-    topology(out, &spec["topologySpreadConstraints"], "  ");
-    if !text(&spec["priorityClassName"]).is_empty() {
-        out.field_at(1, "Priority Class Name", text(&spec["priorityClassName"]));
+    volumes::of_pod(out, at!(spec.volumes), "  ");
+    topology(out, at!(spec.topology_spread_constraints), "  ");
+    if !text(at!(spec.priority_class_name)).is_empty() {
+        out.field_at(1, "Priority Class Name", text(at!(spec.priority_class_name)));
     }
-    out.labels("  Node-Selectors", &spec["nodeSelector"]);
-    tolerations(out, "  Tolerations", &spec["tolerations"]);
+    out.labels("  Node-Selectors", at!(spec.node_selector));
+    tolerations(out, "  Tolerations", at!(spec.tolerations));
 }
 
-pub(super) fn tolerations(out: &mut Text, title: &str, tolerations: &Value) {
-    let mut all: Vec<&Value> = items(tolerations).collect();
-    all.sort_by_key(|one| text(&one["key"]));
+pub(super) fn tolerations(out: &mut Text, title: &str, tolerations: List<'_, Toleration>) {
+    let mut all: Vec<_> = items(tolerations).collect();
+    all.sort_by_key(|&one| text(at!(one.key)));
     out.column(title, all.into_iter().map(toleration));
 }
 
-fn toleration(one: &Value) -> String {
-    let (key, value, effect) = (text(&one["key"]), text(&one["value"]), text(&one["effect"]));
+fn toleration(one: &Toleration) -> String {
+    let (key, value, effect) = (text(at!(one.key)), text(at!(one.value)), text(at!(one.effect)));
     let mut line = key.to_owned();
     if !value.is_empty() {
         line.push_str(&format!("={value}"));
@@ -54,54 +59,46 @@ fn toleration(one: &Value) -> String {
     if !effect.is_empty() {
         line.push_str(&format!(":{effect}"));
     }
-    if one["operator"] == "Exists" && value.is_empty() {
+    if text(at!(one.operator)) == "Exists" && value.is_empty() {
         line.push_str(if line.is_empty() { "op=Exists" } else { " op=Exists" });
     }
-    if let Some(seconds) = one["tolerationSeconds"].as_i64() {
+    if let Some(seconds) = at!(one.toleration_seconds).copied() {
         line.push_str(&format!(" for {seconds}s"));
     }
     line
 }
 
-pub(super) fn topology(out: &mut Text, constraints: &Value, space: &str) {
-    let mut all: Vec<&Value> = items(constraints).collect();
-    all.sort_by_key(|one| text(&one["topologyKey"]));
+pub(super) fn topology(out: &mut Text, constraints: List<'_, TopologySpreadConstraint>, space: &str) {
+    let mut all: Vec<_> = items(constraints).collect();
+    all.sort_by_key(|&one| text(at!(one.topology_key)));
     let mut title = format!("{space}Topology Spread Constraints:");
     for one in all {
         let mut line = format!(
             "{}:{} when max skew {} is exceeded",
-            text(&one["topologyKey"]),
-            text(&one["whenUnsatisfiable"]),
-            one["maxSkew"]
+            text(at!(one.topology_key)),
+            text(at!(one.when_unsatisfiable)),
+            one.max_skew
         );
-        if one.get("labelSelector").is_some() {
-            line.push_str(&format!(" for selector {}", selector(&one["labelSelector"])));
+        if at!(one.label_selector).is_some() {
+            line.push_str(&format!(" for selector {}", selector(at!(one.label_selector))));
         }
         out.line(0, format_args!("{title}\t{line}"));
         title = space.to_owned();
     }
 }
 
-/// The pods that a workload's selector finds.
-pub(super) fn own_pods(workload: &Value) -> Vec<Query> {
-    let wanted = &workload["spec"]["selector"];
-    let plain = workload["kind"] == "ReplicationController";
-    let labels = if plain { crate::pods::labels_text(wanted) } else { crate::pods::selector_text(wanted) };
-    let namespace = text(&workload["metadata"]["namespace"]).to_owned();
-    vec![Query { api_version: "v1", kind: "Pod", namespace, labels, ..Query::default() }]
-}
-
-/// How many of a workload's pods are in which phase.
-pub(super) fn pods_status(subject: &Subject<'_>) -> String {
-    if let Some(Err(why)) = subject.related.first() {
+/// Counts a workload's Pods by phase.
+pub(super) fn pods_status(related: &Related, owner: &ObjectMeta) -> String {
+    if let Some(why) = related.error::<Pod>() {
         return format!("error in fetching pods: {why}");
     }
-    let uid = &subject.object["metadata"]["uid"];
-    let is_own = |pod: &&Value| {
-        items(&pod["metadata"]["ownerReferences"]).any(|one| one["controller"] == true && one["uid"] == *uid)
+    let count = |phase: &str| {
+        related
+            .pods
+            .iter()
+            .filter(|pod| is_owned_by(&pod.metadata, owner) && text(at!(pod.status.phase)) == phase)
+            .count()
     };
-    let own: Vec<&Value> = subject.related(0).iter().filter(is_own).collect();
-    let count = |phase: &str| own.iter().filter(|pod| pod["status"]["phase"] == phase).count();
     format!(
         "{} Running / {} Waiting / {} Succeeded / {} Failed",
         count("Running"),
@@ -116,6 +113,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::typed::fixture;
 
     #[test]
     fn tolerations_are_shown() {
@@ -128,7 +126,7 @@ mod tests {
             (json!({"key": "a", "value": "b", "effect": "NoSchedule"}), "a=b:NoSchedule"),
         ];
         for (value, expected) in table {
-            assert_eq!(toleration(&value), expected);
+            assert_eq!(toleration(&fixture(&value)), expected);
         }
     }
 }

@@ -3,17 +3,19 @@
 use serde_json::{Value, json};
 
 use super::text::Text;
-use super::{KINDS, OTHERS, Subject, events};
+use super::{Related, Subject, describer, events, render};
 
 fn describe(object: &Value, related: Vec<Value>) -> String {
-    let kind = KINDS.iter().find(|one| one.kind == object["kind"]).unwrap_or(&OTHERS);
-    let count = (kind.related)(object).len();
-    let mut answers: Vec<Result<Vec<Value>, String>> = vec![Ok(related)];
-    answers.resize(count.max(1), Ok(Vec::new()));
-    let mut out = Text::default();
+    let (mut object, mut found) = (object.clone(), Related::default());
+    if object["apiVersion"].is_null() {
+        object["apiVersion"] = if object["kind"] == "Deployment" { "apps/v1" } else { "v1" }.into();
+    }
+    let describer = describer(&mut object);
+    if let Some(query) = describer.and_then(|describer| describer.queries(&object)?.into_iter().next()) {
+        found.add(&query, &related);
+    }
     let now = api::time::parse("2026-01-01T00:10:00Z").expect("time");
-    (kind.write)(&mut out, &Subject { object, related: answers, now });
-    out.laid_out()
+    render(describer, &Subject { object: &object, related: &found, now }).laid_out()
 }
 
 #[test]
@@ -192,14 +194,14 @@ Spec:
 #[test]
 fn events_end_a_description() {
     let now = api::time::parse("2026-01-01T00:10:00Z").expect("time");
-    let mut found = vec![
+    let found = [
         json!({"type": "Warning", "reason": "Late", "message": "x\n", "count": 3, "source": {"component": "kubelet"},
             "firstTimestamp": "2026-01-01T00:00:00Z", "lastTimestamp": "2026-01-01T00:09:00Z"}),
         json!({"type": "Normal", "reason": "Early", "message": "y", "reportingComponent": "scheduler",
             "eventTime": "2026-01-01T00:05:00.000000Z"}),
     ];
     let mut out = Text::default();
-    events::write(&mut out, &mut found, now);
+    events::write(&mut out, &mut found.each_ref().map(crate::typed::fixture), now);
     let expected = "\
 Events:
   Type     Reason  Age                From       Message
@@ -208,4 +210,12 @@ Events:
   Warning  Late    60s (x3 over 10m)  kubelet    x
 ";
     assert_eq!(out.laid_out(), expected);
+}
+
+#[test]
+fn missing_unknown_and_mistyped_fields_are_tolerated() {
+    let pod = |spec| describe(&json!({"kind": "Pod", "metadata": {"name": "p"}, "spec": spec}), Vec::new());
+    assert!(pod(json!(null)).contains("Containers: <none>"));
+    assert!(pod(json!({"future": 1, "containers": [{"image": "i"}]})).contains("Mounts:"));
+    assert!(pod(json!({"priority": "high"})).ends_with("Spec:\n  Priority:  high\n"));
 }

@@ -1,12 +1,13 @@
-//! What descriptions are written with: indented lines whose tabs end cells,
-//! and the pieces that many kinds share.
+//! The writer for descriptions, and formatting that many kinds share.
+
+use crate::typed::{Dict, List, Root, at, entries, items, joined, labels_text, selector_text, text, text_or};
 
 use std::fmt::Display;
 use std::fmt::Write as _;
 
+use api::metav1::{LabelSelector, ObjectMeta, Time};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use serde_json::{Map, Value};
 
 /// A description that grows. Its tabs become columns at the end.
 #[derive(Default)]
@@ -32,7 +33,7 @@ impl Text {
     }
 
     /// A title and `KEY=VALUE` lines in a column.
-    pub(super) fn labels(&mut self, title: &str, labels: &Value) {
+    pub(super) fn labels(&mut self, title: &str, labels: Dict<'_>) {
         self.column(title, entries(labels).map(|(key, value)| format!("{key}={}", text(value))));
     }
 
@@ -49,7 +50,7 @@ impl Text {
     }
 
     /// Annotations, but for the one that `apply` keeps.
-    pub(super) fn annotations(&mut self, title: &str, annotations: &Value) {
+    pub(super) fn annotations(&mut self, title: &str, annotations: Dict<'_>) {
         let mut lines = Vec::new();
         for (key, value) in entries(annotations) {
             if key == crate::three_way::LAST_APPLIED {
@@ -66,24 +67,40 @@ impl Text {
         self.column(title, lines);
     }
 
-    /// Labels and annotations of an object.
-    pub(super) fn metadata(&mut self, object: &Value) {
-        self.labels("Labels", &object["metadata"]["labels"]);
-        self.annotations("Annotations", &object["metadata"]["annotations"]);
+    pub(super) fn name(&mut self, metadata: &ObjectMeta) {
+        self.field("Name", text(at!(metadata.name)));
+        self.field("Namespace", text(at!(metadata.namespace)));
     }
 
-    /// A table of conditions: title, type, status, reason.
-    pub(super) fn conditions(&mut self, conditions: &Value) {
-        if items(conditions).next().is_none() {
-            return;
+    /// Labels and annotations.
+    pub(super) fn metadata(&mut self, metadata: &ObjectMeta) {
+        self.labels("Labels", at!(metadata.labels));
+        self.annotations("Annotations", at!(metadata.annotations));
+    }
+
+    /// A field that is omitted when unset.
+    pub(super) fn optional(&mut self, name: &str, value: Option<impl Display>) {
+        if let Some(value) = value {
+            self.field(name, value);
         }
-        self.line(0, "Conditions:\n  Type\tStatus\tReason");
-        self.line(1, "----\t------\t------");
-        for one in items(conditions) {
-            self.line(
-                1,
-                format_args!("{} \t{}\t{}", text(&one["type"]), text(&one["status"]), text(&one["reason"])),
-            );
+    }
+
+    /// A table of conditions: type, status and reason.
+    pub(super) fn conditions<'a>(&mut self, rows: impl Iterator<Item = [&'a str; 3]>) {
+        for (index, [kind, status, reason]) in rows.enumerate() {
+            if index == 0 {
+                self.line(0, "Conditions:\n  Type\tStatus\tReason\n  ----\t------\t------");
+            }
+            self.line(1, format_args!("{kind} \t{status}\t{reason}"));
+        }
+    }
+
+    /// A table of conditions: type, status, reason and message, with the last transition.
+    pub(super) fn dated_conditions<'a>(&mut self, rows: impl Iterator<Item = ([&'a str; 4], String)>) {
+        self.line(0, "Conditions:\n  Type\tStatus\tLastTransitionTime\tReason\tMessage");
+        self.line(1, "----\t------\t------------------\t------\t-------");
+        for ([kind, status, reason, message], time) in rows {
+            self.line(1, format_args!("{kind}\t{status}\t{time}\t{reason}\t{message}"));
         }
     }
 
@@ -106,79 +123,49 @@ fn shortened(text: &str, limit: usize) -> String {
     format!("{}...", &text[..end])
 }
 
-/// A text, or nothing.
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// A list as Go prints it.
+pub(super) fn bracketed(list: List<'_, String>) -> String {
+    format!("[{}]", joined(list, " "))
 }
 
-/// A number, or zero.
-pub(super) fn number(value: &Value) -> i64 {
-    value.as_i64().unwrap_or_default()
+pub(super) fn flag(value: Option<&bool>, default: &'static str) -> &'static str {
+    value.map_or(default, |value| if *value { "True" } else { "False" })
 }
 
-/// A text, or a stand-in for an empty one.
-pub(super) fn text_or<'a>(value: &'a Value, default: &'a str) -> &'a str {
-    value.as_str().filter(|text| !text.is_empty()).unwrap_or(default)
-}
-
-/// A list's elements.
-pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-/// A map's entries, ordered.
-pub(super) fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    value.as_object().into_iter().flat_map(Map::iter)
-}
-
-/// A list of texts, joined.
-pub(super) fn joined(value: &Value, between: &str) -> String {
-    items(value).map(text).collect::<Vec<_>>().join(between)
-}
-
-/// A list of texts in brackets.
-pub(super) fn bracketed(value: &Value) -> String {
-    format!("[{}]", joined(value, " "))
-}
-
-/// `True`, `False`, or a stand-in.
-pub(super) fn flag(value: &Value, default: &'static str) -> &'static str {
-    match value.as_bool() {
-        Some(true) => "True",
-        Some(false) => "False",
-        None => default,
-    }
+/// A value with its unit, or `<unset>`.
+pub(super) fn unset(value: Option<impl Display>, unit: &str) -> String {
+    value.map_or_else(|| "<unset>".to_owned(), |value| format!("{value}{unit}"))
 }
 
 /// `a=1,b=2`, or `<none>`.
-pub(super) fn inline_labels(labels: &Value) -> String {
-    let pairs: Vec<String> = entries(labels).map(|(key, value)| format!("{key}={}", text(value))).collect();
-    if pairs.is_empty() { "<none>".into() } else { pairs.join(",") }
+pub(super) fn inline_labels(labels: Dict<'_>) -> String {
+    text_or(&labels_text(labels), "<none>").to_owned()
 }
 
-/// A selector as it is shown: `<none>` where it selects all.
-pub(super) fn selector(selector: &Value) -> String {
-    let text = crate::pods::selector_text(selector);
-    if text.is_empty() { "<none>".into() } else { text }
+/// Query syntax, or `<none>` for an empty selector.
+pub(super) fn selector<'a>(selector: impl Root<'a, LabelSelector>) -> String {
+    text_or(&selector_text(selector), "<none>").to_owned()
 }
 
-/// A time as descriptions show it, in the zone of this machine.
-pub(super) fn time(value: &Value) -> String {
-    match value.as_str().and_then(api::time::parse) {
-        Some(time) => time.to_zoned(TimeZone::system()).strftime("%a, %d %b %Y %H:%M:%S %z").to_string(),
+/// A time in the local zone.
+pub(super) fn time<'a>(value: impl Root<'a, Time>) -> String {
+    match value.root() {
+        Some(time) => time.0.to_zoned(TimeZone::system()).strftime("%a, %d %b %Y %H:%M:%S %z").to_string(),
         None => "Mon, 01 Jan 0001 00:00:00 +0000".into(),
     }
 }
 
-/// How long ago a time is.
-pub(super) fn age(value: &Value, now: Timestamp) -> String {
-    crate::clock::age(text(value), now)
+pub(super) fn age(value: Option<&Time>, now: Timestamp) -> String {
+    value.map_or_else(
+        || "<unknown>".into(),
+        |time| api::time::human_duration(now.as_second() - time.0.as_second()),
+    )
 }
 
-/// `Deployment/web`, of the owner that controls.
-pub(super) fn controller(object: &Value) -> Option<String> {
-    let owner = items(&object["metadata"]["ownerReferences"]).find(|one| one["controller"] == true)?;
-    Some(format!("{}/{}", text(&owner["kind"]), text(&owner["name"])))
+/// The controlling owner, such as `Deployment/web`.
+pub(super) fn controller(metadata: &ObjectMeta) -> Option<String> {
+    let owner = items(at!(metadata.owner_references)).find(|owner| owner.controller == Some(true))?;
+    Some(format!("{}/{}", owner.kind, owner.name))
 }
 
 #[cfg(test)]
@@ -186,14 +173,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::typed::fixture;
 
     #[test]
     fn annotations_are_cut_and_broken() {
         let mut out = Text::default();
         out.annotations(
             "Annotations",
-            &json!({"a": "1", "b": "x\ny\n", "c": "z".repeat(150),
-            "kubectl.kubernetes.io/last-applied-configuration": "{}"}),
+            Some(&fixture(&json!({"a": "1", "b": "x\ny\n", "c": "z".repeat(150),
+            "kubectl.kubernetes.io/last-applied-configuration": "{}"}))),
         );
         let expected = format!(
             "Annotations:  a: 1\n              b:\n                x\n                y\n              c:\n                {}...\n",
@@ -201,17 +189,17 @@ mod tests {
         );
         assert_eq!(out.laid_out(), expected);
         let mut out = Text::default();
-        out.annotations("Annotations", &Value::Null);
-        out.labels("Labels", &json!({"a": "b", "c": ""}));
+        out.annotations("Annotations", None);
+        out.labels("Labels", Some(&fixture(&json!({"a": "b", "c": ""}))));
         assert_eq!(out.laid_out(), "Annotations:  <none>\nLabels:       a=b\n              c=\n");
     }
 
     #[test]
     fn pieces_are_shown() {
-        assert_eq!(flag(&Value::Null, "<unset>"), "<unset>");
-        assert_eq!(inline_labels(&json!({"a": "1", "b": "2"})), "a=1,b=2");
-        assert_eq!(selector(&json!({})), "<none>");
-        assert_eq!(time(&Value::Null), "Mon, 01 Jan 0001 00:00:00 +0000");
-        assert_eq!(bracketed(&json!(["a", "b"])), "[a b]");
+        assert_eq!(flag(None, "<unset>"), "<unset>");
+        assert_eq!(inline_labels(Some(&fixture(&json!({"a": "1", "b": "2"})))), "a=1,b=2");
+        assert_eq!(selector(Some(&fixture(&json!({})))), "<none>");
+        assert_eq!(time(None), "Mon, 01 Jan 0001 00:00:00 +0000");
+        assert_eq!(bracketed(Some(&fixture(&json!(["a", "b"])))), "[a b]");
     }
 }

@@ -1,212 +1,203 @@
 //! Volumes of pods and persistent volumes, by a table of their sources.
 
-use serde_json::Value;
+use super::text::{Text, bracketed};
+use crate::typed::{
+    List, at, decode, entries, is_empty, is_true, items, joined, number, quantity_or, text, text_or,
+};
 
-use super::text::{Text, bracketed, entries, items, text, text_or};
+use std::fmt::Display;
 
-/// How one field of a source is shown.
-enum Shown {
-    /// A text, a number or nothing.
-    Plain(&'static str),
-    /// A text, or this where there is none.
-    Or(&'static str, &'static str),
-    /// `true`, or `false`.
-    Flag(&'static str),
-    /// A list of texts, with commas.
-    List(&'static str),
-    /// A list of texts, in brackets.
-    Bracketed(&'static str),
-    /// The field `name` of an object.
-    Name(&'static str),
-}
-
-use Shown::{Bracketed, Flag, List, Name, Or, Plain};
-
-/// A source's field, what it is, and the lines below.
-type Source = (&'static str, &'static str, &'static [(&'static str, Shown)]);
-
-const SOURCES: &[Source] = &[
-    (
-        "hostPath",
-        "HostPath (bare host directory volume)",
-        &[("Path", Plain("path")), ("HostPathType", Or("type", "<none>"))],
-    ),
-    (
-        "emptyDir",
-        "EmptyDir (a temporary directory that shares a pod's lifetime)",
-        &[("Medium", Plain("medium")), ("SizeLimit", Or("sizeLimit", "<unset>"))],
-    ),
-    (
-        "secret",
-        "Secret (a volume populated by a Secret)",
-        &[("SecretName", Plain("secretName")), ("Optional", Flag("optional"))],
-    ),
-    (
-        "configMap",
-        "ConfigMap (a volume populated by a ConfigMap)",
-        &[("Name", Plain("name")), ("Optional", Flag("optional"))],
-    ),
-    (
-        "nfs",
-        "NFS (an NFS mount that lasts the lifetime of a pod)",
-        &[("Server", Plain("server")), ("Path", Plain("path")), ("ReadOnly", Flag("readOnly"))],
-    ),
-    (
-        "iscsi",
-        "ISCSI (an ISCSI Disk resource that is attached to a kubelet's host machine and then exposed to the pod)",
-        &[
-            ("TargetPortal", Plain("targetPortal")),
-            ("IQN", Plain("iqn")),
-            ("Lun", Plain("lun")),
-            ("ISCSIInterface", Plain("iscsiInterface")),
-            ("FSType", Plain("fsType")),
-            ("ReadOnly", Flag("readOnly")),
-            ("Portals", Bracketed("portals")),
-            ("DiscoveryCHAPAuth", Flag("chapAuthDiscovery")),
-            ("SessionCHAPAuth", Flag("chapAuthSession")),
-            ("SecretRef", Name("secretRef")),
-            ("InitiatorName", Or("initiatorName", "<none>")),
-        ],
-    ),
-    (
-        "persistentVolumeClaim",
-        "PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same namespace)",
-        &[("ClaimName", Plain("claimName")), ("ReadOnly", Flag("readOnly"))],
-    ),
-    ("downwardAPI", "DownwardAPI (a volume populated by information about the pod)", &[]),
-    ("projected", "Projected (a volume that contains injected data from multiple sources)", &[]),
-    (
-        "ephemeral",
-        "EphemeralVolume (an inline specification for a volume that gets created and deleted with the pod)",
-        &[],
-    ),
-    (
-        "fc",
-        "FC (a Fibre Channel disk)",
-        &[
-            ("TargetWWNs", List("targetWWNs")),
-            ("LUN", Or("lun", "<none>")),
-            ("FSType", Plain("fsType")),
-            ("ReadOnly", Flag("readOnly")),
-        ],
-    ),
-    (
-        "local",
-        "LocalVolume (a persistent volume backed by local storage on a node)",
-        &[("Path", Plain("path"))],
-    ),
-    (
-        "image",
-        "Image (a container image or OCI artifact)",
-        &[("Reference", Plain("reference")), ("PullPolicy", Plain("pullPolicy"))],
-    ),
-];
+use api::types::core::v1::{
+    CSIVolumeSource, DownwardAPIVolumeSource, PersistentVolumeClaim, PersistentVolumeSpec,
+    ProjectedVolumeSource, Volume,
+};
 
 /// The volumes of a pod, or of a pod's template.
-pub(super) fn of_pod(out: &mut Text, volumes: &Value, space: &str) {
-    if items(volumes).next().is_none() {
+pub(super) fn of_pod(out: &mut Text, volumes: List<'_, Volume>, space: &str) {
+    if is_empty(volumes) {
         return out.line(0, format_args!("{space}Volumes:\t<none>"));
     }
     out.line(0, format_args!("{space}Volumes:"));
     let indent = if space.is_empty() { "" } else { " " };
     for volume in items(volumes) {
-        out.line(1, format_args!("{indent}{}:", text(&volume["name"])));
+        out.line(1, format_args!("{indent}{}:", text(at!(volume.name))));
         source(out, volume);
     }
 }
 
-/// Where a volume comes from.
-pub(super) fn source(out: &mut Text, volume: &Value) {
-    if let Some(csi) = volume.get("csi") {
-        return self::csi(out, csi);
+fn rows(out: &mut Text, kind: &str, rows: &[(&str, &dyn Display)]) {
+    out.field_at(2, "Type", kind);
+    rows.iter().for_each(|(title, value)| out.field_at(2, title, value));
+}
+
+pub(super) fn persistent_source(out: &mut Text, spec: &PersistentVolumeSpec) {
+    if let Some(local) = &spec.local {
+        return rows(
+            out,
+            "LocalVolume (a persistent volume backed by local storage on a node)",
+            &[("Path", &local.path)],
+        );
     }
-    let Some((field, what, lines)) = SOURCES.iter().find(|(field, ..)| volume.get(field).is_some()) else {
-        return out.line(1, "<unknown>");
-    };
-    let source = &volume[*field];
-    out.field_at(2, "Type", what);
-    for (title, shown) in *lines {
-        out.field_at(2, title, show(source, shown));
-    }
-    match *field {
-        "projected" => projected(out, source),
-        "downwardAPI" => downward(out, source),
-        "ephemeral" => claim_template(out, &source["volumeClaimTemplate"]),
-        _ => {}
+    // The other sources have the fields of their inline counterparts.
+    let volume: Volume = decode(&serde_json::json!({"csi": spec.csi, "fc": spec.fc, "hostPath": spec.host_path, "iscsi": spec.iscsi, "nfs": spec.nfs})).unwrap_or_default();
+    storage(out, &volume, at!(spec.csi.volume_handle));
+}
+
+fn source(out: &mut Text, volume: &Volume) {
+    if let Some(source) = &volume.empty_dir {
+        let limit = quantity_or(at!(source.size_limit).filter(|limit| limit.0 != "0"), "<unset>");
+        rows(
+            out,
+            "EmptyDir (a temporary directory that shares a pod's lifetime)",
+            &[("Medium", &text(at!(source.medium))), ("SizeLimit", &limit)],
+        );
+    } else if let Some(source) = &volume.secret {
+        rows(
+            out,
+            "Secret (a volume populated by a Secret)",
+            &[("SecretName", &text(at!(source.secret_name))), ("Optional", &is_true(at!(source.optional)))],
+        );
+    } else if let Some(source) = &volume.config_map {
+        rows(
+            out,
+            "ConfigMap (a volume populated by a ConfigMap)",
+            &[("Name", &text(at!(source.name))), ("Optional", &is_true(at!(source.optional)))],
+        );
+    } else if let Some(source) = &volume.persistent_volume_claim {
+        rows(
+            out,
+            "PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same namespace)",
+            &[("ClaimName", &source.claim_name), ("ReadOnly", &is_true(at!(source.read_only)))],
+        );
+    } else if let Some(source) = &volume.downward_api {
+        rows(out, "DownwardAPI (a volume populated by information about the pod)", &[]);
+        downward(out, source);
+    } else if let Some(source) = &volume.projected {
+        rows(out, "Projected (a volume that contains injected data from multiple sources)", &[]);
+        projected(out, source);
+    } else if let Some(template) = at!(volume.ephemeral.volume_claim_template) {
+        rows(
+            out,
+            "EphemeralVolume (an inline specification for a volume that gets created and deleted with the pod)",
+            &[],
+        );
+        let claim = PersistentVolumeClaim {
+            metadata: template.metadata.clone().unwrap_or_default(),
+            spec: Some(template.spec.clone()),
+            status: None,
+        };
+        super::persistentvolumeclaim::summary(out, &claim);
+    } else if let Some(source) = &volume.image {
+        rows(
+            out,
+            "Image (a container image or OCI artifact)",
+            &[("Reference", &text(at!(source.reference))), ("PullPolicy", &text(at!(source.pull_policy)))],
+        );
+    } else {
+        storage(out, volume, None);
     }
 }
 
-fn show(source: &Value, shown: &Shown) -> String {
-    let plain = |field: &str| match &source[field] {
-        Value::Null => String::new(),
-        value => api::jsonpath::plain(value),
-    };
-    match *shown {
-        Plain(field) => plain(field),
-        // A size of zero is no limit.
-        Or("sizeLimit", default) if plain("sizeLimit") == "0" => default.to_owned(),
-        Or(field, default) if source[field].is_null() => default.to_owned(),
-        Or(field, _) => plain(field),
-        Flag(field) => (source[field] == true).to_string(),
-        List(field) => super::text::joined(&source[field], ", "),
-        Bracketed(field) => bracketed(&source[field]),
-        Name(field) => match &source[field] {
-            Value::Null => "nil".into(),
-            secret => format!("&LocalObjectReference{{Name:{},}}", text(&secret["name"])),
-        },
+/// The sources that a PersistentVolume can have too.
+fn storage(out: &mut Text, volume: &Volume, handle: Option<&String>) {
+    if let Some(source) = &volume.csi {
+        csi(out, source, handle);
+    } else if let Some(source) = &volume.host_path {
+        rows(
+            out,
+            "HostPath (bare host directory volume)",
+            &[("Path", &source.path), ("HostPathType", &source.type_.as_deref().unwrap_or("<none>"))],
+        );
+    } else if let Some(source) = &volume.nfs {
+        rows(
+            out,
+            "NFS (an NFS mount that lasts the lifetime of a pod)",
+            &[
+                ("Server", &source.server),
+                ("Path", &source.path),
+                ("ReadOnly", &is_true(at!(source.read_only))),
+            ],
+        );
+    } else if let Some(source) = &volume.iscsi {
+        let secret = at!(source.secret_ref.name)
+            .map_or("nil".to_owned(), |name| format!("&LocalObjectReference{{Name:{name},}}"));
+        rows(
+            out,
+            "ISCSI (an ISCSI Disk resource that is attached to a kubelet's host machine and then exposed to the pod)",
+            &[
+                ("TargetPortal", &source.target_portal),
+                ("IQN", &source.iqn),
+                ("Lun", &source.lun),
+                ("ISCSIInterface", &text(at!(source.iscsi_interface))),
+                ("FSType", &text(at!(source.fs_type))),
+                ("ReadOnly", &is_true(at!(source.read_only))),
+                ("Portals", &bracketed(at!(source.portals))),
+                ("DiscoveryCHAPAuth", &is_true(at!(source.chap_auth_discovery))),
+                ("SessionCHAPAuth", &is_true(at!(source.chap_auth_session))),
+                ("SecretRef", &secret),
+                ("InitiatorName", &text_or(at!(source.initiator_name), "<none>")),
+            ],
+        );
+    } else if let Some(source) = &volume.fc {
+        let lun = source.lun.map_or("<none>".to_owned(), |lun| lun.to_string());
+        rows(
+            out,
+            "FC (a Fibre Channel disk)",
+            &[
+                ("TargetWWNs", &joined(at!(source.target_wwns), ", ")),
+                ("LUN", &lun),
+                ("FSType", &text(at!(source.fs_type))),
+                ("ReadOnly", &is_true(at!(source.read_only))),
+            ],
+        );
+    } else {
+        out.line(1, "<unknown>");
     }
 }
 
-fn projected(out: &mut Text, source: &Value) {
-    for one in items(&source["sources"]) {
-        if let Some(secret) = one.get("secret") {
-            out.field_at(2, "SecretName", text(&secret["name"]));
-            out.field_at(2, "Optional", secret["optional"] == true);
-        } else if one.get("downwardAPI").is_some() {
+fn projected(out: &mut Text, source: &ProjectedVolumeSource) {
+    for one in items(at!(source.sources)) {
+        if let Some(secret) = at!(one.secret) {
+            out.field_at(2, "SecretName", text(at!(secret.name)));
+            out.field_at(2, "Optional", is_true(at!(secret.optional)));
+        } else if at!(one.downward_api).is_some() {
             out.field_at(2, "DownwardAPI", true);
-        } else if let Some(map) = one.get("configMap") {
-            out.field_at(2, "ConfigMapName", text(&map["name"]));
-            out.field_at(2, "Optional", map["optional"] == true);
-        } else if let Some(token) = one.get("serviceAccountToken") {
-            out.field_at(2, "TokenExpirationSeconds", super::text::number(&token["expirationSeconds"]));
+        } else if let Some(map) = at!(one.config_map) {
+            out.field_at(2, "ConfigMapName", text(at!(map.name)));
+            out.field_at(2, "Optional", is_true(at!(map.optional)));
+        } else if let Some(token) = at!(one.service_account_token) {
+            out.field_at(2, "TokenExpirationSeconds", number(at!(token.expiration_seconds)));
         }
     }
 }
 
-fn downward(out: &mut Text, source: &Value) {
+fn downward(out: &mut Text, source: &DownwardAPIVolumeSource) {
     out.line(2, "Items:");
-    for one in items(&source["items"]) {
-        if let Some(field) = one.get("fieldRef") {
-            out.line(3, format_args!("{} -> {}", text(&field["fieldPath"]), text(&one["path"])));
+    for one in items(at!(source.items)) {
+        if let Some(field) = at!(one.field_ref) {
+            out.line(3, format_args!("{} -> {}", text(at!(field.field_path)), text(at!(one.path))));
         }
-        if let Some(resource) = one.get("resourceFieldRef") {
-            out.line(3, format_args!("{} -> {}", text(&resource["resource"]), text(&one["path"])));
+        if let Some(resource) = at!(one.resource_field_ref) {
+            out.line(3, format_args!("{} -> {}", text(at!(resource.resource)), text(at!(one.path))));
         }
     }
 }
 
-fn claim_template(out: &mut Text, template: &Value) {
-    if template.is_null() {
-        return;
-    }
-    super::persistentvolumeclaim::summary(out, template);
-}
-
-fn csi(out: &mut Text, csi: &Value) {
+fn csi(out: &mut Text, csi: &CSIVolumeSource, handle: Option<&String>) {
     out.field_at(2, "Type", "CSI (a Container Storage Interface (CSI) volume source)");
-    out.field_at(2, "Driver", text(&csi["driver"]));
-    out.field_at(2, "FSType", text(&csi["fsType"]));
-    if csi.get("volumeHandle").is_some() {
-        out.field_at(2, "VolumeHandle", text(&csi["volumeHandle"]));
+    out.field_at(2, "Driver", text(at!(csi.driver)));
+    out.field_at(2, "FSType", text(at!(csi.fs_type)));
+    if let Some(handle) = handle {
+        out.field_at(2, "VolumeHandle", handle);
     }
-    out.field_at(2, "ReadOnly", csi["readOnly"] == true);
+    out.field_at(2, "ReadOnly", is_true(at!(csi.read_only)));
     let mut title = "VolumeAttributes:";
-    for (key, value) in entries(&csi["volumeAttributes"]) {
+    for (key, value) in entries(at!(csi.volume_attributes)) {
         // Upstream indents the values too.
         out.line(2, format_args!("{title}\t    {key}={}", text_or(value, "")));
         title = "    ";
     }
-    if entries(&csi["volumeAttributes"]).next().is_none() {
+    if entries(at!(csi.volume_attributes)).next().is_none() {
         out.line(2, format_args!("{title}\t<none>"));
     }
 }
@@ -216,6 +207,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::typed::fixture;
 
     #[test]
     fn volumes_are_shown() {
@@ -226,7 +218,7 @@ mod tests {
                 {"configMap": {"name": "ca"}}, {"downwardAPI": {}}]}},
             {"name": "d", "other": {}}]);
         let mut out = Text::default();
-        of_pod(&mut out, &volumes, "");
+        of_pod(&mut out, Some(&fixture(&volumes)), "");
         let expected = "\
 Volumes:
   a:

@@ -23,43 +23,43 @@ use crate::resource_info::Info;
 use choice::{Choice, choose};
 
 /// How long to wait before a refused eviction is asked for again.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub(crate) struct Drain {
     #[command(flatten)]
     nodes: Nodes,
-    /// Also pods that no controller would replace
+    /// Also evict Pods that have no controller
     #[arg(long)]
     force: bool,
-    /// Leave the pods of daemon sets
+    /// Skip the Pods of DaemonSets
     #[arg(long)]
     ignore_daemonsets: bool,
-    /// Also pods with emptyDir volumes, whose data is lost
+    /// Also evict Pods with emptyDir volumes, whose data is lost
     #[arg(long)]
     delete_emptydir_data: bool,
-    /// Seconds for each pod to end; -1 for its own
-    #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
+    /// Time for graceful termination when deleting; -1 uses the object's own
+    #[arg(long, default_value_t = -1, value_name = "SECONDS")]
     grace_period: i64,
-    /// How long to wait for all; 0 for ever
-    #[arg(long, default_value = "0s")]
+    /// Time to wait; 0 for no limit
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
     timeout: String,
-    /// Only pods with these labels
-    #[arg(long, default_value = "")]
+    /// Evict only the Pods that match this label selector
+    #[arg(long, default_value = "", value_name = "SELECTOR")]
     pod_selector: String,
     /// Delete instead of evicting, which bypasses disruption budgets
     #[arg(long)]
     disable_eviction: bool,
-    /// Do not wait for pods whose deletion is older than this many seconds
-    #[arg(long, default_value_t = 0)]
+    /// Do not wait for Pods that have been terminating for this long
+    #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     skip_wait_for_delete_timeout: i64,
-    /// Read lists in chunks of this size
-    #[arg(long, default_value_t = 500)]
+    /// Number of objects per list request; 0 disables pagination
+    #[arg(long, default_value_t = 500, value_name = "COUNT")]
     chunk_size: u64,
 }
 
 /// What the work on one pod needs.
-struct Work<'a> {
+struct Drainer<'a> {
     kube: &'a Kube,
     drain: &'a Drain,
     pods: Arc<Resource>,
@@ -75,14 +75,13 @@ impl Verb for Drain {
         mark(kube, &nodes, true, dry_run).await?;
         let pods = kube.discovery().await?.of_kind("v1", "Pod")?;
         let evict = !self.disable_eviction && pods.subresources.iter().any(|one| one == "eviction");
-        let work = Work { kube, drain: &self, pods, dry_run, evict };
+        let work = Drainer { kube, drain: &self, pods, dry_run, evict };
         let (mut errors, mut remaining) = (Vec::new(), Vec::new());
         for node in &nodes {
             match work.node(node, limit).await {
                 Ok(()) => printers::line(format!("{} drained{}", node.label(), dry_run.suffix()))?,
                 Err(error) => {
-                    let why = error.to_string();
-                    let why = why.strip_prefix("error: ").unwrap_or(&why);
+                    let why = error.text();
                     eprintln!(
                         "error: unable to drain node {:?} due to error: {why}, continuing command...",
                         node.name
@@ -99,7 +98,7 @@ impl Verb for Drain {
     }
 }
 
-impl Work<'_> {
+impl Drainer<'_> {
     async fn node(&self, node: &Info, limit: Duration) -> Result<(), Error> {
         let chosen = self.chosen(&node.name).await?;
         if !chosen.warnings.is_empty() {
@@ -167,7 +166,7 @@ impl Work<'_> {
                 Ok(done) => done,
                 Err(_) => Err(Error::message(format!(
                     "error when evicting pods/{name:?} -n {namespace:?}: global timeout reached: {}",
-                    shown(limit)
+                    api::duration::format(limit)
                 ))),
             },
         }
@@ -186,7 +185,7 @@ impl Work<'_> {
         let options = serde_json::to_value(self.options())?;
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction",
             "metadata": {"name": name, "namespace": namespace}, "deleteOptions": options});
-        let eviction = Object::from_value(eviction).map_err(|error| Error::message(error.to_string()))?;
+        let eviction = crate::kube::object(eviction)?;
         let target = Target { subresource: "eviction".into(), ..self.pods.target(namespace, name) };
         loop {
             printers::line(format!("evicting pod {namespace}/{name}{}", self.dry_run.suffix()))?;
@@ -200,12 +199,12 @@ impl Work<'_> {
                         "error when evicting pods/{name:?} -n {namespace:?} (will retry after 5s): {}",
                         status.message
                     );
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 Err(error) => {
                     return Err(Error::message(format!(
                         "error when evicting pods/{name:?} -n {namespace:?}: {}",
-                        plain(&error)
+                        error.text()
                     )));
                 }
             }
@@ -246,21 +245,4 @@ impl Work<'_> {
 fn is_namespace_ending(status: &api::Status) -> bool {
     let causes = status.details.as_ref().map(|details| details.causes.as_slice()).unwrap_or_default();
     status.reason == Reason::Forbidden && causes.iter().any(|cause| cause.reason == "NamespaceTerminating")
-}
-
-fn plain(error: &Error) -> String {
-    match error {
-        Error::Server { status, .. } => status.message.clone(),
-        other => other.to_string(),
-    }
-}
-
-/// A duration as Go prints it.
-fn shown(limit: Duration) -> String {
-    let seconds = limit.as_secs();
-    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
-        (0, 0, seconds) => format!("{seconds}s"),
-        (0, minutes, seconds) => format!("{minutes}m{seconds}s"),
-        (hours, minutes, seconds) => format!("{hours}h{minutes}m{seconds}s"),
-    }
 }

@@ -12,7 +12,7 @@ use super::Verb;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::kuberc;
-use crate::printers::{self, Format};
+use crate::printers::{self};
 use api::yaml;
 
 #[derive(Args)]
@@ -23,22 +23,24 @@ pub(crate) struct Kuberc {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Print the preferences
+    /// Print the preferences file
     View(View),
-    /// Set defaults of a command, an alias, or which credential plugins may run
+    /// Set flag defaults, an alias or the credential plugin policy
     Set(set::Set),
 }
 
 #[derive(Args)]
 struct View {
-    /// json, yaml, jsonpath=...
-    #[arg(short = 'o', long, default_value = "yaml")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "yaml", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 impl Verb for Kuberc {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
-        let Some((path, _)) = kuberc::file(kube.kuberc.as_deref())? else {
+        let Some((path, _)) = kuberc::file(kube.config_flags.kuberc.as_deref())? else {
             return Err(Error::message("KUBERC is disabled via KUBERC=off environment variable"));
         };
         match self.action {
@@ -55,7 +57,7 @@ impl Verb for Kuberc {
 
 impl View {
     fn run(&self, path: &Path) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
+        let format = self.style.format(&self.output)?;
         let Some(mut preferences) = read(path)? else {
             return offer(path);
         };
@@ -93,7 +95,7 @@ fn empty() -> Value {
 
 /// A file's preferences, as they are; `None` if there is no file.
 fn read(path: &Path) -> Result<Option<Value>, Error> {
-    let text = match std::fs::read_to_string(path) {
+    let text = match api::yaml::read_text(path) {
         Ok(text) if text.trim().is_empty() => return Ok(Some(empty())),
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

@@ -11,31 +11,31 @@ const PLUGINS: &str = "credentialplugin";
 
 #[derive(Args, Default)]
 pub(super) struct Set {
-    /// What to change: defaults, aliases, or credentialplugin
+    /// Section to change: defaults, aliases or credentialplugin
     #[arg(long)]
     section: String,
     /// The command, such as get or "set env"
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, default_value = "")]
     command: String,
-    /// The alias
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// Name of the alias
+    #[arg(long, default_value = "")]
     name: String,
-    /// Which credential plugins may run: `AllowAll`, `DenyAll`, or `Allowlist`
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// Credential plugin policy: AllowAll, DenyAll or Allowlist
+    #[arg(long, default_value = "")]
     policy: String,
-    /// A flag and its value, FLAG=VALUE; may be given again
-    #[arg(long = "option", value_name = "FLAG=VALUE", allow_hyphen_values = true)]
+    /// Default value of a flag
+    #[arg(long = "option", value_name = "FLAG=VALUE")]
     options: Vec<String>,
-    /// An argument before those of the command line (aliases); may be given again
-    #[arg(long = "prependarg", value_name = "ARGUMENT", allow_hyphen_values = true)]
+    /// Argument that the alias inserts before the user's
+    #[arg(long = "prependarg", value_name = "ARGUMENT")]
     prepended: Vec<String>,
-    /// An argument after those of the command line (aliases); may be given again
-    #[arg(long = "appendarg", value_name = "ARGUMENT", allow_hyphen_values = true)]
+    /// Argument that the alias adds after the user's
+    #[arg(long = "appendarg", value_name = "ARGUMENT")]
     appended: Vec<String>,
-    /// A plugin that may run, command=PLUGIN; may be given again
+    /// Credential plugin to allow
     #[arg(long = "allowlist-entry", value_name = "command=PLUGIN")]
     allowed: Vec<String>,
-    /// Change what is there already
+    /// Replace existing values
     #[arg(long)]
     overwrite: bool,
 }

@@ -1,31 +1,21 @@
 //! gRPC through the proxy: our own kubectl speaks it.
 
-use std::future::poll_fn;
-
 use api::{Reason, Status};
-use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use tonic::client::GrpcService as _;
 
-use super::{Gate, host};
-use crate::raw::Body;
+use super::{ProxyServer, host};
+use crate::connection::pool::Body;
 
-/// Whether a request is a gRPC call.
-pub(super) fn is_call<B>(request: &Request<B>) -> bool {
-    let kind = request.headers().get(CONTENT_TYPE);
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
-impl Gate {
+impl ProxyServer {
     /// Passes a call on; what goes wrong here is told as a server tells it.
     pub(super) async fn call(&self, request: Request<Incoming>) -> Response<Body> {
         let accepts = |filter: &super::Filter| filter.accepts_call(request.uri().path(), host(&request));
         let answer = if self.filter.as_ref().is_none_or(accepts) {
             self.pass_call(request).await
         } else {
-            let why = "kubectl proxy does not let this pass; see its flag --disable-filter";
+            let why = "rejected by the request filter of kubectl proxy; see --disable-filter";
             Err(client::to_grpc(&Status::new(Reason::Forbidden, why)))
         };
         let answer = answer.unwrap_or_else(|status| status.into_http());
@@ -34,15 +24,11 @@ impl Gate {
 
     async fn pass_call(
         &self,
-        mut request: Request<Incoming>,
+        request: Request<Incoming>,
     ) -> Result<Response<tonic::body::Body>, tonic::Status> {
-        self.rest
-            .sign(request.headers_mut())
-            .map_err(|error| tonic::Status::unauthenticated(error.to_string()))?;
-        let mut channel = self.channel.clone();
-        let failed = |error: tonic::transport::Error| tonic::Status::from_error(error.into());
-        poll_fn(|context| channel.poll_ready(context)).await.map_err(failed)?;
-        channel.call(request.map(tonic::body::Body::new)).await.map_err(failed)
+        let path = request.uri().path().to_owned();
+        let response = self.http.send(&path, request.map(super::boxed)).await;
+        Ok(response.map_err(|error| tonic::Status::unavailable(error.text()))?.map(tonic::body::Body::new))
     }
 }
 
@@ -61,7 +47,10 @@ mod tests {
     use tonic::transport::Channel;
 
     use super::*;
-    use crate::raw::Rest;
+    use crate::connection::http_client::HttpClient;
+    use http::header::CONTENT_TYPE;
+    use std::future::poll_fn;
+    use tonic::codegen::Service as _;
 
     /// Sends back who asks, with a trailer behind it.
     async fn echo(request: Request<Incoming>) -> Result<Response<Body>, std::convert::Infallible> {
@@ -77,15 +66,14 @@ mod tests {
         (listener, address)
     }
 
-    fn gate(server: &str) -> Gate {
+    fn handler(server: &str) -> ProxyServer {
         let config = json!({"clusters": [{"name": "c", "cluster": {"server": server}}],
             "users": [{"name": "u", "user": {"token": "t"}}],
             "contexts": [{"name": "", "context": {"cluster": "c", "user": "u"}}]});
         let config: client::kubeconfig::Kubeconfig = serde_json::from_value(config).expect("a kubeconfig");
         let session = config.session(None).expect("a session");
-        Gate {
-            rest: Rest::new(&session, std::time::Duration::ZERO).expect("a client"),
-            channel: session.channel().expect("a channel"),
+        ProxyServer {
+            http: Arc::new(HttpClient::new(session.into(), Arc::default()).expect("a client")),
             filter: None,
             api_prefix: "/".to_owned(),
             files: None,
@@ -115,9 +103,9 @@ mod tests {
         let (proxy, address) = listen().await;
         client::spawn_task(async move {
             let (stream, _) = proxy.accept().await.expect("a client");
-            super::super::serve(Arc::new(gate(&server_address)), stream).await;
+            super::super::serve(Arc::new(handler(&server_address)), stream).await;
         });
-        let (body, trailers) = ask(gate(&address).channel).await;
+        let (body, trailers) = ask(Channel::from_shared(address).expect("a URL").connect_lazy()).await;
         assert_eq!(
             (body.as_ref(), trailers["grpc-status"].as_bytes()),
             (b"Bearer t".as_slice(), b"0".as_slice())

@@ -5,7 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 
-use crate::raw::{Body, body};
+use crate::connection::pool::{Body, body};
 use kustomize::clean_path;
 
 /// Types of files that browsers must know to show them.
@@ -39,7 +39,7 @@ pub(super) fn say(code: StatusCode, text: &str) -> Response<Body> {
 /// The file at a path below a folder; a folder's `index.html`, or its list.
 pub(super) fn serve(root: &Path, path: &str) -> Response<Body> {
     let missing = || say(StatusCode::NOT_FOUND, "404 page not found");
-    let Some(path) = unescaped(path) else { return missing() };
+    let Ok(path) = percent_encoding::percent_decode_str(path).decode_utf8() else { return missing() };
     // A path that starts at the root cannot leave it.
     let mut found = root.join(clean_path(&format!("/{path}")).trim_start_matches('/'));
     if found.is_dir() {
@@ -73,21 +73,6 @@ fn list(folder: &Path) -> std::io::Result<Response<Body>> {
         lines.collect::<String>()
     );
     Ok(answer(StatusCode::OK, "text/html; charset=utf-8", page))
-}
-
-/// A path without percent signs for characters.
-fn unescaped(path: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(path.len());
-    let mut rest = path.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let digits = [rest.next()?, rest.next()?];
-        bytes.push(u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok()?);
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

@@ -21,10 +21,11 @@ use tokio::net::{TcpListener, UnixListener};
 
 use super::Verb;
 use crate::clock::parse_duration;
+use crate::connection::http_client::{HttpClient, is_grpc};
+use crate::connection::pool::Body;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers;
-use crate::raw::{Body, Rest};
 use files::say;
 use filter::{Filter, Patterns};
 
@@ -37,7 +38,7 @@ const PORT: u16 = 8001;
 
 #[derive(Args)]
 pub(crate) struct Proxy {
-    /// The port to serve on; 0 for any that is free
+    /// Port to listen on; 0 picks a free one
     #[arg(short = 'p', long, default_value_t = PORT)]
     port: u16,
     /// The address to serve on
@@ -46,43 +47,41 @@ pub(crate) struct Proxy {
     /// A Unix socket to serve on
     #[arg(short = 'u', long)]
     unix_socket: Option<PathBuf>,
-    /// Where the API is
-    #[arg(long, default_value = "/")]
+    /// URL prefix of the API
+    #[arg(long, default_value = "/", value_name = "PATH")]
     api_prefix: String,
-    /// A folder with files to serve too
-    #[arg(short = 'w', long)]
+    /// Directory of static files to serve
+    #[arg(short = 'w', long, value_name = "DIR")]
     www: Option<PathBuf>,
-    /// Where the files are
-    #[arg(short = 'P', long, default_value = "/static/")]
+    /// URL prefix of the static files
+    #[arg(short = 'P', long, default_value = "/static/", value_name = "PATH")]
     www_prefix: String,
-    /// Hosts that requests may name, as regular expressions
-    #[arg(long, default_value = HOSTS)]
+    /// Host headers to accept
+    #[arg(long, default_value = HOSTS, value_name = "REGEX,...")]
     accept_hosts: String,
-    /// Paths that may be asked for, as regular expressions
-    #[arg(long, default_value = PATHS)]
+    /// Paths to accept
+    #[arg(long, default_value = PATHS, value_name = "REGEX,...")]
     accept_paths: String,
-    /// Paths that may not be asked for, as regular expressions
-    #[arg(long, default_value = REJECTED)]
+    /// Paths to reject
+    #[arg(long, default_value = REJECTED, value_name = "REGEX,...")]
     reject_paths: String,
-    /// Methods that may not be used, as regular expressions
-    #[arg(long, default_value = METHODS)]
+    /// HTTP methods to reject
+    #[arg(long, default_value = METHODS, value_name = "REGEX,...")]
     reject_methods: String,
-    /// Put the path of the server's address before each request's
+    /// Prefix requests with the path of the server's URL
     #[arg(long)]
     append_server_path: bool,
-    /// Take all requests: other web pages could then act as you
+    /// Accept every request, which allows cross-site request forgery
     #[arg(long)]
     disable_filter: bool,
-    /// How long a silent connection to the server is let be before it is probed; 0 for no probes
-    #[arg(long, default_value = "0s")]
+    /// Ignored: TCP keepalive is always on
+    #[arg(hide = true, long, default_value = "0s")]
     keepalive: String,
 }
 
 /// What each connection needs.
-struct Gate {
-    rest: Rest,
-    /// For gRPC.
-    channel: tonic::transport::Channel,
+struct ProxyServer {
+    http: Arc<HttpClient>,
     filter: Option<Filter>,
     api_prefix: String,
     files: Option<(String, PathBuf)>,
@@ -94,7 +93,7 @@ impl Verb for Proxy {
         if self.port != PORT && self.unix_socket.is_some() {
             return Err(Error::message("cannot set --unix-socket and --port at the same time"));
         }
-        let gate = Arc::new(self.gate(kube)?);
+        let handler = Arc::new(self.handler(kube)?);
         let Some(path) = &self.unix_socket else {
             let address = format!("{}:{}", self.address, self.port);
             let failed = |error| Error::message(format!("listen tcp {address}: bind: {error}"));
@@ -102,7 +101,7 @@ impl Verb for Proxy {
             printers::line(format!("Starting to serve on {}", listener.local_addr()?))?;
             loop {
                 let (stream, _) = listener.accept().await?;
-                client::spawn_task(serve(gate.clone(), stream));
+                client::spawn_task(serve(handler.clone(), stream));
             }
         };
         if std::fs::symlink_metadata(path).is_ok_and(|about| about.file_type().is_socket()) {
@@ -117,7 +116,7 @@ impl Verb for Proxy {
         printers::line(format!("Starting to serve on {}", path.display()))?;
         loop {
             let (stream, _) = listener.accept().await?;
-            client::spawn_task(serve(gate.clone(), stream));
+            client::spawn_task(serve(handler.clone(), stream));
         }
     }
 }
@@ -132,17 +131,14 @@ fn prefix(text: &str) -> String {
 }
 
 impl Proxy {
-    fn gate(&self, kube: &Kube) -> Result<Gate, Error> {
-        let session = kube.signed_session()?;
-        let rest = Rest::new(&session, parse_duration(&self.keepalive)?)?;
-        let channel = session
-            .channel()
-            .map_err(|error| Error::message(format!("server address {:?}: {error}", session.server)))?;
-        if !self.append_server_path && !rest.folder.is_empty() {
+    fn handler(&self, kube: &Kube) -> Result<ProxyServer, Error> {
+        parse_duration(&self.keepalive)?;
+        let http = Arc::clone(&kube.rest()?.http);
+        if !self.append_server_path && !http.prefix.is_empty() {
             eprintln!(
                 "Your kube context contains a server path {}, use --append-server-path to automatically append the path \
                  to each request",
-                rest.folder
+                http.prefix
             );
         }
         if self.disable_filter && self.unix_socket.is_none() {
@@ -159,9 +155,8 @@ impl Proxy {
             accepted_hosts: &self.accept_hosts,
             rejected_methods: &self.reject_methods,
         };
-        Ok(Gate {
-            rest,
-            channel,
+        Ok(ProxyServer {
+            http,
             filter: if self.disable_filter { None } else { Some(Filter::new(&patterns)?) },
             api_prefix: prefix(&self.api_prefix),
             files: self.www.clone().map(|folder| (prefix(&self.www_prefix), folder)),
@@ -171,10 +166,10 @@ impl Proxy {
 }
 
 /// Answers all requests of one connection.
-async fn serve(gate: Arc<Gate>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+async fn serve(handler: Arc<ProxyServer>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
     let service = service_fn(move |request| {
-        let gate = gate.clone();
-        async move { Ok::<_, Infallible>(gate.answer(request).await) }
+        let handler = handler.clone();
+        async move { Ok::<_, Infallible>(handler.answer(request).await) }
     });
     let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
     // A client that hangs up is no news.
@@ -187,9 +182,9 @@ fn host<B>(request: &Request<B>) -> &str {
     header.or_else(|| request.uri().authority().map(|host| host.as_str())).unwrap_or_default()
 }
 
-impl Gate {
+impl ProxyServer {
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
-        if calls::is_call(&request) {
+        if is_grpc(request.headers()) {
             return self.call(request).await;
         }
         let path = request.uri().path().to_owned();
@@ -205,19 +200,17 @@ impl Gate {
         } else {
             &path[self.api_prefix.len() - 1..]
         };
-        let accepts = |filter: &Filter| filter.accepts(request.method().as_str(), path, host(&request));
+        let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+        let accepts = |filter: &Filter| filter.accepts(request.method().as_str(), &decoded, host(&request));
         if !self.filter.as_ref().is_none_or(accepts) {
             return say(StatusCode::FORBIDDEN, "Forbidden");
         }
-        let folder = if self.append_server_path { self.rest.folder.as_str() } else { "" };
+        let folder = if self.append_server_path { self.http.prefix.as_str() } else { "" };
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
         let target = format!("{folder}{path}{query}");
         match self.pass(&target, request).await {
             Ok(answer) => answer,
-            Err(error) => {
-                let text = error.to_string();
-                say(StatusCode::INTERNAL_SERVER_ERROR, text.trim_start_matches("error: "))
-            }
+            Err(error) => say(StatusCode::INTERNAL_SERVER_ERROR, &error.text()),
         }
     }
 
@@ -230,7 +223,7 @@ impl Gate {
                 request.headers_mut().remove(name);
             }
         }
-        let mut answer = self.rest.send(target, request.map(boxed)).await?;
+        let mut answer = self.http.send(target, request.map(boxed)).await?;
         if let Some(below) = below.filter(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS) {
             let above = hyper::upgrade::on(&mut answer);
             client::spawn_task(async move {
@@ -241,6 +234,7 @@ impl Gate {
                 }
             });
         }
+        *answer.version_mut() = http::Version::HTTP_11;
         Ok(answer.map(boxed))
     }
 }

@@ -5,11 +5,11 @@ use client::Patch;
 use serde_json::{Value, json};
 
 use super::super::describe::REVISION;
+use crate::changes::CHANGE_CAUSE;
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers::aligned;
 
-const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 const HASH: &str = "pod-template-hash";
 
 /// Annotations of a deployment that an earlier revision does not bring back.

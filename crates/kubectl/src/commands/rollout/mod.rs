@@ -10,9 +10,10 @@ use super::Verb;
 use crate::changes::{self, DryRun, WriteFlags};
 use crate::clock::parse_duration;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::printers::{self, Format};
-use crate::resource_builder::{self, Files, Selection};
+use crate::printers::{self};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -23,66 +24,67 @@ pub(crate) struct Rollout {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Show the progress of a rollout
+    /// Wait for a rollout to finish
     Status(Status),
-    /// Show earlier revisions
+    /// List the revisions of a workload
     History(History),
-    /// Go back to an earlier revision
+    /// Roll back to an earlier revision
     Undo(Undo),
-    /// Replace all pods
+    /// Replace a workload's Pods with a rolling update
     Restart(Change),
-    /// Mark a workload as paused
+    /// Pause the rollouts of a Deployment
     Pause(Change),
-    /// Let a paused workload go on
+    /// Resume a paused Deployment
     Resume(Change),
 }
 
-/// Which workloads.
+/// Workloads workloads.
 #[derive(Args)]
-struct Which {
+struct Workloads {
     /// TYPE NAME, or TYPE/NAME
     words: Vec<String>,
     #[command(flatten)]
     files: Files,
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
 }
 
 #[derive(Args)]
 struct Status {
     #[command(flatten)]
-    which: Which,
+    which: Workloads,
     /// Wait until the rollout is done
-    #[arg(short = 'w', long, default_value_t = true, num_args = 0..=1, require_equals = true,
-          default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(short = 'w', long, default_value_t = true, default_missing_value = "true")]
     watch: bool,
-    /// Of this revision; 0 is the last
-    #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
+    /// Restrict to this revision; 0 for any
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     revision: i64,
-    /// How long to wait; 0 for ever
-    #[arg(long, default_value = "0s")]
+    /// Time to wait; 0 for no limit
+    #[arg(long, default_value = "0s", value_name = "DURATION")]
     timeout: String,
 }
 
 #[derive(Args)]
 struct History {
     #[command(flatten)]
-    which: Which,
-    /// Show the template of this revision
-    #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
+    which: Workloads,
+    /// Restrict to this revision; 0 for any
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     revision: i64,
-    /// json, yaml, name
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
+    #[command(flatten)]
+    style: crate::printers::Style,
 }
 
 #[derive(Args)]
 struct Undo {
     #[command(flatten)]
-    which: Which,
-    /// The revision to go back to; 0 is the one before the last
-    #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
+    which: Workloads,
+    /// Revision to roll back to; 0 is the previous one
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     to_revision: i64,
     #[command(flatten)]
     how: WriteFlags,
@@ -91,7 +93,7 @@ struct Undo {
 #[derive(Args)]
 struct Change {
     #[command(flatten)]
-    which: Which,
+    which: Workloads,
     #[command(flatten)]
     how: WriteFlags,
 }
@@ -109,7 +111,7 @@ impl Verb for Rollout {
     }
 }
 
-impl Which {
+impl Workloads {
     async fn infos(&self, kube: &Kube) -> Result<Vec<Info>, Error> {
         if self.words.is_empty() && self.files.is_empty() {
             return Err(Error::message("required resource not specified"));
@@ -132,14 +134,7 @@ impl Status {
         }
         for info in infos {
             let watch = status::follow(kube, &info, self.revision, self.watch);
-            if limit.is_zero() {
-                watch.await?;
-            } else {
-                match tokio::time::timeout(limit, watch).await {
-                    Ok(done) => done?,
-                    Err(_) => return Err(Error::message("timed out waiting for the condition")),
-                }
-            }
+            kube.defer(crate::clock::within(limit, watch).await);
         }
         Ok(())
     }
@@ -150,7 +145,7 @@ impl History {
         if self.revision < 0 {
             return Err(Error::message(format!("revision must be a positive integer: {}", self.revision)));
         }
-        let format = Format::parse(&self.output)?;
+        let format = self.style.format(&self.output)?;
         for info in self.which.infos(kube).await? {
             let object = kube.get(info.target()).await?;
             let revisions = history::revisions(kube, &object.into_value()).await?;
@@ -163,7 +158,7 @@ impl History {
                     ],
                 };
                 for one in wanted {
-                    printers::write(&format.print(&one.object, true)?)?;
+                    self.style.print(&format, one.object.clone(), true)?;
                 }
                 continue;
             }
@@ -188,11 +183,19 @@ impl Undo {
         for info in self.which.infos(kube).await? {
             let object = kube.get(info.target()).await?;
             let value = object.clone().into_value();
+            if !["Deployment", "DaemonSet", "StatefulSet"].contains(&object.kind()) {
+                return Err(Error::message(format!(
+                    "no rollbacker has been implemented for {:?}",
+                    object.kind()
+                )));
+            }
             let revisions = history::revisions(kube, &value).await?;
             let revision = history::target(&value, &revisions, self.to_revision)?;
             if self.how.dry_run()? == DryRun::Client {
                 let text = super::describe::raw_template(&revision.template);
-                printers::line(format!("{} {text}{}", info.label(), DryRun::Client.suffix()))?;
+                let outcome =
+                    if object.kind() == "Deployment" { text } else { format!("will roll back to {text}") };
+                self.how.report(&info.label(), object, &outcome)?;
                 continue;
             }
             if value["kind"] == "Deployment" && value["spec"]["paused"] == true {

@@ -1,9 +1,10 @@
 //! How far a rollout is, in kubectl's words.
 
+use futures::TryStreamExt as _;
 use serde_json::Value;
-use wire::objects as pb;
 
 use super::super::describe::REVISION;
+use crate::connection::transport::{EventType, Query};
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::printers;
@@ -12,33 +13,23 @@ use crate::resource_info::Info;
 /// Prints the progress at each change, until the rollout is done.
 pub(super) async fn follow(kube: &Kube, info: &Info, revision: i64, watch: bool) -> Result<(), Error> {
     let object = kube.get(info.target()).await?;
-    let mut newest = object.resource_version().to_owned();
+    let mut seen = object.resource_version().to_owned();
     if step(&object.into_value(), revision)? || !watch {
         return Ok(());
     }
     loop {
-        let request = pb::WatchRequest {
-            target: Some(info.resource.target(&info.namespace, "")),
-            field_selector: format!("metadata.name={}", info.name),
-            resource_version: newest.clone(),
-            ..Default::default()
-        };
-        let mut batches = kube.watch(request).await?;
-        while let Some(batch) = batches.message().await? {
-            for event in batch.events {
-                match event.r#type() {
-                    pb::watch_event::Type::Deleted => return Err(Error::message("object has been deleted")),
-                    pb::watch_event::Type::Added | pb::watch_event::Type::Modified => {
-                        newest = event.revision.to_string();
-                        if step(&api::nesting::decode(&event.json)?, revision)? {
-                            return Ok(());
-                        }
-                    }
-                    pb::watch_event::Type::Error => return Err(client::watch::failure(&event.json).into()),
-                    pb::watch_event::Type::Bookmark | pb::watch_event::Type::Unspecified => {}
-                }
+        // Without a resource version, the watch starts from the current state and cannot expire.
+        let mut events = kube.watch(Query::new(info.target())).await?;
+        while let Some((change, object)) = events.try_next().await? {
+            if change == EventType::Deleted {
+                return Err(Error::message("object has been deleted"));
+            }
+            let version = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+            if std::mem::replace(&mut seen, version.to_owned()) != version && step(&object, revision)? {
+                return Ok(());
             }
         }
+        kube.get(info.target()).await?;
     }
 }
 

@@ -1,8 +1,8 @@
 //! `set env`: variables of containers, given, taken from a config map or a
 //! secret, removed, or listed.
 
-use std::io::Read as _;
-
+use api::json::Fields as _;
+use base64::Engine as _;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -19,27 +19,29 @@ pub(super) struct Env {
     words: Vec<String>,
     #[command(flatten)]
     which: Which,
-    /// The containers; * is every one
-    #[arg(short = 'c', long, default_value = "*")]
+    /// Containers to change; * is a wildcard
+    #[arg(short = 'c', long, default_value = "*", value_name = "PATTERN")]
     containers: String,
-    /// KEY=VALUE
-    #[arg(short = 'e', long)]
+    /// Environment variable to set
+    #[arg(short = 'e', long, value_name = "KEY=VALUE")]
     env: Vec<String>,
-    /// Take the keys of configmap/NAME or secret/NAME
-    #[arg(long, default_value = "")]
+    /// ConfigMap or Secret whose keys become variables
+    #[arg(long, default_value = "", value_name = "TYPE/NAME")]
     from: String,
-    /// Only these keys of it
-    #[arg(long, value_delimiter = ',')]
+    /// With --from: import only these keys
+    #[arg(long, value_delimiter = ',', value_name = "KEY")]
     keys: Vec<String>,
-    /// Put before its keys
+    /// Prefix for variable names
     #[arg(long, default_value = "")]
     prefix: String,
     /// List the variables
     #[arg(long)]
     list: bool,
-    /// Change variables that are set
-    #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true,
-          default_missing_value = "true", action = clap::ArgAction::Set)]
+    /// With --list: show the values of ConfigMap, Secret and field references
+    #[arg(long)]
+    resolve: bool,
+    /// Replace existing values
+    #[arg(long, default_value_t = true, default_missing_value = "true")]
     overwrite: bool,
 }
 
@@ -55,7 +57,15 @@ impl Env {
         let is_change = |word: &str| word.contains('=') || word == "-" || word.ends_with('-');
         let (words, mut rest) = split(&self.words, is_change);
         rest.extend(self.env.iter().cloned());
+        if rest.iter().any(|word| word == "-") && self.which.files.filenames.iter().any(|name| name == "-") {
+            return Err(Error::message("standard input cannot be used for multiple arguments"));
+        }
         let mut wanted = read(&rest)?;
+        for change in &mut wanted {
+            if let Change::Set(name, _) = change {
+                name.insert_str(0, &self.prefix);
+            }
+        }
         if !self.from.is_empty() {
             wanted.extend(self.referred(kube).await?);
         }
@@ -107,12 +117,20 @@ impl Env {
     async fn print(&self, kube: &Kube, infos: &[Info]) -> Result<(), Error> {
         for info in infos {
             let mut object = self.which.how().current(kube, info).await?.into_value();
+            let owner = object.clone();
             let spec = spec_of(&mut object, info)?;
             for container in containers(spec, &["containers", "initContainers"], &self.containers) {
                 let name = container["name"].as_str().unwrap_or_default();
                 printers::line(format!("# {} {}, container {name}", info.resource.kind, info.name))?;
                 for one in container["env"].as_array().into_iter().flatten() {
-                    printers::line(shown(one))?;
+                    let value = if self.resolve {
+                        kube.defer(resolve(kube, &owner, container, &one["valueFrom"]).await).flatten()
+                    } else {
+                        None
+                    };
+                    printers::line(
+                        value.map_or_else(|| shown(one), |value| format!("{}={value}", one.text("name"))),
+                    )?;
                 }
             }
         }
@@ -139,8 +157,7 @@ fn read(words: &[String]) -> Result<Vec<Change>, Error> {
     let mut removed = Vec::new();
     for word in words {
         if word == "-" {
-            let mut text = String::new();
-            std::io::stdin().read_to_string(&mut text)?;
+            let text = crate::input::read_text("-")?;
             for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
             {
                 set(line)?;
@@ -202,6 +219,50 @@ fn shown(one: &Value) -> String {
         return format!("{name}={}", text(&one["value"]));
     };
     format!("# {name} from {reference}")
+}
+
+/// The value behind a `valueFrom`, unless it is known only once a Pod runs.
+async fn resolve(
+    kube: &Kube,
+    owner: &Value,
+    container: &Value,
+    source: &Value,
+) -> Result<Option<String>, Error> {
+    for (field, kind) in [("configMapKeyRef", "ConfigMap"), ("secretKeyRef", "Secret")] {
+        let Some(reference) = source.get(field) else { continue };
+        let (name, key) = (reference.text("name"), reference.text("key"));
+        let object = kube
+            .get(
+                kube.discovery()
+                    .await?
+                    .of_kind("v1", kind)?
+                    .target(owner["metadata"].text("namespace"), name),
+            )
+            .await?;
+        let value = object
+            .at(&["data", key])
+            .and_then(Value::as_str)
+            .ok_or_else(|| Error::message(format!("key {key} not found in {kind} {name}")))?;
+        let decoded = base64::prelude::BASE64_STANDARD.decode(value).ok().filter(|_| kind == "Secret");
+        return Ok(Some(
+            String::from_utf8_lossy(decoded.as_deref().unwrap_or(value.as_bytes())).into_owned(),
+        ));
+    }
+    if let Some(reference) = source.get("resourceFieldRef") {
+        let (list, name) = reference.text("resource").split_once('.').unwrap_or_default();
+        return Ok(Some(
+            crate::pods::resource_field_value(
+                container["resources"][list].text(name),
+                reference.text("divisor"),
+            )
+            .to_string(),
+        ));
+    }
+    let Some(reference) = source.get("fieldRef") else { return Ok(None) };
+    Ok(api::jsonpath::Template::parse(reference.text("fieldPath"))?
+        .values(owner)
+        .pop()
+        .map(api::jsonpath::plain))
 }
 
 #[cfg(test)]

@@ -13,9 +13,10 @@ use serde_json::Value;
 use super::Verb;
 use crate::changes::WriteFlags;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::pods;
-use crate::resource_builder::{self, Files, Selection};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
 
 #[derive(Args)]
@@ -26,18 +27,18 @@ pub(crate) struct Set {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Update the images of containers
+    /// Set container images
     Image(image::Image),
-    /// Update the environment of containers
+    /// Set or list environment variables
     Env(env::Env),
-    /// Update the requests and limits of containers
+    /// Set resource requests and limits
     Resources(resources::Resources),
-    /// Update the service account of pods
+    /// Set the ServiceAccount of a Pod template
     #[command(alias = "sa")]
     Serviceaccount(serviceaccount::ServiceAccount),
-    /// Set the selector of a service
+    /// Set the selector of a Service
     Selector(selector::SetSelector),
-    /// Bind more users, groups and service accounts to a role
+    /// Add subjects to a RoleBinding or ClusterRoleBinding
     Subject(subject::Subject),
 }
 
@@ -46,13 +47,13 @@ enum Action {
 struct Which {
     #[command(flatten)]
     files: Files,
-    /// Only objects with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// All objects of the type
+    /// Select every object of the given types
     #[arg(long)]
     all: bool,
-    /// Change the objects in the files, and ask no server
+    /// Work on the manifests from -f, without contacting the server
     #[arg(long)]
     local: bool,
     #[command(flatten)]

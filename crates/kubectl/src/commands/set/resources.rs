@@ -14,13 +14,13 @@ pub(super) struct Resources {
     words: Vec<String>,
     #[command(flatten)]
     which: Which,
-    /// The containers; * is every one
-    #[arg(short = 'c', long, default_value = "*")]
+    /// Containers to change; * is a wildcard
+    #[arg(short = 'c', long, default_value = "*", value_name = "PATTERN")]
     containers: String,
-    /// Limits: cpu=100m,memory=256Mi
+    /// Resource limits, such as cpu=100m,memory=256Mi
     #[arg(long, default_value = "")]
     limits: String,
-    /// Requests: cpu=100m,memory=256Mi
+    /// Resource requests, such as cpu=100m,memory=256Mi
     #[arg(long, default_value = "")]
     requests: String,
 }
@@ -37,7 +37,7 @@ impl Resources {
         changes::change_each(kube, &infos, &self.which.how(), |object, info| {
             let spec = spec_of(object, info)?;
             let before = spec.clone();
-            let meant = containers(spec, &["containers"], &self.containers);
+            let meant = containers(spec, &["containers", "initContainers"], &self.containers);
             if meant.is_empty() {
                 return Err(Error::message(format!("unable to find container named {}", self.containers)));
             }

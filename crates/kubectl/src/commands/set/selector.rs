@@ -15,8 +15,8 @@ pub(super) struct SetSelector {
     words: Vec<String>,
     #[command(flatten)]
     which: Which,
-    /// Only if the object still has this version
-    #[arg(long, default_value = "")]
+    /// Fail unless the object has this resourceVersion
+    #[arg(long, default_value = "", value_name = "VERSION")]
     resource_version: String,
 }
 
@@ -35,13 +35,8 @@ impl SetSelector {
                     info.resource.kind
                 )));
             }
-            if !self.resource_version.is_empty()
-                && object["metadata"]["resourceVersion"] != *self.resource_version
-            {
-                return Err(Error::message(format!(
-                    "{:?}: the object has been modified; its version is {}",
-                    info.name, object["metadata"]["resourceVersion"]
-                )));
+            if !self.resource_version.is_empty() {
+                object["metadata"]["resourceVersion"] = self.resource_version.as_str().into();
             }
             object["spec"]["selector"] = Value::Object(labels.clone());
             Ok(Some("selector updated".to_owned()))

@@ -24,7 +24,9 @@ impl ServiceAccount {
         changes::change_each(kube, &infos, &self.which.how(), |object, info| {
             let spec = spec_of(object, info)?;
             spec["serviceAccountName"] = account.clone().into();
-            spec["serviceAccount"] = account.clone().into();
+            if spec.get("serviceAccount").is_some() {
+                spec["serviceAccount"] = account.clone().into();
+            }
             Ok(Some("serviceaccount updated".to_owned()))
         })
         .await

@@ -12,14 +12,14 @@ use crate::kube::Kube;
 pub(super) struct Subject {
     /// TYPE NAME, or TYPE/NAME: role bindings
     words: Vec<String>,
-    /// Users to add
-    #[arg(long)]
+    /// User to bind
+    #[arg(long, value_name = "NAME")]
     user: Vec<String>,
-    /// Groups to add
-    #[arg(long)]
+    /// Group to bind
+    #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// Service accounts to add, as NAMESPACE:NAME
-    #[arg(long)]
+    /// ServiceAccount to bind
+    #[arg(long, value_name = "NAMESPACE:NAME")]
     serviceaccount: Vec<String>,
     #[command(flatten)]
     which: Which,

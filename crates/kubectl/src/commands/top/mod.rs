@@ -23,10 +23,10 @@ pub(crate) struct Top {
 
 #[derive(Subcommand)]
 enum Action {
-    /// What nodes use
+    /// Show the CPU and memory usage of Nodes
     #[command(aliases = ["nodes", "no"])]
     Node(Node),
-    /// What pods use
+    /// Show the CPU and memory usage of Pods
     #[command(aliases = ["pods", "po"])]
     Pod(Pod),
 }
@@ -35,43 +35,46 @@ enum Action {
 struct Node {
     /// The node
     name: Option<String>,
-    /// Only nodes with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// cpu, or memory
-    #[arg(long, default_value = "")]
+    /// Sort by cpu or memory
+    #[arg(long, default_value = "", value_name = "COLUMN")]
     sort_by: String,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
-    /// Percent of the capacity, not of what pods may have
+    /// Show percentages of capacity instead of allocatable
     #[arg(long)]
     show_capacity: bool,
     /// As upstream has it; gRPC needs no choice
     #[arg(long, hide = true)]
     use_protocol_buffers: bool,
+    /// Also show swap usage
+    #[arg(long)]
+    show_swap: bool,
 }
 
 #[derive(Args)]
 struct Pod {
     /// The pod
     name: Option<String>,
-    /// Only pods with these labels
-    #[arg(short = 'l', long, default_value = "")]
+    /// Label selector, such as app=web,tier!=cache
+    #[arg(short = 'l', long, default_value = "", value_name = "SELECTOR")]
     selector: String,
-    /// Only pods with these fields
-    #[arg(long, default_value = "")]
+    /// Field selector, such as status.phase=Running
+    #[arg(long, default_value = "", value_name = "SELECTOR")]
     field_selector: String,
-    /// cpu, or memory
-    #[arg(long, default_value = "")]
+    /// Sort by cpu or memory
+    #[arg(long, default_value = "", value_name = "COLUMN")]
     sort_by: String,
-    /// Each container
+    /// Show each container
     #[arg(long)]
     containers: bool,
-    /// In all namespaces
+    /// Use all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Print no headers
+    /// Omit the header row
     #[arg(long)]
     no_headers: bool,
     /// Print the sum too
@@ -80,6 +83,9 @@ struct Pod {
     /// As upstream has it; gRPC needs no choice
     #[arg(long, hide = true)]
     use_protocol_buffers: bool,
+    /// Also show swap usage
+    #[arg(long)]
+    show_swap: bool,
 }
 
 impl Verb for Top {
@@ -132,7 +138,14 @@ impl Node {
         let nodes = kube.discovery().await?.of_kind("v1", "Node")?;
         let nodes = read(kube, &nodes, place, (&self.selector, "")).await?;
         let field = if self.show_capacity { "capacity" } else { "allocatable" };
-        printers::write(&usage::of_nodes(&used, &nodes, field, &self.sort_by, !self.no_headers))
+        printers::write(&usage::of_nodes(
+            &used,
+            &nodes,
+            field,
+            &self.sort_by,
+            !self.no_headers,
+            self.show_swap,
+        ))
     }
 }
 
@@ -161,6 +174,7 @@ impl Pod {
             containers: self.containers,
             headers: !self.no_headers,
             sum: self.sum,
+            swap: self.show_swap,
         };
         printers::write(&usage::of_pods(&used, &self.sort_by, &shown))
     }

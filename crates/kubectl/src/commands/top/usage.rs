@@ -12,6 +12,7 @@ use crate::printers::table::Lines;
 struct Used {
     cpu: Quantity,
     memory: Quantity,
+    swap: Quantity,
 }
 
 impl Used {
@@ -20,16 +21,21 @@ impl Used {
             Value::Null => Quantity::default(),
             value => api::jsonpath::plain(value).parse().unwrap_or_default(),
         };
-        Self { cpu: amount("cpu"), memory: amount("memory") }
+        Self { cpu: amount("cpu"), memory: amount("memory"), swap: amount("swap") }
     }
 
     fn add(&mut self, other: Self) {
         self.cpu += other.cpu;
         self.memory += other.memory;
+        self.swap += other.swap;
     }
 
     fn cpu_text(self) -> String {
         format!("{}m", self.cpu.millis())
+    }
+
+    fn swap_text(self) -> String {
+        format!("{}Mi", self.swap.units() >> 20)
     }
 
     fn memory_text(self) -> String {
@@ -55,18 +61,36 @@ fn push(lines: &mut Lines, cells: Vec<String>) {
     lines.push(cells.into_iter().chain([String::new()]));
 }
 
-pub(super) fn of_nodes(used: &[Value], nodes: &[Value], field: &str, by: &str, headers: bool) -> String {
+pub(super) fn of_nodes(
+    used: &[Value],
+    nodes: &[Value],
+    field: &str,
+    by: &str,
+    headers: bool,
+    swap: bool,
+) -> String {
     let mut available: BTreeMap<String, Used> = nodes
         .iter()
-        .map(|node| (text(&node["metadata"]["name"]), Used::read(&node["status"][field])))
+        .map(|node| {
+            (
+                text(&node["metadata"]["name"]),
+                Used {
+                    swap: Quantity::from_bytes(
+                        node["status"]["nodeInfo"]["swap"]["capacity"].as_i64().unwrap_or(0),
+                    ),
+                    ..Used::read(&node["status"][field])
+                },
+            )
+        })
         .collect();
     let mut rows: Vec<(String, Used)> =
         used.iter().map(|one| (text(&one["metadata"]["name"]), Used::read(&one["usage"]))).collect();
     sort(&mut rows, by, |row| row.1, |row| row.0.clone());
     let mut lines = Lines::default();
+    let columns = if swap { 7 } else { 5 };
     if headers {
-        let titles = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"];
-        push(&mut lines, titles.map(str::to_owned).to_vec());
+        let titles = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)", "SWAP(bytes)", "SWAP(%)"];
+        push(&mut lines, titles.map(str::to_owned)[..columns].to_vec());
     }
     let percent = |used: Quantity, whole: Quantity| {
         let part = if whole.is_zero() { 0.0 } else { used.to_f64() / whole.to_f64() * 100.0 };
@@ -80,13 +104,16 @@ pub(super) fn of_nodes(used: &[Value], nodes: &[Value], field: &str, by: &str, h
                 percent(used.cpu, whole.cpu),
                 used.memory_text(),
                 percent(used.memory, whole.memory),
+                used.swap_text(),
+                percent(used.swap, whole.swap),
             ]),
             None => cells.extend([used.cpu_text(), used.memory_text()]),
         }
+        cells.truncate(columns);
         push(&mut lines, cells);
     }
     for name in available.into_keys() {
-        let unknown = std::iter::repeat_n("<unknown>".to_owned(), 4);
+        let unknown = std::iter::repeat_n("<unknown>".to_owned(), columns - 1);
         push(&mut lines, std::iter::once(name).chain(unknown).collect());
     }
     lines.take()
@@ -98,6 +125,7 @@ pub(super) struct Shown {
     pub(super) containers: bool,
     pub(super) headers: bool,
     pub(super) sum: bool,
+    pub(super) swap: bool,
 }
 
 pub(super) fn of_pods(pods: &[Value], by: &str, shown: &Shown) -> String {
@@ -132,6 +160,7 @@ pub(super) fn of_pods(pods: &[Value], by: &str, shown: &Shown) -> String {
     if shown.headers {
         let mut cells = start("NAMESPACE".into(), "POD".into());
         cells.extend(["NAME", "CPU(cores)", "MEMORY(bytes)"].map(str::to_owned));
+        cells.extend(shown.swap.then(|| "SWAP(bytes)".to_owned()));
         push(&mut lines, cells);
     }
     let mut sum = Used::default();
@@ -143,16 +172,22 @@ pub(super) fn of_pods(pods: &[Value], by: &str, shown: &Shown) -> String {
         for (row, used) in rows {
             let mut cells = start(namespace.clone(), name.clone());
             cells.extend([row, used.cpu_text(), used.memory_text()]);
+            cells.extend(shown.swap.then(|| used.swap_text()));
             push(&mut lines, cells);
         }
     }
     if shown.sum {
         let blanks = start(String::new(), String::new());
-        let line = |name: &str, cpu: String, memory: String| {
-            blanks.iter().cloned().chain([name.to_owned(), cpu, memory]).collect::<Vec<_>>()
+        let line = |name: &str, cpu: String, memory: String, swap: String| {
+            blanks
+                .iter()
+                .cloned()
+                .chain([name.to_owned(), cpu, memory])
+                .chain(shown.swap.then_some(swap))
+                .collect::<Vec<_>>()
         };
-        push(&mut lines, line("", "________".into(), "________".into()));
-        push(&mut lines, line("", sum.cpu_text(), sum.memory_text()));
+        push(&mut lines, line("", "________".into(), "________".into(), "________".into()));
+        push(&mut lines, line("", sum.cpu_text(), sum.memory_text(), sum.swap_text()));
     }
     lines.take()
 }
@@ -168,7 +203,7 @@ mod tests {
         let used = [json!({"metadata": {"name": "a"}, "usage": {"cpu": "150m", "memory": "512Mi"}})];
         let node = |name: &str| json!({"metadata": {"name": name}, "status": {"allocatable": {"cpu": "2", "memory": "2Gi"}}});
         assert_eq!(
-            of_nodes(&used, &[node("a"), node("b")], "allocatable", "", true),
+            of_nodes(&used, &[node("a"), node("b")], "allocatable", "", true, false),
             "NAME   CPU(cores)   CPU(%)      MEMORY(bytes)   MEMORY(%)   \n\
              a      150m         7%          512Mi           25%         \n\
              b      <unknown>    <unknown>   <unknown>       <unknown>   \n"
@@ -182,7 +217,7 @@ mod tests {
                 {"name": "x", "usage": {"cpu": cpu, "memory": "1Mi"}}, {"name": "y", "usage": {"cpu": "1m", "memory": "2Mi"}}]})
         };
         let pods = [pod("a", "1m"), pod("b", "9m")];
-        let plain = Shown { namespaces: false, containers: false, headers: true, sum: true };
+        let plain = Shown { swap: false, namespaces: false, containers: false, headers: true, sum: true };
         assert_eq!(
             of_pods(&pods, "cpu", &plain),
             "NAME   CPU(cores)   MEMORY(bytes)   \n\
@@ -191,7 +226,7 @@ mod tests {
              \u{20}      ________     ________        \n\
              \u{20}      12m          6Mi             \n"
         );
-        let all = Shown { namespaces: true, containers: true, headers: false, sum: false };
+        let all = Shown { swap: false, namespaces: true, containers: true, headers: false, sum: false };
         assert_eq!(
             of_pods(&pods[..1], "", &all),
             "d     a     x     1m    1Mi   \nd     a     y     1m    2Mi   \n"

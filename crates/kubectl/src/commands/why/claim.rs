@@ -1,103 +1,118 @@
 //! Claims that are not bound.
 
-use serde_json::Value;
+use super::evidence::Evidence;
+use super::finding::{Finding, Next, terminating};
+use crate::related::Query;
+use crate::typed::{at, condition, items, lookup, text};
 
-use super::finding::{Ask, Evidence, Finding, Next, condition, items, leaving, text};
+use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use api::types::storage::v1::StorageClass;
 
-const EVENTS: usize = 0;
-const CLASSES: usize = 1;
-const PODS: usize = 2;
-const VOLUMES: usize = 3;
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-pub(super) fn asks(claim: &Value) -> Vec<Ask> {
+pub(super) fn related(claim: &PersistentVolumeClaim) -> Vec<Query> {
     vec![
-        Ask::Events,
-        Ask::list("storage.k8s.io/v1", "StorageClass", ""),
-        Ask::list("v1", "Pod", text(&claim["metadata"]["namespace"])),
-        Ask::list("v1", "PersistentVolume", "").named(text(&claim["spec"]["volumeName"])),
+        Query::of::<StorageClass>(""),
+        Query::of::<Pod>(text(at!(claim.metadata.namespace))),
+        Query::of::<PersistentVolume>("").named(text(at!(claim.spec.volume_name))),
     ]
 }
 
-fn uses(pod: &Value, claim: &str) -> bool {
-    items(&pod["spec"]["volumes"]).any(|volume| volume["persistentVolumeClaim"]["claimName"] == claim)
+fn uses(pod: &Pod, claim: &str) -> bool {
+    items(at!(pod.spec.volumes)).any(|volume| text(at!(volume.persistent_volume_claim.claim_name)) == claim)
 }
 
-pub(super) fn explain(claim: &Value, evidence: &Evidence) -> Finding {
-    let (metadata, spec) = (&claim["metadata"], &claim["spec"]);
-    let users = || evidence.answer(PODS).iter().filter(|pod| uses(pod, text(&metadata["name"])));
-    if let Some(found) = leaving(claim) {
-        let names: Vec<&str> = users().map(|pod| text(&pod["metadata"]["name"])).collect();
+pub(super) fn explain(claim: &PersistentVolumeClaim, evidence: &Evidence) -> Finding {
+    let (metadata, spec) = (&claim.metadata, at!(claim.spec));
+    let users = || evidence.related.pods.iter().filter(|pod| uses(pod, text(at!(metadata.name))));
+    if let Some(found) = terminating(&claim.metadata) {
+        let names: Vec<&str> = users().map(|pod| text(at!(pod.metadata.name))).collect();
         return match names.is_empty() {
             true => found,
-            false => Finding::new(format!("is being deleted, but pods use it: {}", names.join(", ")))
-                .remedy("it goes when they are gone"),
+            false => Finding::new(format!("is Terminating, but Pods still use it: {}", names.join(", ")))
+                .remedy("delete these Pods to release the claim"),
         };
     }
-    match text(&claim["status"]["phase"]) {
+    match text(at!(claim.status.phase)) {
         "Bound" => return bound(claim),
-        "Lost" => return Finding::new(format!("has lost its volume, {}", text(&spec["volumeName"]))),
+        "Lost" => {
+            return Finding::new(format!(
+                "is Lost: PersistentVolume {} is gone",
+                text(at!(spec.volume_name))
+            ));
+        }
         _ => {}
     }
-    let volume = text(&spec["volumeName"]);
+    let volume = text(at!(spec.volume_name));
     if !volume.is_empty() {
-        return match evidence.answer(VOLUMES).first() {
-            None => Finding::new(format!("waits for volume {volume}, which does not exist")),
+        return match evidence.related.volumes.first() {
+            None if evidence.related.error::<PersistentVolume>().is_none() => Finding::new(format!(
+                "is Pending: waiting for PersistentVolume {volume}, which does not exist"
+            )),
             Some(found)
-                if !found["spec"]["claimRef"].is_null()
-                    && found["spec"]["claimRef"]["uid"] != metadata["uid"] =>
+                if at!(found.spec.claim_ref).is_some()
+                    && at!(found.spec.claim_ref.uid) != at!(metadata.uid) =>
             {
-                let of = &found["spec"]["claimRef"];
-                let (namespace, name) = (text(&of["namespace"]), text(&of["name"]));
-                Finding::new(format!("waits for volume {volume}, which belongs to claim {namespace}/{name}"))
+                let of = at!(found.spec.claim_ref);
+                let (namespace, name) = (text(at!(of.namespace)), text(at!(of.name)));
+                Finding::new(format!(
+                    "is Pending: waiting for PersistentVolume {volume}, which belongs to claim {namespace}/{name}"
+                ))
             }
-            Some(_) => Finding::new(format!("is being bound to volume {volume}")),
+            _ => Finding::new(format!("is being bound to volume {volume}")),
         };
     }
-    let name = text(&spec["storageClassName"]);
+    let name = text(at!(spec.storage_class_name));
     if name.is_empty() {
-        let found = Finding::new("is not bound: it names no storage class, and no volume fits");
+        let found = Finding::new("is Pending: it has no StorageClass, and no PersistentVolume matches");
         return found
-            .remedy("name a class in storageClassName, make one the default, or make a volume for it");
+            .remedy("set storageClassName, mark a StorageClass as default, or create a PersistentVolume");
     }
-    let Some(class) = evidence.answer(CLASSES).iter().find(|class| class["metadata"]["name"] == name) else {
+    if let Some(error) = evidence.related.error::<StorageClass>() {
+        return Finding::new(format!("is Pending: {}", evidence.warning(&[]).unwrap_or(error)));
+    }
+    let Some(class) =
+        evidence.related.storage_classes.iter().find(|class| text(at!(class.metadata.name)) == name)
+    else {
         let known: Vec<&str> =
-            evidence.answer(CLASSES).iter().map(|class| text(&class["metadata"]["name"])).collect();
-        let found = Finding::new(format!("is not bound: there is no storage class {name}"));
+            evidence.related.storage_classes.iter().map(|class| text(at!(class.metadata.name))).collect();
+        let found = Finding::new(format!("is Pending: there is no StorageClass {name}"));
         return found.remedy(match known.join(", ") {
-            none if none.is_empty() => "make it".to_owned(),
-            known => format!("make it, or name one that there is: {known}"),
+            none if none.is_empty() => "create the StorageClass".to_owned(),
+            known => format!("create the StorageClass, or use an existing one: {known}"),
         });
     };
-    if let Some(why) = evidence.warning(EVENTS, &["ProvisioningFailed"]) {
-        return Finding::new(format!("cannot get a volume: {why}"));
+    if let Some(why) = evidence.warning(&["ProvisioningFailed"]) {
+        return Finding::new(format!("is Pending (ProvisioningFailed): {why}"));
     }
-    let waits = class["volumeBindingMode"] == "WaitForFirstConsumer";
-    if waits && metadata["annotations"][SELECTED_NODE].is_null() {
-        let users: Vec<Next> = users().map(|pod| Next::of("v1", "Pod", pod)).collect();
+    let waits = text(at!(class.volume_binding_mode)) == "WaitForFirstConsumer";
+    if waits && lookup(at!(metadata.annotations), SELECTED_NODE).is_none() {
+        let users: Vec<Next> = users().map(Next::of).collect();
         if users.is_empty() {
-            return Finding::new(format!("waits for a pod that uses it, as storage class {name} asks"))
-                .remedy("nothing is wrong: it gets its volume when a pod needs it");
+            return Finding::new(format!(
+                "is Pending until a Pod uses it: StorageClass {name} is WaitForFirstConsumer"
+            ))
+            .remedy("create a Pod that mounts this claim");
         }
-        return Finding::new("waits until a pod that uses it has a node").because(users);
+        return Finding::new("is Pending until a Pod that uses it is scheduled").because(users);
     }
-    let provisioner = text(&class["provisioner"]);
-    let found = Finding::new(format!("waits for provisioner {provisioner} to make its volume"));
-    found.remedy(format!("see whether {provisioner} is running, if this stays so"))
+    let provisioner = text(at!(class.provisioner));
+    let found = Finding::new(format!("is Pending: waiting for provisioner {provisioner}"));
+    found.remedy(format!("check that {provisioner} is running"))
 }
 
-fn bound(claim: &Value) -> Finding {
-    let volume = text(&claim["spec"]["volumeName"]);
+fn bound(claim: &PersistentVolumeClaim) -> Finding {
+    let volume = text(at!(claim.spec.volume_name));
     for (kind, says) in [
-        ("ControllerResizeError", "its volume cannot be made larger"),
-        ("NodeResizeError", "its file system cannot be made larger"),
-        ("FileSystemResizePending", "its file system grows when a pod uses it"),
-        ("Resizing", "its volume is being made larger"),
+        ("ControllerResizeError", "its volume cannot be expanded"),
+        ("NodeResizeError", "its file system cannot be expanded"),
+        ("FileSystemResizePending", "its file system is expanded when a Pod mounts it"),
+        ("Resizing", "its volume is being expanded"),
     ] {
-        if let Some(found) = condition(claim, kind).filter(|one| one["status"] == "True") {
-            let message = text(&found["message"]);
-            return Finding::new(format!("is bound to volume {volume}; {says}: {message}"));
+        if let Some(found) = condition!(claim, kind).filter(|one| text(at!(one.status)) == "True") {
+            let message = text(at!(found.message));
+            return Finding::new(format!("is Bound to PersistentVolume {volume}; {says}: {message}"));
         }
     }
-    Finding::new(format!("is bound to volume {volume}"))
+    Finding::new(format!("is Bound to PersistentVolume {volume}"))
 }

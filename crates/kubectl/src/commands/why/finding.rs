@@ -1,80 +1,14 @@
-//! What is found of an object, and the chain that findings make.
+//! The result of a diagnosis, and the tree of causes that is printed.
+
+use crate::typed::{condition, joined, text};
 
 use std::fmt::Write as _;
 
+use api::metav1::ObjectMeta;
+use api::types::core::v1::Pod;
 use serde_json::{Value, json};
 
-/// What is needed beside an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ask {
-    /// Its events.
-    Events,
-    /// Other objects.
-    List { api_version: &'static str, kind: &'static str, namespace: String, labels: String, fields: String },
-    /// What the scheduler last said of a pod.
-    Verdict,
-    /// The last lines of a container's previous run.
-    LastWords { container: String },
-}
-
-impl Ask {
-    /// Objects of a kind.
-    pub(super) fn list(api_version: &'static str, kind: &'static str, namespace: &str) -> Self {
-        let namespace = namespace.to_owned();
-        Self::List { api_version, kind, namespace, labels: String::new(), fields: String::new() }
-    }
-
-    /// Those with these labels.
-    pub(super) fn labelled(self, with: String) -> Self {
-        match self {
-            Self::List { api_version, kind, namespace, fields, .. } => {
-                Self::List { api_version, kind, namespace, labels: with, fields }
-            }
-            other => other,
-        }
-    }
-
-    /// The one with this name.
-    pub(super) fn named(self, name: &str) -> Self {
-        match self {
-            Self::List { api_version, kind, namespace, labels, .. } => {
-                Self::List { api_version, kind, namespace, labels, fields: format!("metadata.name={name}") }
-            }
-            other => other,
-        }
-    }
-}
-
-/// The answers, in the order in which they were asked for.
-#[derive(Debug, Default)]
-pub(super) struct Evidence(Vec<Vec<Value>>);
-
-impl Evidence {
-    pub(super) const fn new(answers: Vec<Vec<Value>>) -> Self {
-        Self(answers)
-    }
-
-    /// An answer; nothing where the server did not tell.
-    pub(super) fn answer(&self, place: usize) -> &[Value] {
-        self.0.get(place).map(Vec::as_slice).unwrap_or_default()
-    }
-
-    /// The message of the newest warning with one of these reasons; with none, of any.
-    pub(super) fn warning(&self, place: usize, reasons: &[&str]) -> Option<&str> {
-        let is_meant = |event: &&Value| {
-            let reason = text(&event["reason"]);
-            event["type"] == "Warning" && (reasons.is_empty() || reasons.contains(&reason))
-        };
-        let time = |event: &&Value| match text(&event["lastTimestamp"]) {
-            "" => text(&event["eventTime"]).to_owned(),
-            time => time.to_owned(),
-        };
-        let newest = self.answer(place).iter().filter(is_meant).max_by_key(time)?;
-        Some(text(&newest["message"]).trim())
-    }
-}
-
-/// An object to go on with.
+/// Objects to examine next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// One.
@@ -85,9 +19,9 @@ pub(super) enum Next {
 
 impl Next {
     /// An object that was read.
-    pub(super) fn of(api_version: &str, kind: &str, object: &Value) -> Self {
-        let metadata = &object["metadata"];
-        Self::named(api_version, kind, text(&metadata["namespace"]), text(&metadata["name"]))
+    pub(super) fn of<K: api::Resource + api::Metadata<Ty = ObjectMeta>>(object: &K) -> Self {
+        let metadata = object.metadata();
+        Self::named(K::API_VERSION, K::KIND, text(metadata.namespace.as_ref()), text(metadata.name.as_ref()))
     }
 
     /// An object by name.
@@ -208,30 +142,24 @@ pub(super) fn merged(causes: Vec<Cause>) -> Vec<Cause> {
     merged
 }
 
-/// A text, or nothing.
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// A kubectl command line in the object's namespace.
+pub(super) fn command(metadata: &ObjectMeta, arguments: &str) -> String {
+    format!(
+        "kubectl{} {arguments}",
+        metadata.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default()
+    )
 }
 
-/// The elements of a list.
-pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
+/// The finding for an object that is being deleted.
+pub(super) fn terminating(metadata: &ObjectMeta) -> Option<Finding> {
+    metadata.deletion_timestamp.as_ref()?;
+    Some(match joined(metadata.finalizers.as_ref(), ", ").as_str() {
+        "" => Finding::new("is Terminating"),
+        names => Finding::new(format!("is Terminating, blocked by finalizers: {names}"))
+            .remedy("check the logs of the controllers that own these finalizers"),
+    })
 }
 
-/// A condition by its type.
-pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
-    items(&object["status"]["conditions"]).find(|one| one["type"] == kind)
-}
-
-/// Why an object that is being deleted is still there; `None`: it is not being deleted.
-pub(super) fn leaving(object: &Value) -> Option<Finding> {
-    let metadata = &object["metadata"];
-    text(&metadata["deletionTimestamp"]).chars().next()?;
-    let finalizers: Vec<&str> = items(&metadata["finalizers"]).map(text).collect();
-    if finalizers.is_empty() {
-        return Some(Finding::new("is being deleted"));
-    }
-    let names = finalizers.join(", ");
-    let found = Finding::new(format!("is being deleted and waits for its finalizers: {names}"));
-    Some(found.remedy("see why whoever set the finalizers does not remove them; is it still running?"))
+pub(super) fn is_ready(pod: &Pod) -> bool {
+    condition!(pod, "Ready").is_some_and(|ready| ready.status == "True")
 }

@@ -1,11 +1,10 @@
-//! `why`: from an object that is not as it should be to the root of it, one cause after
-//! the other.
+//! `why`: follows an unhealthy object to the root cause.
 //!
-//! Each kind has a file, whose function is pure: it is given the object and what it asked
-//! for ([`Ask`]), and says what it finds and which objects to go on with ([`Finding`]).
-//! The shell here fetches, follows, and stops where it has been before.
+//! Each kind has a pure function from the object and its [`Evidence`] to a [`Finding`], which names
+//! the objects to examine next. This module fetches them and avoids cycles.
 
 mod claim;
+mod evidence;
 mod finding;
 mod namespace;
 mod node;
@@ -17,6 +16,9 @@ mod tests;
 mod verdict;
 mod workload;
 
+use api::openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
+use api::types::core::v1::{Event, Pod};
+use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
 use std::pin::Pin;
 
@@ -27,63 +29,61 @@ use wire::node::LogsRequest;
 
 use super::Verb;
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers::{self, Format};
-use crate::resource_builder::{self, Files, Selection};
+use crate::related::{Query, Related};
+use crate::resource_builder::{self, Selection};
 use crate::resource_info::Info;
-use finding::{Ask, Cause, Evidence, Finding, Next};
+use crate::typed::{at, decode, text};
+use evidence::Evidence;
+use finding::{Cause, Finding, Next};
 
-/// How far a chain goes.
-const DEEPEST: usize = 8;
-/// How many objects of one kind are looked at for one cause.
-const MOST: usize = 5;
-/// Last lines of a container that crashed.
-const LAST_WORDS: i64 = 5;
+const MAX_DEPTH: usize = 8;
+/// Objects examined for one finding.
+const MAX_OBJECTS: usize = 5;
+/// Log lines shown for a crashed container.
+const LOG_LINES: i64 = 5;
 
 #[derive(Args)]
 pub(crate) struct Why {
     /// TYPE/NAME, or TYPE NAME
     #[arg(required = true)]
     words: Vec<String>,
-    /// json or yaml, for machines
-    #[arg(short = 'o', long, default_value = "")]
+    /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
+    #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
 }
 
-/// How a kind is explained.
-struct Kind {
-    group: &'static str,
-    kind: &'static str,
-    /// What is needed beside the object.
-    asks: fn(&Value) -> Vec<Ask>,
-    explain: fn(&Value, &Evidence) -> Finding,
+/// The related objects that a diagnosis needs, and the diagnosis.
+type Diagnosis = (Vec<Query>, Box<dyn FnOnce(&Evidence) -> Finding>);
+
+fn diagnosis(group: &str, kind: &str, object: &Value) -> Diagnosis {
+    fn typed<K: serde::de::DeserializeOwned + 'static>(
+        object: &Value,
+        related: fn(&K) -> Vec<Query>,
+        explain: fn(&K, &Evidence) -> Finding,
+    ) -> Option<Diagnosis> {
+        let object = decode(object)?;
+        Some((related(&object), Box::new(move |evidence| explain(&object, evidence))))
+    }
+    let specific = match (group, kind) {
+        ("", "Pod") => typed(object, pod::related, pod::explain),
+        ("", "Service") => typed(object, service::related, service::explain),
+        ("", "PersistentVolumeClaim") => typed(object, claim::related, claim::explain),
+        ("", "Namespace") => typed(object, |_| vec![Query::of::<APIService>("")], namespace::explain),
+        ("", "Node") => typed(object, |_| Vec::new(), node::explain),
+        ("apps", "Deployment") => typed(object, workload::replica_sets, workload::explain_deployment),
+        ("", "ReplicationController")
+        | ("apps", "ReplicaSet" | "StatefulSet" | "DaemonSet")
+        | ("batch", "Job") => typed(object, workload::related, workload::explain),
+        _ => None,
+    };
+    specific.unwrap_or_else(|| {
+        let object = other::AnyObject::new(object);
+        (Vec::new(), Box::new(move |evidence| other::explain(&object, evidence)))
+    })
 }
-
-const fn kind(
-    group: &'static str,
-    kind: &'static str,
-    asks: fn(&Value) -> Vec<Ask>,
-    explain: fn(&Value, &Evidence) -> Finding,
-) -> Kind {
-    Kind { group, kind, asks, explain }
-}
-
-/// The kinds of which more is known than of all.
-const KINDS: &[Kind] = &[
-    kind("", "Pod", pod::asks, pod::explain),
-    kind("", "Service", service::asks, service::explain),
-    kind("", "PersistentVolumeClaim", claim::asks, claim::explain),
-    kind("", "Namespace", namespace::asks, namespace::explain),
-    kind("", "Node", node::asks, node::explain),
-    kind("", "ReplicationController", workload::asks, workload::explain),
-    kind("apps", "Deployment", workload::asks, workload::explain_deployment),
-    kind("apps", "ReplicaSet", workload::asks, workload::explain),
-    kind("apps", "StatefulSet", workload::asks, workload::explain),
-    kind("apps", "DaemonSet", workload::asks, workload::explain),
-    kind("batch", "Job", workload::asks, workload::explain),
-];
-
-const OTHERS: Kind = kind("", "", other::asks, other::explain);
 
 impl Verb for Why {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
@@ -120,18 +120,21 @@ impl Walk<'_> {
     async fn explain(&mut self, info: Info, object: Object, depth: usize) -> Result<Cause, Error> {
         let label = info.label();
         self.seen.insert(format!("{}/{label}", info.namespace));
-        let (group, name) = (info.resource.group.as_str(), info.resource.kind.as_str());
-        let kind = KINDS.iter().find(|one| one.group == group && one.kind == name).unwrap_or(&OTHERS);
-        let mut object = object.into_value();
-        object["kind"] = info.resource.kind.clone().into();
-        object["apiVersion"] = info.resource.api_version().into();
-        let mut evidence = Vec::new();
-        for ask in (kind.asks)(&object) {
-            evidence.push(self.ask(&object, &ask).await);
+        let events =
+            Query::of::<Event>(object.namespace()).fields(format!("involvedObject.uid={}", object.uid()));
+        let object = object.into_value();
+        let (mut queries, explain) = diagnosis(&info.resource.group, &info.resource.kind, &object);
+        queries.push(events);
+        let mut evidence =
+            Evidence { related: Related::fetch(self.kube, &queries).await, ..Evidence::default() };
+        if info.resource.qualified() == "pods"
+            && let Some(pod) = decode(&object)
+        {
+            self.inspect_pod(&info, &pod, &mut evidence).await;
         }
-        let found = (kind.explain)(&object, &Evidence::new(evidence));
+        let found = explain(&evidence);
         let mut because = Vec::new();
-        if depth < DEEPEST {
+        if depth < MAX_DEPTH {
             for next in &found.next {
                 because.extend(self.follow(next, depth + 1).await);
             }
@@ -176,50 +179,24 @@ impl Walk<'_> {
             return Ok(vec![Info { resource, namespace, name, object: None, source: None }]);
         }
         let objects = self.kube.list(resource.target(&namespace, ""), "", "").await?;
-        let of = |object: Object| Info {
-            resource: resource.clone(),
-            namespace: namespace.clone(),
-            name: object.name().to_owned(),
-            object: Some(object),
-            source: None,
-        };
-        Ok(objects.into_iter().take(MOST).map(of).collect())
+        let of = |object| Info::new(resource.clone(), object);
+        Ok(objects.into_iter().take(MAX_OBJECTS).map(of).collect())
     }
 
-    /// What is asked for; nothing where the server does not tell.
-    async fn ask(&self, object: &Value, ask: &Ask) -> Vec<Value> {
-        self.try_to_ask(object, ask).await.unwrap_or_default()
-    }
-
-    async fn try_to_ask(&self, object: &Value, ask: &Ask) -> Result<Vec<Value>, Error> {
-        let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let discovery = self.kube.discovery().await?;
-        match ask {
-            Ask::Events => {
-                let events = discovery.of_kind("v1", "Event")?;
-                let fields = format!("involvedObject.uid={}", text("uid"));
-                let namespace = text("namespace");
-                let found = self.kube.list(events.target(&namespace, ""), "", &fields).await?;
-                Ok(found.into_iter().map(Object::into_value).collect())
-            }
-            Ask::List { api_version, kind, namespace, labels, fields } => {
-                let resource = discovery.of_kind(api_version, kind)?;
-                let found = self.kube.list(resource.target(namespace, ""), labels, fields).await?;
-                Ok(found.into_iter().map(Object::into_value).collect())
-            }
-            Ask::Verdict => {
-                let pods = discovery.of_kind("v1", "Pod")?;
-                let mut target = pods.target(&text("namespace"), &text("name"));
-                "verdict".clone_into(&mut target.subresource);
-                Ok(vec![self.kube.get(target).await?.into_value()])
-            }
-            Ask::LastWords { container } => {
-                self.last_words(&text("namespace"), &text("name"), container).await
-            }
+    /// Adds the scheduler's verdict, which only Corten serves, and the log of a crashed container.
+    async fn inspect_pod(&self, info: &Info, pod: &Pod, evidence: &mut Evidence) {
+        if text(at!(pod.spec.node_name)).is_empty() {
+            let verdict =
+                self.kube.get(client::Target { subresource: "verdict".into(), ..info.target() }).await;
+            evidence.verdict = verdict.ok().and_then(|verdict| decode(&verdict.into_value()));
+        }
+        if let Some(container) = pod::crashed_container(pod) {
+            evidence.log =
+                self.previous_log(&info.namespace, &info.name, container).await.unwrap_or_default();
         }
     }
 
-    async fn last_words(&self, namespace: &str, pod: &str, container: &str) -> Result<Vec<Value>, Error> {
+    async fn previous_log(&self, namespace: &str, pod: &str, container: &str) -> Result<Vec<String>, Error> {
         let request = LogsRequest {
             pod: Some(wire::node::PodRef {
                 namespace: namespace.to_owned(),
@@ -228,14 +205,14 @@ impl Walk<'_> {
                 ..Default::default()
             }),
             previous: true,
-            tail_lines: Some(LAST_WORDS),
+            tail_lines: Some(LOG_LINES),
             ..LogsRequest::default()
         };
-        let mut chunks = self.kube.client().await?.node().logs(request).await?.into_inner();
+        let mut chunks = self.kube.transport().await?.logs(request).await?;
         let mut bytes = Vec::new();
-        while let Some(chunk) = chunks.message().await? {
-            bytes.extend_from_slice(&chunk.data);
+        while let Some(chunk) = chunks.try_next().await? {
+            bytes.extend_from_slice(&chunk);
         }
-        Ok(String::from_utf8_lossy(&bytes).lines().map(Value::from).collect())
+        Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
     }
 }

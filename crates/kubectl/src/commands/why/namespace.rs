@@ -1,48 +1,47 @@
 //! Namespaces that do not go away.
 
-use serde_json::Value;
+use super::evidence::Evidence;
+use super::finding::{Finding, Next};
+use crate::typed::{at, items, text};
 
-use super::finding::{Ask, Evidence, Finding, Next, items, text};
+use api::openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
+use api::types::core::v1::{Namespace, NamespaceCondition};
 
-pub(super) fn asks(_: &Value) -> Vec<Ask> {
-    vec![Ask::list("apiregistration.k8s.io/v1", "APIService", "")]
-}
-
-pub(super) fn explain(namespace: &Value, evidence: &Evidence) -> Finding {
-    let name = text(&namespace["metadata"]["name"]);
-    if namespace["status"]["phase"] != "Terminating" {
-        return Finding::new("is in use, and not being deleted");
+pub(super) fn explain(namespace: &Namespace, evidence: &Evidence) -> Finding {
+    let name = text(at!(namespace.metadata.name));
+    if text(at!(namespace.status.phase)) != "Terminating" {
+        return Finding::new("is Active");
     }
-    let is_bad = |condition: &&Value| condition["status"] == "True";
-    let bad: Vec<&Value> = items(&namespace["status"]["conditions"]).filter(is_bad).collect();
-    let of = |kind: &str| bad.iter().find(|one| one["type"] == kind).map(|one| text(&one["message"]));
+    let is_bad = |condition: &&NamespaceCondition| text(at!(condition.status)) == "True";
+    let bad: Vec<_> = items(at!(namespace.status.conditions)).filter(is_bad).collect();
+    let of =
+        |kind: &str| bad.iter().find(|one| text(at!(one.type_)) == kind).map(|one| text(at!(one.message)));
     if let Some(why) = of("NamespaceDeletionDiscoveryFailure") {
-        let is_gone = |service: &&Value| {
-            let mut conditions = items(&service["status"]["conditions"]);
-            conditions.any(|one| one["type"] == "Available" && one["status"] != "True")
+        let is_gone = |service: &&APIService| {
+            let mut conditions = items(at!(service.status.conditions));
+            conditions.any(|one| text(at!(one.type_)) == "Available" && text(at!(one.status)) != "True")
         };
-        let gone = evidence.answer(0).iter().filter(is_gone);
-        let next = gone.map(|service| Next::of("apiregistration.k8s.io/v1", "APIService", service));
-        return Finding::new(format!("cannot be emptied, as some kinds cannot be asked about: {why}"))
+        let gone = evidence.related.api_services.iter().filter(is_gone);
+        let next = gone.map(Next::of);
+        return Finding::new(format!("is stuck in Terminating, because API discovery fails: {why}"))
             .because(next)
-            .remedy("repair the API servers behind these kinds, or delete their APIServices");
+            .remedy("repair the aggregated API servers, or delete their APIServices");
     }
     let remaining = of("NamespaceContentRemaining");
     if let Some(why) = of("NamespaceDeletionContentFailure") {
-        return Finding::new(format!("cannot be emptied: {why}"))
+        return Finding::new(format!("is stuck in Terminating: {why}"))
             .because(left(remaining.unwrap_or(why), name));
     }
     if let Some(why) = remaining {
         let details = of("NamespaceFinalizersRemaining").map(str::to_owned);
-        return Finding::new(format!("is being emptied: {why}")).details(details).because(left(why, name));
+        return Finding::new(format!("is Terminating: {why}")).details(details).because(left(why, name));
     }
-    let finalizers: Vec<&str> = items(&namespace["spec"]["finalizers"]).map(text).collect();
+    let finalizers: Vec<&str> = items(at!(namespace.spec.finalizers)).map(text).collect();
     if finalizers.iter().any(|one| *one != "kubernetes") {
         let names = finalizers.join(", ");
-        return Finding::new(format!("is empty and waits for its finalizers: {names}"));
+        return Finding::new(format!("is Terminating, blocked by finalizers: {names}"));
     }
-    Finding::new("is being emptied")
-        .remedy("see whether kube-controller-manager is running, if this stays so")
+    Finding::new("is Terminating").remedy("check that kube-controller-manager is running")
 }
 
 /// The resources of which there is something left, as the controller's sentence names them:

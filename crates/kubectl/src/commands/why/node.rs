@@ -1,41 +1,42 @@
 //! Nodes that are not ready.
 
-use serde_json::Value;
+use super::evidence::Evidence;
+use super::finding::{Finding, terminating};
+use crate::typed::{at, condition, is_true, items, text};
 
-use super::finding::{Ask, Evidence, Finding, condition, items, leaving, text};
+use api::types::core::v1::Node;
 
-pub(super) fn asks(_: &Value) -> Vec<Ask> {
-    vec![Ask::Events]
-}
-
-pub(super) fn explain(node: &Value, evidence: &Evidence) -> Finding {
-    if let Some(found) = leaving(node) {
+pub(super) fn explain(node: &Node, evidence: &Evidence) -> Finding {
+    if let Some(found) = terminating(&node.metadata) {
         return found;
     }
-    let Some(ready) = condition(node, "Ready") else {
-        return Finding::new("has never said whether it is ready")
-            .remedy("see whether its kubelet is running");
+    let Some(ready) = condition!(node, "Ready") else {
+        return Finding::new("has never reported a Ready condition")
+            .remedy("check that its kubelet is running");
     };
-    let message = text(&ready["message"]);
-    match text(&ready["status"]) {
+    let message = text(at!(ready.message));
+    match text(at!(ready.status)) {
         "True" => {}
         "False" => {
-            let found = Finding::new(format!("is not ready: {message}"));
-            return found.details(evidence.warning(0, &[]).map(str::to_owned));
+            let found = Finding::new(format!("is NotReady: {message}"));
+            return found.details(evidence.warning(&[]).map(str::to_owned));
         }
         _ => {
-            let since = text(&ready["lastHeartbeatTime"]);
-            let found = Finding::new(format!("is not heard of since {since}: {message}"));
-            return found
-                .remedy("see whether the host is up, its kubelet is running, and reaches the API server");
+            let since = at!(ready.last_heartbeat_time)
+                .map_or("an unknown time".to_owned(), |time| api::time::format(time.0));
+            let found = Finding::new(format!("is NotReady, without a heartbeat since {since}: {message}"));
+            return found.remedy("check that the host is up, then run on it: journalctl -u kubelet");
         }
     }
-    let pressing = items(&node["status"]["conditions"])
-        .filter(|one| one["type"] != "Ready" && one["status"] == "True")
-        .map(|one| format!("{}: {}", text(&one["type"]), text(&one["message"])));
+    let pressing = items(at!(node.status.conditions))
+        .filter(|one| text(at!(one.type_)) != "Ready" && text(at!(one.status)) == "True")
+        .map(|one| format!("{}: {}", text(at!(one.type_)), text(at!(one.message))));
     let mut details: Vec<String> = pressing.collect();
-    if node["spec"]["unschedulable"] == true {
-        details.push("it is cordoned: new pods do not get it".to_owned());
+    if is_true(at!(node.spec.unschedulable)) {
+        details.push(format!(
+            "SchedulingDisabled (cordoned); undo with: kubectl uncordon {}",
+            text(at!(node.metadata.name))
+        ));
     }
-    Finding::new("is ready").details(details)
+    Finding::new("is Ready").details(details)
 }

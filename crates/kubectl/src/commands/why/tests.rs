@@ -1,9 +1,22 @@
 //! What is said of objects that are not as they should be.
 
+use api::types::core::v1::Event;
 use serde_json::{Value, json};
 
-use super::finding::{Cause, Evidence, Finding, Next, merged};
-use super::{claim, namespace, pod, service, workload};
+use super::evidence::Evidence;
+use super::finding::{Cause, Finding, Next, merged};
+use super::pod;
+use crate::related::Query;
+use crate::typed::decode;
+
+/// Diagnoses an object. `results` has its Events, then the result of each of its queries.
+fn explain(group: &str, kind: &str, object: &Value, results: &[Vec<Value>]) -> Finding {
+    let (mut queries, explain) = super::diagnosis(group, kind, object);
+    queries.insert(0, Query::of::<Event>(""));
+    let mut evidence = Evidence::default();
+    queries.iter().zip(results).for_each(|(query, values)| evidence.related.add(query, values));
+    explain(&evidence)
+}
 
 fn warning(reason: &str, message: &str) -> Value {
     json!({"type": "Warning", "reason": reason, "message": message, "lastTimestamp": "2026-01-01T00:00:00Z"})
@@ -37,19 +50,19 @@ fn pods_on_a_node() {
         (
             waiting("ImagePullBackOff", "Back-off pulling image"),
             warning("Failed", "Failed to pull image \"web:1\": not found"),
-            "cannot have the image of container c, web:1: Failed to pull image \"web:1\": not found",
+            "is in ImagePullBackOff: cannot pull web:1 for container c: Failed to pull image \"web:1\": not found",
         ),
         (
             waiting("CreateContainerConfigError", "configmap \"x\" not found"),
             json!({}),
-            "cannot start container c: configmap \"x\" not found",
+            "is in CreateContainerConfigError: cannot start container c: configmap \"x\" not found",
         ),
-        (crashed, json!({}), "crashes: container c ended with exit code 2, 3 restarts"),
-        (hungry, json!({}), "crashes: container c was killed as it used more memory than it may, 3 restarts"),
+        (crashed, json!({}), "is in CrashLoopBackOff: container c exited with code 2, 3 restarts"),
+        (hungry, json!({}), "is in CrashLoopBackOff: container c was OOMKilled, 3 restarts"),
         (
             waiting("ContainerCreating", ""),
             warning("FailedMount", "secret \"s\" not found"),
-            "cannot have its volumes: secret \"s\" not found",
+            "is in ContainerCreating: cannot mount its volumes: secret \"s\" not found",
         ),
         (
             container(json!({"state": {"running": {}}})),
@@ -63,18 +76,17 @@ fn pods_on_a_node() {
             "failed: Evicted: low on disk",
         ),
     ] {
-        let words = vec![json!("panic")];
-        let evidence = Evidence::new(vec![vec![event], Vec::new(), words, vec![ready_node()]]);
-        assert_eq!(pod::explain(&pod_with(status), &evidence).says, expected);
+        let evidence = [vec![event], vec![ready_node()]];
+        assert_eq!(explain("", "Pod", &pod_with(status), &evidence).says, expected);
     }
-    let lost = pod::explain(&pod_with(json!({})), &Evidence::default());
+    let lost = explain("", "Pod", &pod_with(json!({})), &[]);
     assert_eq!(lost.says, "is starting", "a node that may not be read is not called lost");
     let dead = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
-    let evidence = Evidence::new(vec![Vec::new(), Vec::new(), Vec::new(), vec![dead]]);
-    let lost = pod::explain(&pod_with(json!({})), &evidence);
+    let evidence = [vec![], vec![dead]];
+    let lost = explain("", "Pod", &pod_with(json!({})), &evidence);
     assert_eq!(
         (lost.says.as_str(), lost.next),
-        ("is on node n, which is not ready", vec![Next::named("v1", "Node", "", "n")])
+        ("is on Node n, which is NotReady", vec![Next::named("v1", "Node", "", "n")])
     );
 }
 
@@ -86,17 +98,17 @@ fn a_pod_without_a_node_tells_what_each_node_said() {
     };
     let verdict = json!({"message": "0/3 nodes are available: 3 Insufficient cpu.",
         "refusals": [refusal("small", 1000, false), refusal("full", 0, true), refusal("near", 1500, true)]});
-    let evidence = Evidence::new(vec![Vec::new(), vec![verdict]]);
+    let evidence = Evidence { verdict: decode(&verdict), ..Evidence::default() };
     let mut waiting = pod_with(json!({"phase": "Pending"}));
     waiting["spec"] = json!({});
-    let found = pod::explain(&waiting, &evidence);
-    assert_eq!(found.says, "has no node: 0/3 nodes are available: 3 Insufficient cpu.");
+    let found = pod::explain(&crate::typed::fixture(&waiting), &evidence);
+    assert_eq!(found.says, "is Pending (Unschedulable): 0/3 nodes are available: 3 Insufficient cpu.");
     assert_eq!(
         found.details,
         [
-            "near: Insufficient cpu: asks for 2, 1500m left (NodeResourcesFit)",
-            "full: Insufficient cpu: asks for 2, 0 left (NodeResourcesFit)",
-            "small: Insufficient cpu: asks for 2, 1 left (NodeResourcesFit)",
+            "near: Insufficient cpu: requests 2, 1500m left (NodeResourcesFit)",
+            "full: Insufficient cpu: requests 2, 0 left (NodeResourcesFit)",
+            "small: Insufficient cpu: requests 2, 1 left (NodeResourcesFit)",
         ]
     );
     assert_eq!(found.remedy.as_deref(), Some("free some on near"));
@@ -104,13 +116,10 @@ fn a_pod_without_a_node_tells_what_each_node_said() {
     waiting["spec"] = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]});
     let condition = json!({"type": "PodScheduled", "status": "False", "message": "pod has unbound immediate PersistentVolumeClaims"});
     waiting["status"]["conditions"] = json!([condition]);
-    let found = pod::explain(&waiting, &Evidence::default());
+    let found = explain("", "Pod", &waiting, &[]);
     assert_eq!(found.next, [Next::named("v1", "PersistentVolumeClaim", "ns", "data")]);
     waiting["spec"] = json!({"schedulingGates": [{"name": "quota.io/wait"}]});
-    assert_eq!(
-        pod::explain(&waiting, &Evidence::default()).says,
-        "is held back by its scheduling gates: quota.io/wait"
-    );
+    assert_eq!(explain("", "Pod", &waiting, &[]).says, "is SchedulingGated: quota.io/wait");
 }
 
 #[test]
@@ -124,11 +133,11 @@ fn services_without_endpoints() {
     let slice = json!({"endpoints": [{"conditions": {"ready": true}}]});
     for (slices, pods, expected) in [
         (vec![slice], vec![], "has 1 ready endpoints"),
-        (vec![], vec![], "has no endpoints: no pod has the labels app=web"),
+        (vec![], vec![], "has no endpoints: no Pod matches the selector app=web"),
         (vec![], vec![pod("False")], "has no endpoints: none of its 1 pods is ready"),
         (vec![], vec![pod("True")], "has no endpoints: its pods have no port named http"),
     ] {
-        let found = service::explain(&service, &Evidence::new(vec![slices, pods, Vec::new()]));
+        let found = explain("", "Service", &service, &[Vec::new(), slices, pods]);
         assert_eq!(found.says, expected);
     }
 }
@@ -138,9 +147,9 @@ fn workloads_that_do_not_get_on() {
     let set = json!({"kind": "ReplicaSet", "metadata": {"uid": "1"}, "spec": {"replicas": 2}, "status": {}});
     let owned = json!({"metadata": {"name": "p", "namespace": "ns", "ownerReferences": [{"uid": "1"}]}});
     let quota = warning("FailedCreate", "pods \"x\" is forbidden: exceeded quota: q");
-    let found = workload::explain(&set, &Evidence::new(vec![vec![quota], vec![owned.clone()]]));
-    assert_eq!(found.says, "cannot make its pods: pods \"x\" is forbidden: exceeded quota: q");
-    let found = workload::explain(&set, &Evidence::new(vec![Vec::new(), vec![owned.clone(), owned]]));
+    let found = explain("apps", "ReplicaSet", &set, &[vec![quota], vec![owned.clone()]]);
+    assert_eq!(found.says, "cannot create Pods (FailedCreate): pods \"x\" is forbidden: exceeded quota: q");
+    let found = explain("apps", "ReplicaSet", &set, &[Vec::new(), vec![owned.clone(), owned]]);
     assert_eq!((found.says.as_str(), found.next.len()), ("has 0 of 2 pods ready", 2));
 
     let late = json!({"kind": "Deployment", "metadata": {"uid": "d"}, "spec": {"replicas": 2}, "status": {
@@ -151,8 +160,11 @@ fn workloads_that_do_not_get_on() {
         "annotations": {"deployment.kubernetes.io/revision": revision}}})
     };
     let sets = vec![set("old", "9"), set("new", "10")];
-    let found = workload::explain_deployment(&late, &Evidence::new(vec![Vec::new(), Vec::new(), sets]));
-    assert_eq!(found.says, "does not progress: 1 of 2 pods are of the newest template, 1 are available");
+    let found = explain("apps", "Deployment", &late, &[Vec::new(), sets]);
+    assert_eq!(
+        found.says,
+        "is stuck (ProgressDeadlineExceeded): 1 of 2 pods are up to date, 1 are available"
+    );
     assert_eq!(found.next, [Next::named("apps/v1", "ReplicaSet", "ns", "new")]);
 }
 
@@ -164,27 +176,39 @@ fn claims_that_are_not_bound() {
     let fast = || json!({"storageClassName": "fast"});
     let lazy = || vec![class("WaitForFirstConsumer")];
     for (spec, events, classes, pods, expected) in [
-        (json!({}), vec![], vec![], vec![], "is not bound: it names no storage class, and no volume fits"),
-        (fast(), vec![], vec![], vec![], "is not bound: there is no storage class fast"),
+        (
+            json!({}),
+            vec![],
+            vec![],
+            vec![],
+            "is Pending: it has no StorageClass, and no PersistentVolume matches",
+        ),
+        (fast(), vec![], vec![], vec![], "is Pending: there is no StorageClass fast"),
         (
             fast(),
             vec![warning("ProvisioningFailed", "disk is full")],
             lazy(),
             vec![],
-            "cannot get a volume: disk is full",
+            "is Pending (ProvisioningFailed): disk is full",
         ),
-        (fast(), vec![], lazy(), vec![], "waits for a pod that uses it, as storage class fast asks"),
-        (fast(), vec![], lazy(), vec![user], "waits until a pod that uses it has a node"),
         (
             fast(),
             vec![],
-            vec![class("Immediate")],
+            lazy(),
             vec![],
-            "waits for provisioner disk.io to make its volume",
+            "is Pending until a Pod uses it: StorageClass fast is WaitForFirstConsumer",
         ),
-        (json!({"volumeName": "v"}), vec![], vec![], vec![], "waits for volume v, which does not exist"),
+        (fast(), vec![], lazy(), vec![user], "is Pending until a Pod that uses it is scheduled"),
+        (fast(), vec![], vec![class("Immediate")], vec![], "is Pending: waiting for provisioner disk.io"),
+        (
+            json!({"volumeName": "v"}),
+            vec![],
+            vec![],
+            vec![],
+            "is Pending: waiting for PersistentVolume v, which does not exist",
+        ),
     ] {
-        let found = claim::explain(&claim(spec), &Evidence::new(vec![events, classes, pods, Vec::new()]));
+        let found = explain("", "PersistentVolumeClaim", &claim(spec), &[events, classes, pods, Vec::new()]);
         assert_eq!(found.says, expected);
     }
 }
@@ -197,7 +221,7 @@ fn a_namespace_leads_to_what_is_left_in_it() {
         condition("NamespaceContentRemaining", message),
         condition("NamespaceFinalizersRemaining", "Some content in the namespace has finalizers remaining: x in 1 resource instances"),
     ]}});
-    let found = namespace::explain(&namespace, &Evidence::default());
+    let found = explain("", "Namespace", &namespace, &[]);
     let all = |resource: &str| Next::AllOf { resource: resource.to_owned(), namespace: "ns".to_owned() };
     assert_eq!(found.next, [all("widgets.example.com"), all("pods")]);
 }

@@ -8,7 +8,9 @@ use serde_json::Value;
 use super::{Node, Pipeline, Term, shown};
 
 /// The functions that there are.
-pub(super) const FUNCTIONS: [&str; 18] = [
+pub(super) const FUNCTIONS: [&str; 20] = [
+    "js",
+    "urlquery",
     "and",
     "or",
     "not",
@@ -37,14 +39,26 @@ enum Flow {
     Continue,
 }
 
-struct Run {
+/// Bounds the recursion of named templates.
+const MAX_CALL_DEPTH: usize = 200;
+
+struct Run<'a> {
+    root: &'a [Node],
+    allow_missing_keys: bool,
+    call_depth: usize,
     out: String,
     /// Variables, the newest last; the first is `$`.
     variables: Vec<(String, Value)>,
 }
 
-pub(super) fn run(nodes: &[Node], root: &Value) -> Result<String, String> {
-    let mut run = Run { out: String::new(), variables: vec![(String::new(), root.clone())] };
+pub(super) fn run(nodes: &[Node], root: &Value, allow_missing_keys: bool) -> Result<String, String> {
+    let mut run = Run {
+        out: String::new(),
+        root: nodes,
+        allow_missing_keys,
+        call_depth: 0,
+        variables: vec![(String::new(), root.clone())],
+    };
     run.block(nodes, root)?;
     Ok(run.out)
 }
@@ -61,20 +75,54 @@ fn is_true(value: &Value) -> bool {
     }
 }
 
-/// The value below a path of fields; what is not there is nothing.
-fn below(value: &Value, fields: &[String]) -> Result<Value, String> {
-    let mut at = value;
-    for field in fields {
-        at = match at {
-            Value::Object(map) => map.get(field).unwrap_or(&Value::Null),
-            Value::Null => &Value::Null,
-            _ => return Err(format!("can't evaluate field {field} in a value that is no map")),
-        };
-    }
-    Ok(at.clone())
+fn definition<'a>(nodes: &'a [Node], name: &str) -> Option<&'a [Node]> {
+    nodes.iter().rev().find_map(|node| match node {
+        Node::Define(defined, body) => {
+            if defined == name {
+                Some(body.as_slice())
+            } else {
+                definition(body, name)
+            }
+        }
+        Node::If(_, body, otherwise) | Node::With(_, body, otherwise) | Node::Range(_, body, otherwise) => {
+            definition(body, name).or_else(|| definition(otherwise, name))
+        }
+        _ => None,
+    })
 }
 
-impl Run {
+impl Run<'_> {
+    fn lookup(&self, value: &Value, fields: &[String]) -> Result<Value, String> {
+        fields
+            .iter()
+            .try_fold(value, |value, field| match value.get(field) {
+                Some(found) => Ok(found),
+                None if !value.is_object() && !value.is_null() => {
+                    Err(format!("can't evaluate field {field} in type interface {{}}"))
+                }
+                None if self.allow_missing_keys => Ok(&Value::Null),
+                None => Err(format!("map has no entry for key {field:?}")),
+            })
+            .cloned()
+    }
+
+    fn call_template(&mut self, name: &str, argument: &Pipeline, dot: &Value) -> Result<(), String> {
+        let body = definition(self.root, name).ok_or_else(|| format!("template {name:?} not defined"))?;
+        if self.call_depth == MAX_CALL_DEPTH {
+            return Err(format!("exceeded maximum template depth ({MAX_CALL_DEPTH})"));
+        }
+        let dot = self.pipeline(argument, dot)?;
+        let mut callee = Run {
+            out: String::new(),
+            variables: vec![(String::new(), dot.clone())],
+            call_depth: self.call_depth + 1,
+            ..*self
+        };
+        callee.block(body, &dot)?;
+        self.out.push_str(&callee.out);
+        Ok(())
+    }
+
     fn block(&mut self, nodes: &[Node], dot: &Value) -> Result<Flow, String> {
         let depth = self.variables.len();
         let mut flow = Flow::On;
@@ -107,6 +155,8 @@ impl Run {
                 return Ok(flow);
             }
             Node::Range(pipe, body, otherwise) => return self.range(pipe, body, otherwise, dot),
+            Node::Define(..) => {}
+            Node::Call(name, argument) => self.call_template(name, argument, dot)?,
             Node::Break => return Ok(Flow::Break),
             Node::Continue => return Ok(Flow::Continue),
         }
@@ -177,7 +227,11 @@ impl Run {
         if let Term::Function(name) = first {
             let mut arguments = Vec::new();
             for term in rest {
-                arguments.push(self.term(term, dot)?);
+                let value = self.term(term, dot)?;
+                if name == if is_true(&value) { "or" } else { "and" } {
+                    return Ok(value);
+                }
+                arguments.push(value);
             }
             arguments.extend(last);
             return call(name, &arguments).map_err(|why| format!("error calling {name}: {why}"));
@@ -190,13 +244,15 @@ impl Run {
 
     fn term(&mut self, term: &Term, dot: &Value) -> Result<Value, String> {
         match term {
-            Term::Field(fields) => below(dot, fields),
+            Term::Field(fields) => self.lookup(dot, fields),
             Term::Variable(name, fields) => {
                 let known = self.variables.iter().rev().find(|(known, _)| known == name);
-                below(&known.ok_or_else(|| format!("undefined variable \"${name}\""))?.1, fields)
+                self.lookup(&known.ok_or_else(|| format!("undefined variable \"${name}\""))?.1, fields)
             }
             Term::Literal(value) => Ok(value.clone()),
-            Term::Group(pipe, fields) => below(&self.pipeline(pipe, dot)?, fields),
+            Term::Group(pipe, fields) => {
+                self.pipeline(pipe, dot).and_then(|value| self.lookup(&value, fields))
+            }
             Term::Function(name) => call(name, &[]).map_err(|why| format!("error calling {name}: {why}")),
         }
     }
@@ -234,7 +290,7 @@ fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         "slice" => slice(first()?, &arguments[1..])?,
         "print" | "println" => printed(arguments, name == "println").into(),
         "printf" => {
-            let format = first()?.as_str().ok_or("the format is no text")?.to_owned();
+            let format = first()?.as_str().ok_or("the format is not a string")?.to_owned();
             formatted(&format, &arguments[1..]).into()
         }
         "eq" => {
@@ -271,14 +327,28 @@ fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
                 .map_err(|error| format!("base64 decode failed: {error}"))?;
             String::from_utf8_lossy(&bytes).into_owned().into()
         }
-        _ => {
-            let escapes = [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&#34;"), ('\'', "&#39;")];
-            let escape = |c: char| {
-                escapes.iter().find(|(raw, _)| *raw == c).map_or(c.to_string(), |(_, to)| (*to).to_owned())
-            };
-            printed(arguments, false).chars().map(escape).collect::<String>().into()
-        }
+        _ => printed(arguments, false)
+            .chars()
+            .map(|character| escape(name, character))
+            .collect::<String>()
+            .into(),
     })
+}
+
+fn escape(function: &str, character: char) -> String {
+    match (function, character) {
+        ("html", '&') => "&amp;".into(),
+        ("html", '<') => "&lt;".into(),
+        ("html", '>') => "&gt;".into(),
+        ("html", '"' | '\'') => format!("&#{};", u32::from(character)),
+        ("js", '\\' | '"' | '\'') => format!("\\{character}"),
+        ("js", '<' | '>' | '&' | '=' | ..' ') => format!("\\u{:04X}", u32::from(character)),
+        ("urlquery", '*') => "%2A".into(),
+        ("urlquery", _) if character != '~' => {
+            form_urlencoded::byte_serialize(character.to_string().as_bytes()).collect()
+        }
+        _ => character.into(),
+    }
 }
 
 fn element(value: &Value, key: &Value) -> Result<Value, String> {

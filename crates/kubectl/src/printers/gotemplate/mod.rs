@@ -1,6 +1,6 @@
 //! Go templates, as `-o go-template` takes them: fields, variables, pipelines,
 //! `if`, `range`, `with`, and the functions that matter for objects. It follows
-//! the documentation of Go's `text/template`; named templates are not there.
+//! the documentation of Go's `text/template`.
 
 mod eval;
 mod parse;
@@ -23,6 +23,8 @@ enum Node {
     If(Pipeline, Vec<Node>, Vec<Node>),
     With(Pipeline, Vec<Node>, Vec<Node>),
     Range(Pipeline, Vec<Node>, Vec<Node>),
+    Define(String, Vec<Node>),
+    Call(String, Pipeline),
     Break,
     Continue,
 }
@@ -58,8 +60,8 @@ impl GoTemplate {
     }
 
     /// The text that the template makes of a value.
-    pub(crate) fn print(&self, root: &Value) -> Result<String, Error> {
-        eval::run(&self.nodes, root).map_err(|why| {
+    pub(crate) fn print(&self, root: &Value, allow_missing_keys: bool) -> Result<String, Error> {
+        eval::run(&self.nodes, root, allow_missing_keys).map_err(|why| {
             Error::message(format!("error executing template {:?}: template: output: {why}", self.source))
         })
     }
@@ -89,7 +91,9 @@ mod tests {
     fn print(text: &str) -> Result<String, String> {
         let root = json!({"name": "web", "n": 3, "none": null, "yes": true, "list": [{"a": "x"}, {"a": "y"}],
             "map": {"k1": "v1", "k-2": 2}, "empty": [], "secret": "YQ=="});
-        GoTemplate::parse(text).and_then(|template| template.print(&root)).map_err(|error| error.to_string())
+        GoTemplate::parse(text)
+            .and_then(|template| template.print(&root, true))
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -226,7 +226,20 @@ fn block<I: Iterator<Item = Piece>>(
                 return Err(format!("{{{{{word}}}}} outside {{{{range}}}}"));
             }
             Some(word @ ("define" | "template" | "block")) => {
-                return Err(format!("named templates are not supported: {word}"));
+                let Some(Token::Literal(Value::String(name))) = tokens.get(1) else {
+                    return Err(format!("expected a quoted name in {word} clause"));
+                };
+                if word != "template" {
+                    let (body, end) = block(pieces, 0)?;
+                    end.filter(|end| keyword(end) == Some("end")).ok_or("unexpected EOF")?;
+                    nodes.push(Node::Define(name.clone(), body));
+                }
+                if word != "define" {
+                    nodes.push(Node::Call(
+                        name.clone(),
+                        if tokens.len() > 2 { pipeline(&tokens[2..])? } else { Pipeline::default() },
+                    ));
+                }
             }
             _ => nodes.push(Node::Print(pipeline(&tokens)?)),
         }

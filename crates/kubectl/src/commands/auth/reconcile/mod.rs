@@ -2,15 +2,17 @@
 
 mod plan;
 
+use crate::connection::transport::WriteOptions;
 use api::Object;
 use clap::Args;
-use client::{DeleteOptions, WriteOptions};
+use client::DeleteOptions;
 
 use self::plan::{Operation, Plan, field_of, plan, shown};
 use crate::changes::{DryRun, WriteFlags};
 use crate::error::Error;
+use crate::input::Files;
 use crate::kube::Kube;
-use crate::resource_builder::{self, Files};
+use crate::resource_builder;
 use crate::resource_info::Info;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -19,10 +21,10 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 pub(super) struct Reconcile {
     #[command(flatten)]
     files: Files,
-    /// Take away what roles allow and files do not say
+    /// Remove rules that are not in the manifests
     #[arg(long)]
     remove_extra_permissions: bool,
-    /// Take away whom bindings bind and files do not name
+    /// Remove subjects that are not in the manifests
     #[arg(long)]
     remove_extra_subjects: bool,
     #[command(flatten)]
@@ -69,8 +71,7 @@ impl Reconcile {
     }
 
     async fn act(&self, kube: &Kube, info: &Info, planned: &Plan) -> Result<Object, Error> {
-        let object =
-            Object::from_value(planned.object.clone()).map_err(|error| Error::message(error.to_string()))?;
+        let object = crate::kube::object(planned.object.clone())?;
         if planned.protected || self.how.dry_run()? != DryRun::None {
             return Ok(object);
         }

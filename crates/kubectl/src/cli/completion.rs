@@ -1,21 +1,23 @@
-//! What may come next on a command line: types and names of objects, containers, contexts,
-//! files. An error, or a server that is slow to answer, gives no words.
+//! Shell completion of resource types, object names, containers, contexts and files.
 
+use futures::TryStreamExt as _;
 use std::ffi::OsStr;
+use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
-use wire::objects as pb;
 
+use super::{global_flags, tree};
 use crate::connection::discovery::{Discovery, Resource};
+use crate::connection::transport::{Form, Query};
 use crate::error::Error;
 use crate::kube::Kube;
 use crate::resource_builder::parse_args;
 
-/// How long somebody who pressed a key is kept waiting.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// A slower server yields no candidates.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What an argument stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +40,38 @@ enum Meaning {
     Cluster,
     /// A user of the kubeconfig
     User,
+}
+
+/// Prints candidates if this is a completion request, from our scripts or as cobra's `__complete`.
+pub(super) fn respond(mut args: Vec<OsString>) -> Result<bool, Error> {
+    let directory = std::env::current_dir().ok();
+    let command_for = |typed: &[OsString]| {
+        let mut typed: Vec<String> = typed.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+        let current = typed.pop().unwrap_or_default();
+        command(&typed, &current)
+    };
+    if args.len() > 2 && (args[1] == "__complete" || args[1] == "__completeNoDesc") {
+        let describes = args.remove(1) == "__complete";
+        let (mut command, index) = (command_for(&args), args.len() - 1);
+        for candidate in clap_complete::engine::complete(&mut command, args, index, directory.as_deref())?
+            .iter()
+            .filter(|candidate| !candidate.is_hide_set())
+        {
+            let help = candidate.get_help().filter(|_| describes).map(|help| format!("\t{help}"));
+            crate::printers::line(format!(
+                "{}{}",
+                candidate.get_value().display(),
+                help.unwrap_or_default()
+            ))?;
+        }
+        // ShellCompDirectiveNoFileComp: files are among the candidates already.
+        return crate::printers::line(":4").map(|()| true);
+    }
+    let typed = args.splitn(2, |arg| arg == "--").nth(1).unwrap_or_default();
+    clap_complete::CompleteEnv::with_factory(|| command_for(typed))
+        .var(crate::commands::completion::VARIABLE)
+        .try_complete(&args, directory.as_deref())
+        .map_err(|error| Error::Bare(error.to_string()))
 }
 
 /// The meaning of the verbs' arguments that are no flags; the rest are new names.
@@ -77,7 +111,7 @@ fn meaning_of_flag(long: &str) -> Option<Meaning> {
 /// the `current` word.
 pub(super) fn command(before: &[String], current: &str) -> Command {
     let before: Arc<[String]> = before.into();
-    let command = equip(crate::command(), &[], &before);
+    let command = equip(tree::command(), &[], &before);
     // Flags are for those who begin one.
     if current.starts_with('-') { command } else { without_flags(command) }
 }
@@ -112,12 +146,12 @@ fn with_words(arg: Arg, verb: &[String], before: &Arc<[String]>) -> Arg {
 }
 
 fn find(meaning: Meaning, before: &[String], current: &str) -> Result<Vec<String>, Error> {
-    let typed = crate::command().ignore_errors(true).try_get_matches_from(before);
+    let typed = tree::command().ignore_errors(true).try_get_matches_from(before);
     let typed = typed.map_err(|error| Error::message(error.to_string()))?;
-    let kube = Kube::from_flags(&typed);
+    let kube = global_flags::kube(tree::command(), &typed)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let found = tokio::time::timeout(PATIENCE, ask(&kube, meaning, &positional(&typed), current)).await;
+        let found = tokio::time::timeout(TIMEOUT, ask(&kube, meaning, &positional(&typed), current)).await;
         found.unwrap_or_else(|_| Ok(Vec::new()))
     })
 }
@@ -133,7 +167,7 @@ fn positional(typed: &ArgMatches) -> Vec<String> {
 }
 
 async fn ask(kube: &Kube, meaning: Meaning, typed: &[String], current: &str) -> Result<Vec<String>, Error> {
-    let config = || kube.config();
+    let config = || kube.config().cloned();
     match meaning {
         Meaning::Context => Ok(config()?.contexts.into_iter().map(|one| one.name).collect()),
         Meaning::Cluster => Ok(config()?.clusters.into_iter().map(|one| one.name).collect()),
@@ -184,20 +218,9 @@ fn types(discovery: &Discovery) -> Vec<String> {
 
 async fn names(kube: &Kube, resource: &Resource) -> Result<Vec<String>, Error> {
     let namespace = if resource.namespaced { kube.namespace()? } else { String::new() };
-    let request = pb::ListRequest {
-        target: Some(resource.target(&namespace, "")),
-        form: pb::Form::Metadata.into(),
-        ..Default::default()
-    };
-    let mut pages = kube.client().await?.objects().list(request).await?.into_inner();
-    let mut names = Vec::new();
-    while let Some(page) = pages.message().await? {
-        for item in &page.items {
-            let item: serde_json::Value = api::nesting::decode(item)?;
-            names.extend(item["metadata"]["name"].as_str().map(str::to_owned));
-        }
-    }
-    Ok(names)
+    let list =
+        kube.query(Query { form: Form::Metadata, ..Query::new(resource.target(&namespace, "")) }).await?;
+    Ok(list.items.iter().filter_map(|item| item["metadata"]["name"].as_str()).map(str::to_owned).collect())
 }
 
 /// The containers of the pod that the first word names.
@@ -244,9 +267,12 @@ mod tests {
     #[test]
     fn what_was_typed_says_where_to_look() {
         let before = ["kubectl", "-n", "web", "get", "pods", "a", "--context"].map(str::to_owned);
-        let typed = crate::command().ignore_errors(true).try_get_matches_from(before).expect("matches");
+        let typed = tree::command().ignore_errors(true).try_get_matches_from(before).expect("matches");
         assert_eq!(positional(&typed), ["pods", "a"]);
-        assert_eq!(Kube::from_flags(&typed).explicit_namespace(), Some("web"));
+        assert_eq!(
+            global_flags::kube(tree::command(), &typed).expect("valid").explicit_namespace(),
+            Some("web")
+        );
     }
 
     #[test]

@@ -1,12 +1,7 @@
-//! `completion`: code for shells. It asks this program for words, with [`VARIABLE`] set
-//! ([`answer`]): verbs and flags, and what is on the server ([`words`]).
-
-mod words;
-
-use std::ffi::OsString;
+//! `completion`: prints a script that calls this program back with [`VARIABLE`] set.
 
 use clap::Args;
-use clap_complete::env::{CompleteEnv, Shells};
+use clap_complete::env::Shells;
 
 use super::Verb;
 use crate::error::Error;
@@ -14,7 +9,7 @@ use crate::kube::Kube;
 use crate::printers;
 
 /// Names the shell that asks.
-const VARIABLE: &str = "KUBECTL_COMPLETE";
+pub(crate) const VARIABLE: &str = "KUBECTL_COMPLETE";
 
 #[derive(Args)]
 pub(crate) struct Completion {
@@ -34,22 +29,13 @@ fn code(shell: &str) -> Result<Vec<u8>, Error> {
     let completer = completer.ok_or_else(|| Error::message(format!("Unsupported shell type {shell:?}.")))?;
     let mut code = Vec::new();
     completer.write_registration(VARIABLE, "kubectl", "kubectl", "kubectl", &mut code)?;
+    // Instructions for an alias such as `k` refer to upstream's function names.
+    code.extend_from_slice(match shell {
+        "bash" => b"__start_kubectl() { _clap_complete_kubectl \"$@\"; }\n",
+        "zsh" => b"_kubectl() { _clap_dynamic_completer_kubectl \"$@\"; }\n",
+        _ => b"",
+    });
     Ok(code)
-}
-
-/// Gives a shell the words that it asks for; whether one asked.
-///
-/// # Errors
-/// When it asks in another way than its code does.
-pub(crate) fn answer(args: Vec<OsString>) -> Result<bool, clap::Error> {
-    // After the word that ends ours, and the last is still being written.
-    let typed = args.iter().skip_while(|word| *word != "--").skip(1);
-    let typed: Vec<String> = typed.map(|word| word.to_string_lossy().into_owned()).collect();
-    let (current, before) = typed.split_last().map_or(("", &[][..]), |(last, before)| (last, before));
-    let here = std::env::current_dir().ok();
-    CompleteEnv::with_factory(|| words::command(before, current))
-        .var(VARIABLE)
-        .try_complete(args, here.as_deref())
 }
 
 #[cfg(test)]

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::kube::Kube;
 use api::yaml;
 
+const SECTIONS: [&str; 3] = ["clusters", "contexts", "users"];
+
 /// Fields that name files, by section.
-pub(super) const FILES: [(&str, &str, &str); 4] = [
+pub(crate) const FILES: [(&str, &str, &str); 4] = [
     ("clusters", "cluster", "certificate-authority"),
     ("users", "user", "client-certificate"),
     ("users", "user", "client-key"),
@@ -19,7 +20,7 @@ pub(super) const FILES: [(&str, &str, &str); 4] = [
 ];
 
 /// The field of an entry with its content, by section.
-pub(super) fn content_of(section: &str) -> &'static str {
+pub(crate) fn content_of(section: &str) -> &'static str {
     match section {
         "clusters" => "cluster",
         "users" => "user",
@@ -28,23 +29,28 @@ pub(super) fn content_of(section: &str) -> &'static str {
 }
 
 /// The entries of a section.
-pub(super) fn entries<'a>(config: &'a Value, section: &str) -> impl Iterator<Item = &'a Value> {
+pub(crate) fn entries<'a>(config: &'a Value, section: &str) -> impl Iterator<Item = &'a Value> {
     config[section].as_array().into_iter().flatten()
 }
 
 /// A file's content; one that is not there is empty.
-fn read(path: &Path) -> Result<Value, Error> {
-    match std::fs::read_to_string(path) {
-        Ok(text) if text.trim().is_empty() => Ok(json!({})),
+pub(crate) fn read(path: &Path) -> Result<Value, Error> {
+    match yaml::read_text(path) {
         Ok(text) => {
             let value = api::yaml::parse(&text).map_err(|error| {
-                Error::message(format!("error loading config file {:?}: {error}", path.display().to_string()))
+                Error::message(format!(
+                    "error loading config file {:?}: {}",
+                    path.display().to_string(),
+                    api::text::chain(&error)
+                ))
             })?;
-            if value.is_object() {
+            if value.is_null() {
+                Ok(json!({}))
+            } else if is_well_formed(&value) {
                 Ok(value)
             } else {
                 Err(Error::message(format!(
-                    "error loading config file {:?}: not a map",
+                    "error loading config file {:?}: not a kubeconfig",
                     path.display().to_string()
                 )))
             }
@@ -56,10 +62,10 @@ fn read(path: &Path) -> Result<Value, Error> {
 
 /// All files as one: the first that says something wins. Paths in them are
 /// absolute then.
-pub(super) fn merged(kube: &Kube) -> Result<Value, Error> {
+pub(crate) fn merged(paths: &[PathBuf]) -> Result<Value, Error> {
     let mut whole = json!({});
-    for path in kube.config_paths() {
-        let mut config = read(&path)?;
+    for path in paths {
+        let mut config = read(path)?;
         let folder = path.parent().unwrap_or(Path::new("")).to_owned();
         for (section, content, field) in FILES {
             for one in config[section].as_array_mut().into_iter().flatten() {
@@ -93,9 +99,8 @@ fn join(whole: &mut Value, more: Value) {
 }
 
 /// The file to change: the one that has an entry, or the first.
-pub(super) fn path_of(kube: &Kube, section: &str, name: &str) -> Result<PathBuf, Error> {
-    let paths = kube.config_paths();
-    for path in &paths {
+pub(crate) fn path_of(paths: &[PathBuf], section: &str, name: &str) -> Result<PathBuf, Error> {
+    for path in paths {
         let config = read(path)?;
         let has = match section {
             "current-context" => config["current-context"].as_str().is_some_and(|text| !text.is_empty()),
@@ -105,32 +110,22 @@ pub(super) fn path_of(kube: &Kube, section: &str, name: &str) -> Result<PathBuf,
             return Ok(path.clone());
         }
     }
-    paths.into_iter().next().ok_or_else(|| Error::message("no kubeconfig is named"))
+    paths
+        .iter()
+        .find(|path| path.exists())
+        .or(paths.last())
+        .cloned()
+        .ok_or_else(|| Error::message("no kubeconfig file is configured"))
 }
 
 /// Changes a file; a new one is made if there is none.
-pub(super) fn update<T>(
+pub(crate) fn update<T>(
     path: &Path,
     change: impl FnOnce(&mut Value) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let mut config = read(path)?;
     let outcome = change(&mut config)?;
-    for (field, value) in [("apiVersion", "v1"), ("kind", "Config")] {
-        if config[field].is_null() {
-            config[field] = value.into();
-        }
-    }
-    for (field, value) in [
-        ("clusters", Value::Null),
-        ("contexts", Value::Null),
-        ("current-context", "".into()),
-        ("preferences", json!({})),
-        ("users", Value::Null),
-    ] {
-        if let Some(map) = config.as_object_mut() {
-            map.entry(field).or_insert(value);
-        }
-    }
+    normalize(&mut config);
     write(path, &yaml::to_string(&config))?;
     Ok(outcome)
 }
@@ -161,6 +156,30 @@ fn write(path: &Path, text: &str) -> Result<(), Error> {
         std::fs::remove_file(&new).ok();
     }
     outcome.map_err(|error| Error::message(format!("write {}: {error}", path.display())))
+}
+
+/// Adds the fields that client-go always writes, and sorts entries by name.
+pub(crate) fn normalize(config: &mut Value) {
+    for (field, value) in [("apiVersion", "v1"), ("kind", "Config"), ("current-context", "")] {
+        if config[field].is_null() {
+            config[field] = value.into();
+        }
+    }
+    for section in SECTIONS {
+        match config[section].as_array_mut() {
+            Some(entries) if !entries.is_empty() => {
+                entries.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()))
+            }
+            _ => config[section] = Value::Null,
+        }
+    }
+    if let Some(fields) = config.as_object_mut() {
+        fields.retain(|name, value| name != "preferences" || *value != json!({}));
+    }
+}
+
+fn is_well_formed(config: &Value) -> bool {
+    config.is_object() && SECTIONS.iter().flat_map(|section| entries(config, section)).all(Value::is_object)
 }
 
 #[cfg(test)]
