@@ -3,7 +3,8 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
 
 use super::LoggerConfig;
 
@@ -15,17 +16,15 @@ pub(super) struct Log {
     size: u64,
     /// What is still to be written.
     waiting: Vec<u8>,
-    /// It ends with a whole line.
-    is_whole: bool,
 }
 
 impl Log {
     /// The directory is the kubelet's to make: a logger that comes up late, after
     /// its pod is gone, leaves nothing.
     pub(super) fn open(plan: LoggerConfig) -> io::Result<Self> {
-        let file = OpenOptions::new().create(true).append(true).open(&plan.file)?;
+        let file = open_file(&plan.file)?;
         let size = file.metadata()?.len();
-        Ok(Self { plan, file, size, waiting: Vec::new(), is_whole: true })
+        Ok(Self { plan, file, size, waiting: Vec::new() })
     }
 
     /// Adds a line, or a part of one, to what the next [`Log::flush`] writes.
@@ -35,7 +34,6 @@ impl Log {
         self.waiting.extend(start.as_bytes());
         self.waiting.extend(text);
         self.waiting.push(b'\n');
-        self.is_whole = is_complete;
     }
 
     /// Writes what waits. What cannot be written is lost: a container must not stand still,
@@ -50,7 +48,7 @@ impl Log {
             Err(_) => drop(self.file.set_len(self.size)),
         }
         self.waiting.clear();
-        if self.is_whole && self.plan.max_size > 0 && self.size >= self.plan.max_size {
+        if self.plan.max_size > 0 && self.size >= self.plan.max_size {
             // Without a new file the old one goes on.
             drop(self.rotate());
         }
@@ -70,10 +68,14 @@ impl Log {
             }
         }
         std::fs::rename(&self.plan.file, numbered(1))?;
-        self.file = OpenOptions::new().create(true).append(true).open(&self.plan.file)?;
+        self.file = open_file(&self.plan.file)?;
         self.size = 0;
         Ok(())
     }
+}
+
+fn open_file(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }
 
 /// The time as the CRI format has it: always nine digits of a second.
@@ -98,8 +100,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("c")).expect("mkdir");
         let mut log = Log::open(plan).expect("open");
         for number in 0..10 {
-            // A line is never torn apart by a rotation.
-            log.write("stdout", false, "x".repeat(80).as_bytes());
+            log.write("stdout", false, "x".repeat(40).as_bytes());
             log.flush();
             log.write("stdout", true, format!("line {number}").as_bytes());
             log.flush();
@@ -126,5 +127,20 @@ mod tests {
     fn stamps() {
         let time = jiff::Timestamp::new(0, 5_000_000).expect("a time");
         assert_eq!(stamp(time), "1970-01-01T00:00:00.005000000Z");
+    }
+
+    #[test]
+    fn output_without_newlines_is_rotated_and_private() {
+        use std::os::unix::fs::MetadataExt as _;
+        let dir = tempfile::tempdir().expect("temp dir");
+        let mut log = Log::open(plan(dir.path().join("0.log"))).expect("open");
+        for _ in 0..50 {
+            log.write("stdout", false, b"\rprogress");
+            log.flush();
+        }
+        for name in ["0.log", "0.log.1", "0.log.2"] {
+            let metadata = std::fs::metadata(dir.path().join(name)).expect(name);
+            assert!(metadata.len() < 200 && metadata.mode() & 0o007 == 0, "{metadata:?}");
+        }
     }
 }

@@ -1,6 +1,5 @@
 //! Reads container logs in the CRI log format, with the options of `kubectl logs`.
 
-use std::collections::VecDeque;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use futures::StreamExt as _;
 use inotify::{Inotify, WatchMask};
 use jiff::Timestamp;
 use tokio::fs::File;
-use tokio::io::{AsyncBufReadExt as _, AsyncSeekExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncSeekExt as _, BufReader};
 use tokio::sync::mpsc;
 
 /// What to read.
@@ -103,6 +102,45 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
+    /// All files with their inodes, the oldest first.
+    async fn open_all(&self) -> io::Result<Vec<(u64, File)>> {
+        let mut found = Vec::new();
+        for path in files(self.path) {
+            match File::open(&path).await {
+                Ok(file) => found.push((file.metadata().await?.ino(), file)),
+                // Renamed or removed meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Moves to the start of the last `lines` entries, reading backwards from the end.
+    async fn seek_tail(&mut self, mut lines: usize) -> io::Result<()> {
+        const BLOCK: u64 = 32 << 10;
+        let mut block = Vec::new();
+        for (inode, mut file) in self.open_all().await?.into_iter().rev() {
+            let mut end = file.metadata().await?.len();
+            while end > 0 {
+                let start = end.saturating_sub(BLOCK);
+                block.clear();
+                file.seek(io::SeekFrom::Start(start)).await?;
+                (&mut file).take(end - start).read_to_end(&mut block).await?;
+                for newline in (0..block.len()).rev().filter(|at| block[*at] == b'\n') {
+                    if lines == 0 {
+                        file.seek(io::SeekFrom::Start(start + newline as u64 + 1)).await?;
+                        self.open = Some((BufReader::new(file), inode));
+                        return Ok(());
+                    }
+                    lines -= 1;
+                }
+                end = start;
+            }
+        }
+        Ok(())
+    }
+
     /// The next whole line; nothing at the end of what is written.
     async fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
         loop {
@@ -127,15 +165,7 @@ impl Cursor<'_> {
     /// read; whether there may be more to read.
     async fn advance(&mut self) -> io::Result<bool> {
         let inode = self.open.as_ref().map(|(_, inode)| *inode);
-        let mut found = Vec::new();
-        for path in files(self.path) {
-            match File::open(&path).await {
-                Ok(file) => found.push((file.metadata().await?.ino(), file)),
-                // Renamed or removed meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
+        let mut found = self.open_all().await?;
         // A current file that has been removed was the oldest of all.
         let at = found.iter().position(|(other, _)| Some(*other) == inode);
         let next = at.map_or(0, |at| at + 1);
@@ -180,20 +210,10 @@ pub async fn stream(
     // The watch comes first, so that nothing falls between it and the reads.
     let mut watch = if options.follow { Some(watch(path)?) } else { None };
     let mut cursor = Cursor { path, open: None, partial: Vec::new() };
-    let mut kept = VecDeque::new();
-    while let Some(line) = cursor.line().await? {
-        match options.tail {
-            Some(tail) => {
-                kept.push_back(line);
-                while kept.len() > tail {
-                    kept.pop_front();
-                }
-            }
-            None if send(&mut output, &line, sender).await => return Ok(()),
-            None => {}
-        }
+    if let Some(lines) = options.tail {
+        cursor.seek_tail(lines).await?;
     }
-    for line in kept {
+    while let Some(line) = cursor.line().await? {
         if send(&mut output, &line, sender).await {
             return Ok(());
         }
@@ -328,5 +348,24 @@ mod tests {
         };
         let (read, ()) = tokio::join!(reading, writing);
         read.expect("reads");
+    }
+
+    #[tokio::test]
+    async fn tail_spans_rotated_files_and_reads_no_older_ones() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("0.log");
+        let lines =
+            |range: std::ops::Range<usize>| range.map(|n| format!("T stdout F {n}\n")).collect::<String>();
+        // Reading a directory fails.
+        std::fs::create_dir(dir.path().join("0.log.2")).expect("mkdir");
+        std::fs::write(dir.path().join("0.log.1"), lines(0..5_000)).expect("write");
+        std::fs::write(&path, lines(5_000..5_002) + "T stdout F unfinish").expect("write");
+        for tail in [0, 1, 2, 3, 4_999] {
+            let (sender, mut receiver) = mpsc::channel(6_000);
+            let options = Options { tail: Some(tail), ..Options::default() };
+            stream(&path, &options, std::future::ready(()), &sender).await.expect("reads");
+            assert_eq!(receiver.len(), tail);
+            assert_eq!(receiver.try_recv().ok(), (tail > 0).then(|| format!("{}\n", 5_002 - tail).into()));
+        }
     }
 }
