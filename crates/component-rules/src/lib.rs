@@ -11,6 +11,7 @@
 //! assert_eq!(QosClass::of(&PodResources::from_json(&spec)), QosClass::Burstable);
 //! ```
 
+pub mod apparmor;
 pub mod node_affinity;
 pub mod qos;
 pub mod taints;

@@ -2,6 +2,7 @@
 //!
 //! Start in [`Pod`]; the rules for a pod's spec begin in [`spec`].
 
+mod apparmor;
 mod cells;
 mod containers;
 mod context;
@@ -68,6 +69,7 @@ impl Strategy for Pod {
         }
         object.set("status", status);
         defaults::match_label_keys(object);
+        apparmor::copy_annotations(object);
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
