@@ -8,6 +8,8 @@ use containerd_client::services::v1 as services;
 use containerd_client::tonic::transport::Channel;
 use containerd_client::tonic::{Code, Request, Status};
 
+/// The snapshotter unless containerd's configuration names another.
+pub const DEFAULT_SNAPSHOTTER: &str = "overlayfs";
 /// Largest answer accepted: a list of containers carries their specifications.
 const LARGEST_ANSWER: usize = 256 << 20;
 
@@ -93,6 +95,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 pub struct Containerd {
     channel: Channel,
     namespace: String,
+    snapshotter: Option<String>,
     lease: Option<Arc<Lease>>,
 }
 
@@ -107,7 +110,7 @@ struct Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let (channel, namespace) = (self.channel.clone(), std::mem::take(&mut self.namespace));
-        let holder = Containerd { channel, namespace, lease: None };
+        let holder = Containerd { channel, namespace, snapshotter: None, lease: None };
         let id = std::mem::take(&mut self.id);
         // At the end of the process the lease is left to expire.
         if tokio::runtime::Handle::try_current().is_ok() {
@@ -125,7 +128,19 @@ impl Containerd {
         let channel = containerd_client::connect(socket)
             .await
             .map_err(|source| RuntimeError::Connect { path: socket.to_owned(), source })?;
-        Ok(Self { channel, namespace: namespace.to_owned(), lease: None })
+        Ok(Self { channel, namespace: namespace.to_owned(), snapshotter: None, lease: None })
+    }
+
+    /// The same connection with another snapshotter for images and containers.
+    #[must_use]
+    pub fn with_snapshotter(self, name: &str) -> Self {
+        Self { snapshotter: (!name.is_empty()).then(|| name.to_owned()), ..self }
+    }
+
+    /// The snapshotter of new images and containers.
+    #[must_use]
+    pub fn snapshotter(&self) -> &str {
+        self.snapshotter.as_deref().unwrap_or(DEFAULT_SNAPSHOTTER)
     }
 
     /// The containerd namespace that requests go to.
@@ -180,6 +195,16 @@ impl Containerd {
     /// Whether what is made through this connection is kept by a lease.
     pub(crate) const fn has_lease(&self) -> bool {
         self.lease.is_some()
+    }
+
+    /// Adds a blob to the lease, so that it outlives the image or pull that brought it.
+    pub(crate) async fn retain_blob(&self, digest: &str) -> Result<(), RuntimeError> {
+        let Some(lease) = &self.lease else { return Ok(()) };
+        let resource = Some(services::Resource { id: digest.to_owned(), r#type: "content".to_owned() });
+        let request = self.request(services::AddResourceRequest { id: lease.id.clone(), resource });
+        let added =
+            services::leases_client::LeasesClient::new(self.channel.clone()).add_resource(request).await;
+        added.map(drop).map_err(failed(format!("lease blob {digest}")))
     }
 
     /// Gives the lease back. A failure is harmless: the lease expires.
@@ -270,4 +295,25 @@ impl Containerd {
 pub(crate) fn timestamp(time: Option<&prost_types::Timestamp>) -> Option<jiff::Timestamp> {
     let time = time?;
     jiff::Timestamp::new(time.seconds, time.nanos).ok().filter(|_| time.seconds > 0)
+}
+
+/// Wraps a type of the OCI runtime specification, such as `Spec` or `Process`, for containerd.
+pub(crate) fn encode_spec(
+    name: &str,
+    value: &impl serde::Serialize,
+) -> Result<prost_types::Any, RuntimeError> {
+    let value = serde_json::to_vec(value)
+        .map_err(|error| RuntimeError::Unfit(format!("encode the OCI spec: {error}")))?;
+    Ok(prost_types::Any {
+        type_url: format!("types.containerd.io/opencontainers/runtime-spec/1/{name}"),
+        value,
+    })
+}
+
+/// The OCI spec of a container, without its seccomp profile.
+pub(crate) fn decode_spec(container: &services::Container) -> Option<oci_spec::runtime::Spec> {
+    let mut spec: serde_json::Value = serde_json::from_slice(&container.spec.as_ref()?.value).ok()?;
+    // Release 0.1 stored Localhost profiles unparsed, so they may not fit the type.
+    spec.get_mut("linux")?.as_object_mut()?.remove("seccomp");
+    serde_json::from_value(spec).ok()
 }

@@ -5,11 +5,15 @@
 //! container logs. The crate knows nothing of the API server, volume plugins or CNI.
 
 pub mod cgroups;
+pub mod config;
 pub mod containerd;
 pub mod fs;
 pub mod images;
+pub mod keyed_locks;
 pub mod logs;
 pub mod oci;
 pub mod pod;
+mod released;
 pub mod runtime;
 pub mod time;
+mod wildcard;

@@ -8,10 +8,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use container_runtime::cgroups::Cgroups;
 use container_runtime::cgroups::driver::is_systemd_running;
+use container_runtime::config::CriConfig;
 use container_runtime::containerd::Containerd;
 use container_runtime::images::archive;
 use container_runtime::images::registry::Registries;
-use container_runtime::images::store::{ImageStore, SNAPSHOTTER};
+use container_runtime::images::store::ImageStore;
 use container_runtime::oci::security_modules::SecurityModules;
 use container_runtime::pod::resources::Amounts;
 use container_runtime::runtime::etc_files::Dns;
@@ -73,15 +74,19 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
 
     let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
     let cgroups = cgroups(&flags)?;
+    let handlers = runtime_handlers(&flags, &cgroups)?;
+    let containerd = containerd.with_snapshotter(handlers.config().snapshotter());
+    let registries = registries(&flags, handlers.config())?;
     directories(&flags.root_dir)?;
-    let images = containerd.image_directory(SNAPSHOTTER).await.unwrap_or_else(|| flags.root_dir.clone());
+    let images =
+        containerd.image_directory(containerd.snapshotter()).await.unwrap_or_else(|| flags.root_dir.clone());
     let thresholds = thresholds(&flags, &images)?;
     let version = containerd.version().await?;
     let identity = node::Identity::of(&flags, &name, &addresses, version, thresholds.clone())?;
-    let allocations = promises(&flags, &name, &identity, &cgroups)?;
+    let allocations = allocations(&flags, &name, &identity, &cgroups)?;
 
     let network = network(&flags);
-    let settings = runtime_settings(&flags, images.clone())?;
+    let settings = runtime_settings(&flags, images.clone(), handlers)?;
     let machine = machine(&flags, &cgroups);
     let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups);
     let store = ImageStore::new(containerd);
@@ -89,39 +94,40 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         archive::import_directory(&store, directory).await;
     }
     let collector =
-        ImageGc::new(store.clone(), collection(&flags)?, images.clone(), &name, Arc::clone(&cluster));
-    let plugged = Plugged::new(&flags, &name, &cluster);
+        ImageGc::new(store.clone(), image_gc_policy(&flags)?, images.clone(), &name, Arc::clone(&cluster));
+    let plugins = Plugins::new(&flags, &name, &cluster);
 
     let tools = Arc::new(Dependencies {
         metrics: Metrics::new(runtime.operations()),
         runtime,
-        images: obtain(&flags, store, peers(&flags, &name, &cluster)?)?,
-        volumes: plugged.volumes(&flags.root_dir, &cluster, &allocations),
+        images: image_manager(&flags, store, registries, peers(&flags, &name, &cluster)?)?,
+        volumes: plugins.volumes(&flags.root_dir, &cluster, &allocations),
         cluster: Arc::clone(&cluster),
         writer: StatusManager::start(Arc::clone(&cluster)),
         allocations,
-        devices: Arc::clone(&plugged.devices),
-        claims: Arc::clone(&plugged.claims),
+        devices: Arc::clone(&plugins.devices),
+        claims: Arc::clone(&plugins.claims),
         placement: placement(&flags, &identity)?,
         addresses,
     });
     let pods = PodManager::new(tools, &name);
-    show(&shell, &pods);
+    register_health(&shell, &pods);
     let figures = StatsProvider::new(Arc::clone(&pods));
-    let evicted = evicted(&flags, &name, thresholds, images);
-    let evictor = EvictionManager::new(evicted, Arc::clone(&figures), Arc::clone(&collector));
+    let eviction_settings = eviction_settings(&flags, &name, thresholds, images);
+    let evictor = EvictionManager::new(eviction_settings, Arc::clone(&figures), Arc::clone(&collector));
 
     let shutdown = tokio::sync::watch::Sender::new(false);
     let signs = node::NodeSignals {
         pressure: evictor.conditions(),
-        devices: plugged.devices.counts(),
+        devices: plugins.devices.counts(),
         shutdown: shutdown.subscribe(),
     };
     let mut tasks = vec![
         daemon::tasks::spawn("pods", Arc::clone(&pods).run(sources(&flags, &name, cluster.as_ref()))),
-        daemon::tasks::spawn("plugins", plugged.follow(&flags.root_dir)),
+        daemon::tasks::spawn("plugins", plugins.follow(&flags.root_dir)),
         daemon::tasks::spawn("volumes", sweep(pods.tools().volumes.clone())),
-        daemon::tasks::spawn("assignments", tell_assignments(Arc::clone(&pods), flags.root_dir.clone())),
+        daemon::tasks::spawn("assignments", serve_pod_resources(Arc::clone(&pods), flags.root_dir.clone())),
+        daemon::tasks::spawn("cri", server::cri::serve(Arc::clone(&figures), network.clone())),
         daemon::tasks::spawn("eviction", evictor.run()),
         daemon::tasks::spawn("images", collector.run()),
         daemon::tasks::spawn("shares", Arc::clone(&pods).share_processors()),
@@ -159,13 +165,13 @@ fn cgroups(flags: &Flags) -> anyhow::Result<Cgroups> {
 }
 
 /// Drivers of volumes and devices.
-struct Plugged {
+struct Plugins {
     csi: Csi,
     devices: Arc<DeviceManager>,
     claims: Arc<DraManager>,
 }
 
-impl Plugged {
+impl Plugins {
     fn new(flags: &Flags, name: &str, cluster: &Arc<dyn Cluster>) -> Self {
         let drivers = Drivers::new(Arc::clone(cluster), name);
         Self {
@@ -209,7 +215,7 @@ async fn sweep(volumes: VolumeManager) {
 }
 
 /// When unused images go.
-fn collection(flags: &Flags) -> anyhow::Result<gc::Limits> {
+fn image_gc_policy(flags: &Flags) -> anyhow::Result<gc::Limits> {
     let limits = gc::Limits {
         high: flags.image_gc_high_threshold,
         low: flags.image_gc_low_threshold,
@@ -231,8 +237,13 @@ fn providers(flags: &Flags) -> anyhow::Result<CredentialProviders> {
 }
 
 /// Images, and all that they come from.
-fn obtain(flags: &Flags, store: ImageStore, peers: Option<Peers>) -> anyhow::Result<ImageManager> {
-    Ok(ImageManager::new(store, registries(flags)?).with_providers(providers(flags)?).with_peers(peers))
+fn image_manager(
+    flags: &Flags,
+    store: ImageStore,
+    registries: Registries,
+    peers: Option<Peers>,
+) -> anyhow::Result<ImageManager> {
+    Ok(ImageManager::new(store, registries).with_providers(providers(flags)?).with_peers(peers))
 }
 
 /// Other nodes that are asked for images.
@@ -272,7 +283,7 @@ fn thresholds(flags: &Flags, images: &Path) -> anyhow::Result<Vec<Threshold>> {
 }
 
 /// What the node can promise to pods; they are held to it together.
-fn promises(
+fn allocations(
     flags: &Flags,
     name: &str,
     identity: &node::Identity,
@@ -376,7 +387,7 @@ async fn serve_devices(devices: Arc<DeviceManager>) {
 }
 
 /// Shows how the kubelet is, and how long it takes for what.
-fn show(shell: &Shell, pods: &Arc<PodManager>) {
+fn register_health(shell: &Shell, pods: &Arc<PodManager>) {
     shell.health.metrics(|registry| pods.tools().metrics.register(registry));
     let pods = Arc::clone(pods);
     let check = move || if pods.are_known() { Ok(()) } else { Err("not all pods are known yet".to_owned()) };
@@ -384,7 +395,7 @@ fn show(shell: &Shell, pods: &Arc<PodManager>) {
 }
 
 /// Tells monitoring who has which devices. Without that a node still runs pods.
-async fn tell_assignments(pods: Arc<PodManager>, root: PathBuf) {
+async fn serve_pod_resources(pods: Arc<PodManager>, root: PathBuf) {
     if let Err(error) = crate::resource_managers::devices::pod_resources::serve(pods, &root).await {
         tracing::error!(%error, "nobody is told who has which devices");
     }
@@ -448,6 +459,7 @@ fn network(flags: &Flags) -> Network {
         bridge: flags.cni_bridge.clone(),
         mtu: flags.network_plugin_mtu,
     })
+    .with_proxy(flags.pod_network_backend, flags.pod_network_dir.clone())
 }
 
 fn machine(flags: &Flags, cgroups: &Cgroups) -> container_runtime::oci::HostInfo {
@@ -465,7 +477,12 @@ fn machine(flags: &Flags, cgroups: &Cgroups) -> container_runtime::oci::HostInfo
 }
 
 /// When pods are evicted, and for which disks.
-fn evicted(flags: &Flags, name: &str, thresholds: Vec<Threshold>, images: PathBuf) -> eviction::Settings {
+fn eviction_settings(
+    flags: &Flags,
+    name: &str,
+    thresholds: Vec<Threshold>,
+    images: PathBuf,
+) -> eviction::Settings {
     eviction::Settings {
         node: name.to_owned(),
         thresholds,
@@ -482,7 +499,7 @@ const fn periods(flags: &Flags) -> shutdown::Periods {
     }
 }
 
-fn runtime_settings(flags: &Flags, images: PathBuf) -> anyhow::Result<runtime::Settings> {
+fn runtime_settings(flags: &Flags, images: PathBuf, handlers: Handlers) -> anyhow::Result<runtime::Settings> {
     let program = std::env::current_exe().context("find our own executable")?;
     let logger = program.with_file_name(kubelet_logger::PROGRAM);
     anyhow::ensure!(logger.exists(), "{} is missing: it belongs beside the kubelet", logger.display());
@@ -500,16 +517,32 @@ fn runtime_settings(flags: &Flags, images: PathBuf) -> anyhow::Result<runtime::S
             domain: flags.cluster_domain.clone(),
             host: std::fs::read_to_string(&flags.resolv_conf).unwrap_or_default(),
         },
-        handlers: Handlers::read(&flags.containerd_config, &flags.oci_runtime)?,
+        handlers,
         images,
         begun: container_runtime::time::now(),
     })
 }
 
-fn registries(flags: &Flags) -> anyhow::Result<Registries> {
+/// Reads containerd's configuration, and warns of settings that have no effect.
+fn runtime_handlers(flags: &Flags, cgroups: &Cgroups) -> anyhow::Result<Handlers> {
+    let handlers = Handlers::read(&flags.containerd_config, &flags.oci_runtime)?;
+    for setting in &handlers.config().ignored {
+        tracing::warn!(setting, "ignoring an unsupported setting in containerd's configuration");
+    }
+    if handlers.config().wants_systemd_cgroup() && !cgroups.uses_systemd() {
+        tracing::warn!("ignoring SystemdCgroup in containerd's configuration; use --cgroup-driver=systemd");
+    }
+    Ok(handlers)
+}
+
+fn registries(flags: &Flags, config: &CriConfig) -> anyhow::Result<Registries> {
+    let mut directories = flags.registry_config_dir.clone().into_os_string();
+    if !config.registry_config_path().is_empty() {
+        directories.push(format!(":{}", config.registry_config_path()));
+    }
     let mut registries = Registries {
         plain_http: flags.insecure_registry.clone(),
-        config: Some(flags.registry_config_dir.clone()),
+        config: Some(directories.into()),
         ..Registries::default()
     };
     for entry in &flags.registry_mirror {

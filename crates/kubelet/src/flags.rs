@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api::duration::parse_flag as duration;
 use clap::Parser;
 use container_runtime::cgroups::driver::Driver;
 use daemon::shell::CommonFlags;
@@ -102,6 +103,12 @@ pub struct Flags {
     /// MTU of the pod network; 0: that of the interface with the node's address.
     #[arg(long, default_value_t = 0)]
     pub network_plugin_mtu: u32,
+    /// kube-proxy's transport between nodes, whose overhead is subtracted from the detected MTU.
+    #[arg(long, default_value = "host-gw", value_name = "BACKEND")]
+    pub pod_network_backend: crate::network::Backend,
+    /// Directory shared with kube-proxy. New Pods then wait until it has applied their NetworkPolicies.
+    #[arg(long, value_name = "DIR")]
+    pub pod_network_dir: Option<PathBuf>,
     /// Address to serve on.
     #[arg(long, default_value = "0.0.0.0")]
     pub address: IpAddr,
@@ -253,11 +260,6 @@ fn restart_period(text: &str) -> Result<Duration, String> {
     duration(text).and_then(|period| {
         range.contains(&period).then_some(period).ok_or("must be from 1s to 5m".to_owned())
     })
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    container_runtime::time::parse_go_duration(text)
-        .ok_or_else(|| format!("{text:?} is no duration: 1h30m, 90s"))
 }
 
 impl Flags {

@@ -22,6 +22,7 @@ fn main() -> anyhow::Result<()> {
         _ => {}
     }
     let flags: Flags = daemon::config::parse()?;
+    client::observe_requests(daemon::metrics::api_request);
     let common = flags.common.clone();
     #[cfg(target_env = "gnu")]
     heap::trim_periodically();

@@ -1,8 +1,10 @@
 //! Converts requests and limits to cgroup settings and OOM score adjustments.
 
+use std::collections::HashMap;
+
 use api::Quantity;
 use api::types::core::v1::{Container, Pod};
-use serde_json::{Value, json};
+use oci_spec::runtime::{LinuxHugepageLimit, LinuxResources};
 
 use super::Version;
 use crate::pod::resources::{self, ContainerResources, amounts, at_once, requests, whole_limit};
@@ -145,10 +147,14 @@ pub fn is_looser(new: &str, old: &str) -> bool {
     amount(new) >= amount(old)
 }
 
-/// The `linux.resources` of a container's OCI specification, without devices. `page_sizes` are
+/// Sets `linux.resources` of a container's OCI specification, without devices. `page_sizes` are
 /// those of the machine's huge pages, in bytes, that containers can be held to.
-#[must_use]
-pub fn of_container((pod, container): (&Pod, &Container), cpu_limit: CpuLimit, page_sizes: &[u64]) -> Value {
+pub(crate) fn set_container_limits(
+    target: &mut LinuxResources,
+    (pod, container): (&Pod, &Container),
+    cpu_limit: CpuLimit,
+    page_sizes: &[u64],
+) {
     let resources = container.resources.as_ref();
     // A limit of the whole pod bounds each of its containers that has none.
     let limit = |name: &str| {
@@ -156,20 +162,14 @@ pub fn of_container((pod, container): (&Pod, &Container), cpu_limit: CpuLimit, p
         own.filter(|limit| !limit.is_zero())
     };
     let request = pod::request(resources, "cpu").or_else(|| limit("cpu")).map_or(0, Quantity::millis);
-    let mut cpu = json!({"shares": shares(request)});
+    let cpu = target.cpu_mut().get_or_insert_default().set_shares(Some(shares(request).unsigned_abs()));
     if let Some(limit) = cpu_limit.of(limit("cpu")) {
-        cpu["quota"] = quota(limit.millis()).into();
-        cpu["period"] = PERIOD.into();
+        cpu.set_quota(Some(quota(limit.millis()))).set_period(Some(PERIOD.unsigned_abs()));
     }
-    let mut result = json!({"cpu": cpu});
     if let Some(limit) = limit("memory") {
-        result["memory"] = json!({"limit": limit.units()});
+        target.memory_mut().get_or_insert_default().set_limit(Some(limit.units()));
     }
-    let pages = huge_pages(container, page_sizes);
-    if !pages.is_empty() {
-        result["hugepageLimits"] = Value::Array(pages);
-    }
-    result
+    target.set_hugepage_limits(Some(huge_pages(container, page_sizes)).filter(|limits| !limits.is_empty()));
 }
 
 /// A machine's memory and what of its swap pods may use together, in bytes; `None` where the kernel
@@ -185,11 +185,11 @@ pub struct Memory {
 /// The files of a container's group that only the second version has. One process out of memory takes
 /// its container with it.
 #[must_use]
-pub fn unified(pod: &Pod, container: &Container, memory: Memory) -> Value {
-    let mut files = json!({"memory.oom.group": "1"});
+pub(crate) fn unified_files(pod: &Pod, container: &Container, memory: Memory) -> HashMap<String, String> {
+    let mut files = HashMap::from([("memory.oom.group".to_owned(), "1".to_owned())]);
     if let Some(swap) = memory.swap {
         let share = u128::from(swap) * u128::from(swapped(pod, container)) / u128::from(memory.whole.max(1));
-        files["memory.swap.max"] = share.min(u128::from(swap)).to_string().into();
+        files.insert("memory.swap.max".to_owned(), share.min(u128::from(swap)).to_string());
     }
     files
 }
@@ -210,7 +210,7 @@ fn swapped(pod: &Pod, container: &Container) -> u64 {
 
 /// Limits of huge pages, in the form of OCI: `2MB`, `1GB`. None are for a container that did
 /// not ask for them.
-fn huge_pages(container: &Container, page_sizes: &[u64]) -> Vec<Value> {
+fn huge_pages(container: &Container, page_sizes: &[u64]) -> Vec<LinuxHugepageLimit> {
     let limits = amounts(container.resources.as_ref().and_then(|resources| resources.limits.as_ref()));
     let limit = |bytes: i64| {
         let of_size = |name: &str| {
@@ -220,7 +220,11 @@ fn huge_pages(container: &Container, page_sizes: &[u64]) -> Vec<Value> {
         limits.iter().find(|(name, _)| of_size(name)).map_or(0, |(_, limit)| limit.units())
     };
     let sizes = page_sizes.iter().filter_map(|size| i64::try_from(*size).ok());
-    sizes.map(|size| json!({"pageSize": page_size(size), "limit": limit(size)})).collect()
+    sizes
+        .map(|size| {
+            LinuxHugepageLimit::default().set_page_size(page_size(size)).set_limit(limit(size)).clone()
+        })
+        .collect()
 }
 
 /// The size of a huge page as the kernel's files have it.
@@ -263,3 +267,6 @@ fn unassigned_memory(pod: &Pod) -> i64 {
     let count = i64::try_from(pod::containers(pod).count()).unwrap_or(i64::MAX).max(1);
     whole.saturating_sub(assigned) / count
 }
+
+#[doc(hidden)]
+pub use crate::released::{of_container, unified};

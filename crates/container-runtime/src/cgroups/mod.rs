@@ -21,6 +21,8 @@ use limits::{CpuLimit, Setting};
 use crate::pod::resources::ContainerResources;
 use crate::pod::{self, QosClass};
 
+const V1_SWAP_LIMIT: &str = "memory.memsw.limit_in_bytes";
+
 /// Which interface the kernel offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
@@ -177,7 +179,21 @@ impl Cgroups {
     /// # Errors
     /// When the kernel refuses: the container uses more memory than it is to have.
     pub fn resize(&self, group: &str, share: &ContainerResources, cpu_limit: CpuLimit) -> io::Result<()> {
-        self.set(group, &limits::of_share(share, cpu_limit, self.version))
+        let mut settings = limits::of_share(share, cpu_limit, self.version);
+        if self.limits_v1_swap()
+            && let Some(memory) = settings.iter().find(|setting| setting.controller == "memory")
+        {
+            // The limit on memory plus swap must never be below the memory limit.
+            let with_swap = Setting { file: V1_SWAP_LIMIT, ..memory.clone() };
+            settings.insert(0, Setting { value: "-1".to_owned(), ..with_swap.clone() });
+            settings.push(with_swap);
+        }
+        self.set(group, &settings)
+    }
+
+    /// Whether the cgroup v1 memory controller accounts for swap.
+    pub(crate) fn limits_v1_swap(&self) -> bool {
+        self.version == Version::V1 && self.mount.join("memory").join(V1_SWAP_LIMIT).exists()
     }
 
     /// Moves a container to other processors.

@@ -14,6 +14,16 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
+/// Removes a state file and the remains of an interrupted [`write`], if they exist.
+pub fn remove(path: &Path) -> io::Result<()> {
+    [&path.with_added_extension("partial"), path].into_iter().try_for_each(|path| match std::fs::remove_file(
+        path,
+    ) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    })
+}
+
 /// Syncs the file system of a directory, unless that is outside our mount namespace.
 pub async fn sync_file_system(directory: PathBuf) -> io::Result<()> {
     let sync = move || match File::open(directory) {

@@ -45,6 +45,37 @@ fn unescape(field: &[u8]) -> Vec<u8> {
     plain
 }
 
+/// An entry of the mount table.
+pub(crate) struct MountInfo {
+    pub(crate) point: PathBuf,
+    pub(crate) is_shared: bool,
+    pub(crate) super_options: String,
+}
+
+/// The mount that holds a path.
+pub(crate) fn containing(path: &Path) -> Option<MountInfo> {
+    let (path, table) = (path.canonicalize().ok()?, std::fs::read("/proc/self/mountinfo").ok()?);
+    let entries = table.split(|byte| *byte == b'\n').filter_map(|line| Some((parse(line).pop()?, line)));
+    let (point, line) = entries
+        .filter(|(point, _)| path.starts_with(point))
+        .max_by_key(|(point, _)| point.as_os_str().len())?;
+    let line = String::from_utf8_lossy(line);
+    let (mount, file_system) = line.split_once(" - ")?;
+    Some(MountInfo {
+        point,
+        is_shared: mount.contains(" shared:"),
+        super_options: file_system.rsplit(' ').next()?.to_owned(),
+    })
+}
+
+/// Marks the mount that holds a path as shared, which mount propagation needs. systemd does this for
+/// all mounts at boot; other init systems do not.
+pub(crate) fn ensure_shared(path: &Path) -> io::Result<()> {
+    let Some(MountInfo { point, is_shared: false, .. }) = containing(path) else { return Ok(()) };
+    tracing::info!(mount = %point.display(), "making a mount shared for mount propagation");
+    Ok(nix::mount::mount(None::<&str>, &point, None::<&str>, nix::mount::MsFlags::MS_SHARED, None::<&str>)?)
+}
+
 /// Whether something is mounted there.
 pub fn is_mounted(path: &Path) -> bool {
     mount_points().iter().any(|point| point == path)

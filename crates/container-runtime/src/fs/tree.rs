@@ -24,6 +24,14 @@ fn how(flags: OFlag) -> OpenHow {
     OpenHow::new().flags(flags | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC).resolve(inside)
 }
 
+/// Opens a path with `O_PATH` as if `root` were the root directory.
+pub(crate) fn open_in_root(root: &File, path: &Path) -> io::Result<File> {
+    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT);
+    // The kernel asks for a retry if any mount or rename raced with a `..` in the path.
+    let mut attempts = (0..100).map(|_| openat2(root.as_fd(), path, how));
+    Ok(attempts.find(|result| !matches!(result, Err(Errno::EAGAIN))).unwrap_or(Err(Errno::EAGAIN))?.into())
+}
+
 /// Visits all that is in a directory and below, each with the directory that it is in.
 ///
 /// # Errors

@@ -1,5 +1,5 @@
-//! Images from archives on disk: an OCI layout or the output of `docker save`,
-//! as an uncompressed tar file.
+//! Imports image archives: an OCI layout or the output of `docker save`, as a tar file with or without
+//! gzip compression.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -17,6 +17,7 @@ use super::store::{Blob, Image, ImageStore, digest, pick};
 use crate::containerd::RuntimeError;
 use crate::pod::hex;
 
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const PIECE: usize = 64 << 10;
 
 /// An archive that cannot be imported.
@@ -46,6 +47,8 @@ pub enum ArchiveError {
 /// An open archive: where in the file each member is.
 struct Archive {
     path: PathBuf,
+    /// The uncompressed tar file.
+    file: File,
     members: HashMap<String, (u64, u64)>,
 }
 
@@ -73,7 +76,7 @@ pub async fn import_pinned(store: &ImageStore, path: &Path) -> Result<Vec<Arc<Im
     Ok(images)
 }
 
-/// Imports every `*.tar` of a directory, in the order of names. An archive that
+/// Imports every `*.tar`, `*.tar.gz` and `*.tgz` of a directory, in the order of names. An archive that
 /// fails is reported and does not stop the others.
 pub async fn import_directory(store: &ImageStore, directory: &Path) {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(directory)
@@ -81,7 +84,11 @@ pub async fn import_directory(store: &ImageStore, directory: &Path) {
         .flatten()
         .flatten()
         .map(|entry| entry.path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "tar"))
+        .filter(|path| {
+let is_archive = [".tar", ".tar.gz", ".tgz"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
+if !is_archive { tracing::warn!(file = %path.display(), "skipping a file that is not a .tar, .tar.gz or .tgz image archive"); }
+is_archive
+})
         .collect();
     paths.sort();
     for path in paths {
@@ -103,14 +110,19 @@ fn malformed(path: &Path, why: impl Into<String>) -> ArchiveError {
 impl Archive {
     fn open(path: PathBuf) -> Result<Self, ArchiveError> {
         let read = |source| ArchiveError::Read { path: path.clone(), source };
-        let file = File::open(&path).map_err(read)?;
+        let file = uncompressed(&path).map_err(read)?;
         let mut members = HashMap::new();
-        for entry in tar::Archive::new(file).entries_with_seek().map_err(read)? {
+        for entry in tar::Archive::new(&file).entries_with_seek().map_err(read)? {
             let entry = entry.map_err(read)?;
             let name = entry.path().map_err(read)?.to_string_lossy().trim_start_matches("./").to_owned();
             members.insert(name, (entry.raw_file_position(), entry.size()));
         }
-        Ok(Self { path, members })
+        Ok(Self { path, file, members })
+    }
+
+    /// A path that reopens the uncompressed file.
+    fn tar_path(&self) -> PathBuf {
+        crate::fs::tree::itself(&self.file).into()
     }
 
     async fn import(&self, store: &ImageStore) -> Result<Vec<Arc<Image>>, ArchiveError> {
@@ -127,7 +139,7 @@ impl Archive {
         let (offset, size) =
             *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("no {name} in it")))?;
         let read = |source| ArchiveError::Read { path: self.path.clone(), source };
-        let mut file = File::open(&self.path).map_err(read)?;
+        let mut file = File::open(self.tar_path()).map_err(read)?;
         file.seek(SeekFrom::Start(offset)).map_err(read)?;
         let mut bytes = Vec::new();
         file.take(size).read_to_end(&mut bytes).map_err(read)?;
@@ -144,7 +156,7 @@ impl Archive {
         let (offset, size) =
             *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("no {name} in it")))?;
         let (sender, receiver) = mpsc::channel(4);
-        let path = self.path.clone();
+        let path = self.tar_path();
         let reader = tokio::task::spawn_blocking(move || {
             let outcome = read_pieces(&path, offset, size, |piece| sender.blocking_send(Ok(piece)).is_ok());
             if let Err(error) = outcome {
@@ -205,7 +217,7 @@ impl Archive {
         let mut hash = Sha256::new();
         let mut magic = [0_u8; 2];
         let mut seen = 0_usize;
-        read_pieces(&self.path, offset, size, |piece| {
+        read_pieces(&self.tar_path(), offset, size, |piece| {
             if seen == 0 && piece.len() > 2 {
                 magic.copy_from_slice(&piece[..2]);
             }
@@ -214,7 +226,7 @@ impl Archive {
             true
         })
         .map_err(|source| ArchiveError::Read { path: self.path.clone(), source })?;
-        let media_type = if magic == [0x1f, 0x8b] {
+        let media_type = if magic == GZIP_MAGIC {
             "application/vnd.oci.image.layer.v1.tar+gzip"
         } else {
             "application/vnd.oci.image.layer.v1.tar"
@@ -270,7 +282,7 @@ impl Archive {
             return Ok(bytes);
         }
         let child = pick(&document)
-            .filter(|_| depth < 4)
+            .filter(|_| depth < super::platform::MAX_INDEX_DEPTH)
             .ok_or_else(|| malformed(&self.path, format!("no image for this machine in {digest}")))?;
         let child_bytes = Box::pin(self.import_tree(store, &child, depth + 1)).await?;
         let blob = Blob {
@@ -281,6 +293,20 @@ impl Archive {
         store.write_document(&blob, &child_bytes).await?;
         Ok(bytes)
     }
+}
+
+/// Opens a tar file. A compressed one is inflated into an unnamed file, since members are read in any order.
+fn uncompressed(path: &Path) -> std::io::Result<File> {
+    use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+    let (file, mut magic) = (File::open(path)?, [0; 2]);
+    if file.read_exact_at(&mut magic, 0).is_err() || magic != GZIP_MAGIC {
+        return Ok(file);
+    }
+    let mut inflated =
+        File::options().read(true).write(true).custom_flags(nix::libc::O_TMPFILE).open("/var/tmp")?;
+    std::io::copy(&mut flate2::read::MultiGzDecoder::new(file), &mut inflated)?;
+    inflated.rewind()?;
+    Ok(inflated)
 }
 
 fn member(digest: &str) -> String {

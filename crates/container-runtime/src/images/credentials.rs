@@ -148,14 +148,8 @@ pub fn fits(key: &str, address: &str, repository: &str) -> bool {
     let ((wanted, wanted_port), (parts, port)) = (split(host), split(address));
     wanted.len() == parts.len()
         && wanted_port == port
-        && wanted.iter().zip(&parts).all(|(pattern, part)| part_fits(pattern, part))
+        && wanted.iter().zip(&parts).all(|(pattern, part)| crate::wildcard::matches(pattern, part))
         && repository.starts_with(path)
-}
-
-fn part_fits(pattern: &str, part: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == part };
-    let ends = |left: &str| left.char_indices().map(|(at, _)| at).chain([left.len()]).collect::<Vec<_>>();
-    part.strip_prefix(start).is_some_and(|left| ends(left).iter().any(|at| part_fits(rest, &left[*at..])))
 }
 
 /// Who a registry is asked as; `auth` holds both name and password, and stands before them.

@@ -1,137 +1,72 @@
-//! One blob from a registry as a stream of bytes that goes on after a broken
-//! connection where it stopped.
+//! Blob downloads that resume after a broken connection, for as long as they make progress.
 
-use std::time::Duration;
+use std::io;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt as _};
-use oci_client::client::BlobResponse;
+use futures::{StreamExt as _, TryStreamExt as _};
 use oci_client::errors::OciDistributionError;
-use oci_client::{Client, Reference};
 
+use super::registry_client::{MAX_ATTEMPTS, RegistryClient, back_off, is_transient};
 use super::store::Blob;
 
-/// How often a download is taken up again before it counts as failed.
-const RESUMPTIONS: u32 = 5;
-/// The pause before the first of them; it doubles.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// The body of one response.
+type Part = BoxStream<'static, io::Result<Bytes>>;
 
-/// The bytes of an open connection.
-type Part = BoxStream<'static, Result<Bytes, std::io::Error>>;
-
-/// A blob on its way.
-struct Download {
-    client: Client,
-    source: Reference,
-    digest: String,
-    size: u64,
-    /// Bytes that were passed on.
+struct Download<'a> {
+    client: &'a RegistryClient,
+    blob: &'a Blob,
+    /// Bytes delivered so far.
     offset: u64,
-    /// The open connection.
-    part: Option<Part>,
-    resumptions: u32,
+    part: Part,
 }
 
-/// Opens a blob; what goes wrong on the way is tried again, and only what does
-/// not heal ends the stream with an error. The caller checks the digest.
-///
-/// # Errors
-/// When the registry does not give the blob at all.
-pub(super) async fn blob(
-    client: &Client,
-    source: &Reference,
-    blob: &Blob,
-) -> Result<impl Stream<Item = Result<Bytes, String>> + Unpin + Send + use<>, OciDistributionError> {
-    let mut download = Download {
-        client: client.clone(),
-        source: source.clone(),
-        digest: blob.digest.clone(),
-        size: blob.size,
-        offset: 0,
-        part: None,
-        resumptions: 0,
-    };
-    while let Err(error) = download.open().await {
-        if !download.may_resume(&error) {
-            return Err(error);
-        }
-        download.pause().await;
-    }
+/// Opens a blob. The caller verifies its digest.
+pub(super) async fn blob<'a>(
+    client: &'a RegistryClient,
+    blob: &'a Blob,
+) -> Result<BoxStream<'a, Result<Bytes, String>>, OciDistributionError> {
+    let download = Download { client, blob, offset: 0, part: open(client, blob, 0).await? };
     let stream = futures::stream::try_unfold(download, |mut download| async move {
         Ok(download.next().await?.map(|bytes| (bytes, download)))
     });
-    Ok(Box::pin(stream))
+    Ok(stream.boxed())
 }
 
-/// Whether the registry has said nothing, neither yes nor no.
-pub(super) fn is_passing(error: &OciDistributionError) -> bool {
-    matches!(error, OciDistributionError::RequestError(_) | OciDistributionError::IoError(_))
-        || matches!(error, OciDistributionError::ServerError { code, .. } if *code >= 500 || *code == 429)
+async fn open(client: &RegistryClient, blob: &Blob, offset: u64) -> Result<Part, OciDistributionError> {
+    let response = client.blob(&blob.digest, offset).await?;
+    let repeated = if response.status() == reqwest::StatusCode::PARTIAL_CONTENT { 0 } else { offset };
+    Ok(skip(response.bytes_stream().map_err(io::Error::other).boxed(), repeated))
 }
 
-impl Download {
-    /// Connects at the offset.
-    async fn open(&mut self) -> Result<(), OciDistributionError> {
-        let digest = self.digest.as_str();
-        self.part = Some(if self.offset == 0 {
-            self.client.pull_blob_stream(&self.source, digest).await?.stream
-        } else {
-            match self.client.pull_blob_stream_partial(&self.source, digest, self.offset, None).await? {
-                BlobResponse::Partial(part) => part.stream,
-                // A server that knows no ranges begins anew.
-                BlobResponse::Full(whole) => skip(whole.stream, self.offset),
-            }
-        });
-        Ok(())
-    }
-
-    /// Whether another try may help.
-    fn may_resume(&self, error: &OciDistributionError) -> bool {
-        is_passing(error) && self.resumptions < RESUMPTIONS
-    }
-
-    async fn pause(&mut self) {
-        let pause = FIRST_PAUSE * 2_u32.pow(self.resumptions);
-        self.resumptions += 1;
-        tokio::time::sleep(pause).await;
-    }
-
-    /// The next bytes; nothing at the end.
+impl Download<'_> {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
-        loop {
-            let broken = match &mut self.part {
-                None => match self.open().await {
-                    Ok(()) => continue,
-                    Err(error) if !self.may_resume(&error) => return Err(error.to_string()),
-                    Err(error) => error.to_string(),
-                },
-                Some(part) => match part.next().await {
-                    Some(Ok(bytes)) if bytes.is_empty() => continue,
-                    Some(Ok(bytes)) => {
-                        self.offset += bytes.len() as u64;
-                        return Ok(Some(bytes));
-                    }
-                    // All bytes are there and still they are wrong.
-                    Some(Err(error)) if self.offset >= self.size => return Err(error.to_string()),
-                    None if self.offset >= self.size => return Ok(None),
-                    Some(Err(error)) => error.to_string(),
-                    None => "the connection was closed early".to_owned(),
-                },
+        let mut failures = 0;
+        while self.offset < self.blob.size {
+            let error = match self.part.next().await {
+                Some(Ok(bytes)) if bytes.is_empty() => continue,
+                Some(Ok(bytes)) => {
+                    self.offset += bytes.len() as u64;
+                    return Ok(Some(bytes));
+                }
+                Some(Err(error)) => api::text::chain(&error),
+                None => "the connection was closed early".to_owned(),
             };
-            if self.resumptions >= RESUMPTIONS {
-                return Err(broken);
+            if failures == MAX_ATTEMPTS {
+                return Err(error);
             }
-            tracing::info!(
-                blob = self.digest,
-                at = self.offset,
-                of = self.size,
-                error = broken,
-                "download interrupted"
-            );
-            self.part = None;
-            self.pause().await;
+            tracing::info!(blob = self.blob.digest, offset = self.offset, error, "resuming download");
+            tokio::time::sleep(back_off(failures)).await;
+            failures += 1;
+            self.part = match open(self.client, self.blob, self.offset).await {
+                Ok(part) => part,
+                Err(error) if is_transient(&error) => {
+                    futures::stream::iter([Err(io::Error::other(error))]).boxed()
+                }
+                Err(error) => return Err(api::text::chain(&error)),
+            };
         }
+        Ok(None)
     }
 }
 

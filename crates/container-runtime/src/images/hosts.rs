@@ -1,12 +1,10 @@
-//! `hosts.toml`, containerd's way to say how a registry is reached: mirrors, and
-//! for each address what it may be asked for and how its TLS is verified.
+//! containerd's registry host configuration (`hosts.toml`): mirrors, their capabilities and TLS.
 //!
-//! A directory has one folder a registry (`registry.example:5000`, or
-//! `registry.example_5000_`), and `_default` for all others. What this reader
-//! does not know is an error: a setting that is passed over would fail later and
-//! say less.
+//! The directory has one folder per registry (`registry.example:5000` or `registry.example_5000_`) and
+//! `_default` for the others. A folder without `hosts.toml` may hold certificates in Docker's layout.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use toml_edit::{DocumentMut, Item, TableLike};
 
@@ -46,6 +44,14 @@ pub struct Host {
     pub skips_verification: bool,
     /// Files of authorities to trust besides the machine's.
     pub authorities: Vec<PathBuf>,
+    /// Files of client certificates and their keys.
+    pub client_certificates: Vec<(PathBuf, PathBuf)>,
+    /// The address is the API root; `/v2` is not appended.
+    pub overrides_path: bool,
+    /// Extra request headers.
+    pub headers: Vec<(String, String)>,
+    /// Connection timeout.
+    pub dial_timeout: Duration,
 }
 
 impl Host {
@@ -59,6 +65,10 @@ impl Host {
             pulls: true,
             skips_verification: false,
             authorities: Vec::new(),
+            client_certificates: Vec::new(),
+            overrides_path: false,
+            headers: Vec::new(),
+            dial_timeout: Duration::from_secs(30),
         }
     }
 }
@@ -71,18 +81,38 @@ impl Host {
 pub fn read(directory: &Path, registry: &str) -> Result<Option<Vec<Host>>, HostsError> {
     let underscored = registry.rsplit_once(':').map(|(host, port)| format!("{host}_{port}_"));
     for name in [Some(registry.to_owned()), underscored, Some("_default".to_owned())].into_iter().flatten() {
-        let path = directory.join(name).join("hosts.toml");
-        match std::fs::read_to_string(&path) {
+        let folder = &directory.join(name);
+        let path = folder.join("hosts.toml");
+        match api::yaml::read_text(&path) {
             Ok(text) => {
-                let folder = path.parent().unwrap_or(directory);
                 let hosts = parse(&text, registry, folder);
                 return hosts.map(Some).map_err(|why| HostsError::Unfit { path: path.clone(), why });
             }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                if let Some(host) = from_certificate_files(folder, registry) {
+                    return Ok(Some(vec![host]));
+                }
+            }
             Err(source) => return Err(HostsError::Read { path, source }),
         }
     }
     Ok(None)
+}
+
+/// Docker's layout: CAs in `*.crt`, client certificates in `*.cert` with `*.key`.
+fn from_certificate_files(folder: &Path, registry: &str) -> Option<Host> {
+    let mut host = Host::new(registry, false);
+    for path in std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path()) {
+        match path.extension().and_then(|extension| extension.to_str()) {
+            Some("crt") => host.authorities.push(path),
+            Some("cert") => {
+                let key = Some(path.with_extension("key")).filter(|key| key.exists());
+                host.client_certificates.push((path.clone(), key.unwrap_or(path)));
+            }
+            _ => {}
+        }
+    }
+    (host != Host::new(registry, false)).then_some(host)
 }
 
 /// The hosts of a file: those that it lists, then the registry's own server.
@@ -96,7 +126,7 @@ fn parse(text: &str, registry: &str, folder: &Path) -> Result<Vec<Host>, String>
             hosts.push(host(url, settings, folder, &[])?);
         }
     }
-    let server = match document.get("server") {
+    let server = match document.get("server").filter(|server| server.as_str() != Some("")) {
         Some(server) => server.as_str().ok_or("server is not a string")?.to_owned(),
         None => registry.to_owned(),
     };
@@ -111,36 +141,74 @@ fn host(url: &str, settings: &dyn TableLike, folder: &Path, others: &[&str]) -> 
         Some(("http", rest)) => (true, rest),
         Some((scheme, _)) => return Err(format!("{url}: unknown scheme {scheme}")),
     };
-    let address = rest.trim_end_matches('/').trim_end_matches("/v2");
-    if address.is_empty() {
-        return Err(format!("{url:?} names no host"));
+    let mut host = Host::new(rest.trim_end_matches('/'), is_plain);
+    for (key, value) in settings.iter().filter(|(key, _)| !others.contains(key)) {
+        apply(&mut host, key, value, folder).map_err(|why| format!("{url}: {why}"))?;
     }
-    let mut host = Host::new(address, is_plain);
-    for (key, value) in settings.iter() {
-        match key {
-            "capabilities" => {
-                let list = strings(value).ok_or_else(|| format!("{url}: capabilities is not a list"))?;
-                let has = |name: &str| list.iter().any(|one| one == name);
-                if let Some(unknown) =
-                    list.iter().find(|one| !matches!(one.as_str(), "pull" | "resolve" | "push"))
-                {
-                    return Err(format!("{url}: unknown capability {unknown:?}"));
-                }
-                (host.resolves, host.pulls) = (has("resolve"), has("pull"));
-            }
-            "skip_verify" => {
-                host.skips_verification =
-                    value.as_bool().ok_or_else(|| format!("{url}: skip_verify is not a boolean"))?;
-            }
-            "ca" => {
-                let list = strings(value).ok_or_else(|| format!("{url}: ca names no files"))?;
-                host.authorities = list.into_iter().map(|file| folder.join(file)).collect();
-            }
-            other if others.contains(&other) => {}
-            other => return Err(format!("{url}: {other} is not supported")),
-        }
+    if !host.overrides_path {
+        host.address = host.address.trim_end_matches("/v2").to_owned();
+    }
+    if host.address.is_empty() {
+        return Err(format!("{url:?} has no host name"));
     }
     Ok(host)
+}
+
+fn apply(host: &mut Host, key: &str, value: &Item, folder: &Path) -> Result<(), String> {
+    let expected = |what: &str| format!("{key} is not {what}");
+    match key {
+        "capabilities" => {
+            let list = strings(value).ok_or_else(|| expected("a list"))?;
+            (host.resolves, host.pulls) = (list.is_empty(), list.is_empty());
+            for capability in list {
+                match capability.to_lowercase().as_str() {
+                    "resolve" => host.resolves = true,
+                    "pull" => host.pulls = true,
+                    "push" | "referrers" => {}
+                    _ => return Err(format!("unknown capability {capability:?}")),
+                }
+            }
+        }
+        "skip_verify" => host.skips_verification = value.as_bool().ok_or_else(|| expected("a boolean"))?,
+        "override_path" => host.overrides_path = value.as_bool().ok_or_else(|| expected("a boolean"))?,
+        "ca" => {
+            let files = strings(value).ok_or_else(|| expected("a file or a list of files"))?;
+            host.authorities = files.into_iter().map(|file| folder.join(file)).collect();
+        }
+        "client" => {
+            host.client_certificates =
+                key_pairs(value, folder).ok_or_else(|| expected("a file or a list of [certificate, key]"))?;
+        }
+        "header" => {
+            for (name, values) in value.as_table_like().ok_or_else(|| expected("a table"))?.iter() {
+                let values = strings(values).ok_or_else(|| expected("a table of strings"))?;
+                host.headers.extend(values.into_iter().map(|value| (name.to_owned(), value)));
+            }
+        }
+        "dial_timeout" => {
+            let timeout = value
+                .as_str()
+                .and_then(api::duration::parse)
+                .ok_or_else(|| expected("a duration such as \"5s\""))?;
+            if !timeout.is_zero() {
+                host.dial_timeout = timeout;
+            }
+        }
+        _ => tracing::warn!(folder = %folder.display(), key, "ignoring an unknown key in hosts.toml"),
+    }
+    Ok(())
+}
+
+/// Certificate and key files. Without a key file, the certificate's file holds both.
+fn key_pairs(item: &Item, folder: &Path) -> Option<Vec<(PathBuf, PathBuf)>> {
+    let pair = |item: &Item| {
+        let files = strings(item).filter(|files| files.len() <= 2)?;
+        Some((folder.join(files.first()?), folder.join(files.iter().rfind(|file| !file.is_empty())?)))
+    };
+    match item.as_array() {
+        Some(entries) => entries.iter().map(|entry| pair(&Item::Value(entry.clone()))).collect(),
+        None => Some(vec![pair(item)?]),
+    }
 }
 
 /// A string, or a list of them.
@@ -190,7 +258,8 @@ mod tests {
             ("server = ", "TOML"),
             ("server = 1", "server is not a string"),
             ("server = 'ftp://x'", "unknown scheme"),
-            ("[host.'https://x']\nclient = 'a.pem'", "client is not supported"),
+            ("[host.'https://x']\nclient = 1", "client is not"),
+            ("dial_timeout = '5'", "not a duration"),
             ("[host.'https://x']\ncapabilities = ['fly']", "unknown capability"),
             ("skip_verify = 'yes'", "not a boolean"),
         ] {

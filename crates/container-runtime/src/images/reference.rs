@@ -78,7 +78,7 @@ fn is_tag(text: &str) -> bool {
         && text.bytes().all(|byte| is_word(byte) || matches!(byte, b'.' | b'-'))
 }
 
-fn check_digest(text: &str) -> Result<(), String> {
+pub(super) fn check_digest(text: &str) -> Result<(), String> {
     let (algorithm, digits) = text.split_once(':').ok_or(MALFORMED)?;
     let length = match algorithm {
         "sha256" => 64,

@@ -1,5 +1,5 @@
-//! Images from registries: which address to ask ([`Registries`]), and one pull
-//! from one address ([`Pull`]), or from other nodes alone.
+//! Image pulls: the hosts of a registry ([`Registries`]), and the transfer of manifests and layers from
+//! them or from other nodes.
 //!
 //! Nothing of a pull is kept until it is whole: blobs are written under a lease,
 //! and containerd checks each digest before it takes a blob.
@@ -10,30 +10,21 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
-use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientProtocol};
-use oci_client::errors::{OciDistributionError, OciErrorCode};
-use oci_client::secrets::RegistryAuth;
-use oci_client::{Client, Reference};
+use oci_client::Reference;
+use oci_client::errors::OciDistributionError;
 use serde_json::Value;
 
 use super::credentials::Credentials;
-use super::download;
 use super::hosts::{self, Host, HostsError};
 use super::peer::Peer;
+use super::platform::MAX_INDEX_DEPTH;
+use super::registry_client::{MANIFEST_TYPES, RegistryClient, is_loopback, is_transient};
 use super::store::{Blob, Image, ImageStore, pick};
+use super::{download, resolver};
 use crate::containerd::RuntimeError;
 
-const MANIFEST_TYPES: [&str; 4] = [
-    "application/vnd.oci.image.index.v1+json",
-    "application/vnd.docker.distribution.manifest.list.v2+json",
-    "application/vnd.oci.image.manifest.v1+json",
-    "application/vnd.docker.distribution.manifest.v2+json",
-];
 /// Blobs of an image that are downloaded at once (containerd's default).
 const PARALLEL: usize = 3;
-const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
-/// A registry that sends nothing for so long is gone.
-const READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// A pull that failed.
 #[derive(Debug, thiserror::Error)]
@@ -68,31 +59,13 @@ pub enum PullError {
 impl PullError {
     /// Whether the registry gave no answer.
     pub fn is_silence(&self) -> bool {
-        matches!(self, Self::Registry { source, .. } if download::is_passing(source))
+        matches!(self, Self::Registry { source, .. } if is_transient(source))
     }
 
     fn of(registry: &str, what: &str, error: OciDistributionError) -> Self {
         match &error {
-            OciDistributionError::ImageManifestNotFoundError(_)
-            | OciDistributionError::ServerError { code: 404, .. } => Self::NotFound(what.to_owned()),
-            OciDistributionError::AuthenticationFailure(_)
-            | OciDistributionError::UnauthorizedError { .. }
-            | OciDistributionError::ServerError { code: 401 | 403, .. } => Self::Denied(Box::new(error)),
-            OciDistributionError::RegistryError { envelope, .. } => {
-                let has =
-                    |wanted: &[OciErrorCode]| envelope.errors.iter().any(|one| wanted.contains(&one.code));
-                if has(&[OciErrorCode::Unauthorized, OciErrorCode::Denied]) {
-                    Self::Denied(Box::new(error))
-                } else if has(&[
-                    OciErrorCode::ManifestUnknown,
-                    OciErrorCode::NameUnknown,
-                    OciErrorCode::NotFound,
-                ]) {
-                    Self::NotFound(what.to_owned())
-                } else {
-                    Self::Registry { registry: registry.to_owned(), source: Box::new(error) }
-                }
-            }
+            OciDistributionError::ServerError { code: 404, .. } => Self::NotFound(what.to_owned()),
+            OciDistributionError::ServerError { code: 401 | 403, .. } => Self::Denied(Box::new(error)),
             _ => Self::Registry { registry: registry.to_owned(), source: Box::new(error) },
         }
     }
@@ -105,27 +78,21 @@ pub struct Registries {
     pub plain_http: Vec<String>,
     /// Registries to ask first, by the registry that they mirror.
     pub mirrors: HashMap<String, Vec<String>>,
-    /// Directory of `hosts.toml` files, which go before the rest.
+    /// Directories of `hosts.toml` files, separated by colons. They take precedence over the rest.
     pub config: Option<PathBuf>,
 }
 
 impl Registries {
     fn is_plain(&self, registry: &str) -> bool {
-        let host = registry.rsplit_once(':').map_or(registry, |(host, _)| host);
-        let is_local = host == "localhost"
-            || host
-                .trim_matches(['[', ']'])
-                .parse::<std::net::IpAddr>()
-                .is_ok_and(|address| address.is_loopback());
-        is_local || self.plain_http.iter().any(|plain| plain == registry)
+        is_loopback(registry) || self.plain_http.iter().any(|plain| plain == registry)
     }
 
     /// The addresses that serve a registry's images, in the order to try.
     fn hosts(&self, registry: &str) -> Result<Vec<Host>, HostsError> {
-        if let Some(directory) = &self.config
-            && let Some(hosts) = hosts::read(directory, registry)?
-        {
-            return Ok(hosts);
+        for directory in self.config.iter().flat_map(std::env::split_paths) {
+            if let Some(hosts) = hosts::read(&directory, registry)? {
+                return Ok(hosts);
+            }
         }
         let mirrors = self.mirrors.get(registry).into_iter().flatten();
         let all = mirrors.map(String::as_str).chain([registry]);
@@ -136,7 +103,7 @@ impl Registries {
     /// the first credentials that work. Layers come from other nodes, if they have them.
     ///
     /// # Errors
-    /// The last failure, when nothing worked.
+    /// When no host serves the image.
     pub async fn pull(
         &self,
         reference: &Reference,
@@ -144,58 +111,22 @@ impl Registries {
         store: &ImageStore,
         peers: &[Peer],
     ) -> Result<Arc<Image>, PullError> {
-        let mut last = None;
-        let by_digest = reference.digest().is_some();
         let hosts = self.hosts(reference.registry())?;
-        for host in hosts.iter().filter(|host| host.pulls && (host.resolves || by_digest)) {
-            for auth in credentials.matching(&host.address, reference) {
-                let holder = credentials.holder(&auth);
-                let registry = Registry::new(host, auth, reference)?;
-                match pull(Some(registry), &holder, reference, store, peers).boxed().await {
-                    Ok(image) => return Ok(image),
-                    // Other credentials may do.
-                    Err(error @ PullError::Denied(_)) => last = Some(error),
-                    Err(error) => {
-                        last = Some(error);
-                        break;
-                    }
-                }
-            }
-        }
-        Err(last.unwrap_or_else(|| PullError::Unfit(format!("no host may be asked for {reference}"))))
-    }
-}
-
-/// One address of a registry, and how we are let in there.
-struct Registry {
-    client: Client,
-    source: Reference,
-    auth: RegistryAuth,
-}
-
-impl Registry {
-    fn new(host: &Host, auth: RegistryAuth, reference: &Reference) -> Result<Self, PullError> {
-        let mut source = reference.clone();
-        if host.address != reference.resolve_registry() && host.address != reference.registry() {
-            source.set_mirror_registry(host.address.clone());
-        }
-        let protocol = if host.is_plain { ClientProtocol::Http } else { ClientProtocol::Https };
-        let config = ClientConfig {
-            protocol,
-            user_agent: "corten-kubelet",
-            accept_invalid_certificates: host.skips_verification,
-            extra_root_certificates: authorities(host)?,
-            connect_timeout: Some(CONNECT_TIMEOUT),
-            read_timeout: Some(READ_TIMEOUT),
-            ..ClientConfig::default()
-        };
-        let client = Client::try_from(config)
-            .map_err(|error| PullError::of(&host.address, &reference.whole(), error))?;
-        Ok(Self { client, source, auth })
-    }
-
-    fn failed(&self, what: &str, error: OciDistributionError) -> PullError {
-        PullError::of(self.source.resolve_registry(), what, error)
+        let resolved = resolver::resolve(&hosts, reference, credentials).boxed().await.map_err(
+            |failure| match failure {
+                Some((address, error)) => PullError::of(&address, &reference.whole(), error),
+                None => PullError::Unfit(format!(
+                    "no host in hosts.toml has the resolve capability for {reference}"
+                )),
+            },
+        )?;
+        let store = &store.leased().await?;
+        // Stored manifests are reused only within a repository. Otherwise any registry could hand out
+        // a private image on this node by naming its digest.
+        let is_cached =
+            store.lookup(&super::store::identity(&reference.whole(), &resolved.digest)).await?.is_some();
+        let pull = Pull { sources: &resolved.sources, is_cached, reference, store, peers };
+        pull.run(&resolved.digest, &credentials.holder(&resolved.login)).boxed().await
     }
 }
 
@@ -208,92 +139,83 @@ pub async fn pull_from_peers(
     store: &ImageStore,
     peers: &[Peer],
 ) -> Result<Arc<Image>, PullError> {
-    pull(None, super::access::EVERYBODY, reference, store, peers).await
-}
-
-/// Pulls an image from a registry, or from other nodes alone, and notes who could.
-///
-/// # Errors
-/// When the registry refuses, or nobody has the image.
-async fn pull(
-    registry: Option<Registry>,
-    holder: &str,
-    reference: &Reference,
-    store: &ImageStore,
-    peers: &[Peer],
-) -> Result<Arc<Image>, PullError> {
-    let leased = store.leased().await?;
-    Pull { registry, holder, reference, store: &leased, peers }.run().await
-}
-
-fn authorities(host: &Host) -> Result<Vec<Certificate>, HostsError> {
-    let read = |path: &PathBuf| {
-        let data = std::fs::read(path).map_err(|source| HostsError::Read { path: path.clone(), source })?;
-        Ok(Certificate { encoding: CertificateEncoding::Pem, data })
-    };
-    host.authorities.iter().map(read).collect()
+    let pull = Pull { sources: &[], is_cached: false, reference, store: &store.leased().await?, peers };
+    pull.run(reference.digest().unwrap_or_default(), super::access::EVERYBODY).await
 }
 
 struct Pull<'a> {
-    registry: Option<Registry>,
-    holder: &'a str,
+    /// Empty if the image comes from peers alone.
+    sources: &'a [RegistryClient],
+    /// The store already has this image of this repository.
+    is_cached: bool,
     reference: &'a Reference,
     store: &'a ImageStore,
     peers: &'a [Peer],
 }
 
 impl Pull<'_> {
-    async fn run(&self) -> Result<Arc<Image>, PullError> {
-        let reference = self.reference;
-        let (top, top_digest) = self.manifest(reference.digest()).await?;
-        let document = json(&top_digest, &top)?;
+    async fn run(&self, digest: &str, holder: &str) -> Result<Arc<Image>, PullError> {
+        let (blob, bytes) = self.tree(digest, 0).await?;
+        let names = [self.reference.whole()];
+        let image = self.store.finish(&names, &blob.media_type, &bytes, Some(holder)).await?.pop();
+        image.ok_or_else(|| PullError::Unfit(format!("{} was removed during the pull", self.reference)))
+    }
+
+    /// Stores what this platform needs below a manifest or index, and returns that document.
+    async fn tree(&self, wanted: &str, depth: u8) -> Result<(Blob, Vec<u8>), PullError> {
+        let (bytes, digest) = self.manifest(wanted).await?;
+        let document = json(&digest, &bytes)?;
+        if document["schemaVersion"] == 1 {
+            return Err(PullError::Unfit(
+                "Docker schema 1 manifests are not supported; rebuild the image".to_owned(),
+            ));
+        }
         if document["config"].is_object() {
             self.blobs(&document).await?;
         } else {
-            let child = pick(&document).ok_or_else(|| {
+            let child = pick(&document).filter(|_| depth < MAX_INDEX_DEPTH).ok_or_else(|| {
+                let architecture = super::store::architecture();
                 PullError::Unfit(format!(
-                    "no match for platform linux/{} in manifest {top_digest}: not found",
-                    super::store::architecture()
+                    "no match for platform linux/{architecture} in manifest {digest}: not found"
                 ))
             })?;
-            let (bytes, digest) = self.manifest(Some(&child)).await?;
-            let document = json(&digest, &bytes)?;
-            self.blobs(&document).await?;
-            let blob = Blob { media_type: media_type(&document), digest, size: bytes.len() as u64 };
+            let (blob, bytes) = Box::pin(self.tree(&child, depth + 1)).await?;
             self.store.write_document(&blob, &bytes).await?;
         }
-        let images =
-            self.store.finish(&[reference.whole()], &media_type(&document), &top, Some(self.holder)).await?;
-        images
-            .into_iter()
-            .next()
-            .ok_or_else(|| PullError::Unfit(format!("{reference} vanished after the pull")))
+        Ok((Blob { media_type: media_type(&document), digest, size: bytes.len() as u64 }, bytes))
     }
 
-    /// A manifest by its digest, or the one that the name stands for.
-    async fn manifest(&self, wanted: Option<&str>) -> Result<(Vec<u8>, String), PullError> {
-        let bytes = match &self.registry {
-            Some(registry) => {
-                let source = match wanted {
-                    Some(digest) => registry.source.clone_with_digest(digest.to_owned()),
-                    None => registry.source.clone(),
-                };
-                let pulled = registry.client.pull_manifest_raw(&source, &registry.auth, &MANIFEST_TYPES);
-                pulled.await.map_err(|error| registry.failed(&source.whole(), error))?.0.to_vec()
+    async fn fetch_manifest(&self, digest: &str) -> Result<Vec<u8>, PullError> {
+        if self.is_cached
+            && let Ok(bytes) = self.store.read(digest).await
+        {
+            return Ok(bytes);
+        }
+        let mut failure = None;
+        for source in self.sources {
+            match source.manifest(digest).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => keep_first(&mut failure, PullError::of(&source.host.address, digest, error)),
             }
-            None => self.document(wanted.unwrap_or_default()).await?,
-        };
+        }
+        match failure {
+            Some(error) => Err(error),
+            None => self.document(digest).await,
+        }
+    }
+
+    /// A verified manifest and its digest. Peers take an empty digest for that of the image's name.
+    async fn manifest(&self, wanted: &str) -> Result<(Vec<u8>, String), PullError> {
+        let bytes = self.fetch_manifest(wanted).await?;
         // The digest that counts is that of the bytes we got.
         let digest = super::store::digest(&bytes);
-        match wanted {
-            Some(expected) if expected.starts_with("sha256:") && expected != digest => {
-                Err(PullError::Unfit(format!(
-                    "a manifest with digest {digest} was sent for {}@{expected}",
-                    self.reference.repository()
-                )))
-            }
-            _ => Ok((bytes, digest)),
+        if wanted.starts_with("sha256:") && wanted != digest {
+            let repository = self.reference.repository();
+            return Err(PullError::Unfit(format!(
+                "received a manifest with digest {digest} for {repository}@{wanted}"
+            )));
         }
+        Ok((bytes, digest))
     }
 
     /// A manifest as another node has it.
@@ -331,15 +253,23 @@ impl Pull<'_> {
     }
 
     async fn blob(&self, blob: &Blob) -> Result<u64, PullError> {
+        self.store.containerd.retain_blob(&blob.digest).await?;
+        let _downloading = self.store.locks.take(&blob.digest).await;
         if self.store.has(&blob.digest).await? || self.blob_of_peer(blob).await {
             return Ok(blob.size);
         }
-        let Some(registry) = &self.registry else { return Err(PullError::NotFound(blob.digest.clone())) };
-        let stream = download::blob(&registry.client, &registry.source, blob)
-            .await
-            .map_err(|error| registry.failed(&blob.digest, error))?;
-        self.store.write(blob, HashMap::new(), stream).await?;
-        Ok(blob.size)
+        let mut failure = None;
+        for source in self.sources {
+            let written = match download::blob(source, blob).await {
+                Ok(stream) => self.store.write(blob, HashMap::new(), stream).await.map_err(PullError::from),
+                Err(error) => Err(PullError::of(&source.host.address, &blob.digest, error)),
+            };
+            match written {
+                Ok(()) => return Ok(blob.size),
+                Err(error) => keep_first(&mut failure, error),
+            }
+        }
+        Err(failure.unwrap_or_else(|| PullError::NotFound(blob.digest.clone())))
     }
 
     /// Takes a blob from another node, if one gives it whole.
@@ -361,6 +291,13 @@ impl Pull<'_> {
             }
         }
         false
+    }
+}
+
+/// Keeps the first failure of several hosts, unless it only says that a mirror lacks the content.
+fn keep_first(failure: &mut Option<PullError>, error: PullError) {
+    if matches!(failure, None | Some(PullError::NotFound(_))) {
+        *failure = Some(error);
     }
 }
 

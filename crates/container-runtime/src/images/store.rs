@@ -18,13 +18,13 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::access::Access;
+use super::platform::{self, MAX_INDEX_DEPTH};
 use crate::containerd::{Containerd, RuntimeError, failed, gone_is_fine};
 use crate::fs::durable;
+use crate::keyed_locks::KeyedLocks;
 use crate::oci::ImageConfig;
 use crate::pod::hex;
 
-/// The snapshotter in use.
-pub const SNAPSHOTTER: &str = "overlayfs";
 /// The label of images that are never collected (containerd's own).
 const PINNED: &str = "io.cri-containerd.pinned";
 /// The label of an image's name that says who may use it.
@@ -109,6 +109,8 @@ pub struct ImageStore {
     pub(super) containerd: Containerd,
     /// Images by digest: what a digest means never changes.
     known: Arc<Mutex<HashMap<String, Image>>>,
+    /// Held while a blob is downloaded or a layer is unpacked, so that images share the work.
+    pub(super) locks: KeyedLocks,
     /// Sizes of others, by digest.
     sizes: Arc<Mutex<HashMap<String, u64>>>,
 }
@@ -117,7 +119,7 @@ impl ImageStore {
     /// The store behind a connection.
     #[must_use]
     pub fn new(containerd: Containerd) -> Self {
-        Self { containerd, known: Arc::default(), sizes: Arc::default() }
+        Self { containerd, known: Arc::default(), locks: KeyedLocks::default(), sizes: Arc::default() }
     }
 
     /// The same store under a lease that protects what is being added, until it is
@@ -134,7 +136,7 @@ impl ImageStore {
     /// # Errors
     /// When containerd fails, or what it has is not an image for this machine.
     pub async fn find(&self, name: &str) -> Result<Option<Arc<Image>>, RuntimeError> {
-        let Some((target, access)) = self.named(name).await? else { return Ok(None) };
+        let Some((target, access)) = self.lookup(name).await? else { return Ok(None) };
         let known = self.known.lock().get(&target.digest).cloned();
         let image = match known {
             Some(image) if self.is_unpacked(&image.chain).await => image,
@@ -150,8 +152,24 @@ impl ImageStore {
 
     /// Whether a snapshot exists. containerd collects it once its image is removed.
     async fn is_unpacked(&self, chain: &str) -> bool {
-        let stat = snaps::StatSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key: chain.to_owned() };
+        let stat = snaps::StatSnapshotRequest {
+            snapshotter: self.containerd.snapshotter().to_owned(),
+            key: chain.to_owned(),
+        };
         chain.is_empty() || self.containerd.snapshots().stat(self.containerd.request(stat)).await.is_ok()
+    }
+
+    /// Like [`Self::named`], but a reference with a digest also finds a tag of the same repository.
+    pub(super) async fn lookup(&self, name: &str) -> Result<Option<(Descriptor, Access)>, RuntimeError> {
+        let found = self.named(name).await?;
+        let (None, Some((_, digest))) = (&found, name.split_once('@')) else { return Ok(found) };
+        let request = services::ListImagesRequest { filters: vec![format!("target.digest=={digest:?}")] };
+        let listed = self.containerd.images().list(self.containerd.request(request)).await;
+        let images = listed.map_err(failed("list images"))?.into_inner().images;
+        match images.iter().find(|image| identity(&image.name, digest) == identity(name, digest)) {
+            Some(image) => Ok(self.named(&image.name).await?.filter(|(target, _)| target.digest == digest)),
+            None => Ok(None),
+        }
     }
 
     /// What a name stands for, and who may use it.
@@ -330,7 +348,7 @@ impl ImageStore {
             self.unpack_layer(&Blob::from(layer), diff, &chain, &next).await?;
             chain = next;
         }
-        let keep = format!("containerd.io/gc.ref.snapshot.{SNAPSHOTTER}");
+        let keep = format!("containerd.io/gc.ref.snapshot.{}", self.containerd.snapshotter());
         self.label(&manifest.config.digest, [(keep, chain.clone())].into()).await?;
         let size = manifest.layers.iter().map(|layer| layer.size).sum::<i64>() + manifest.config.size;
         Ok(Image {
@@ -351,7 +369,7 @@ impl ImageStore {
             return serde_json::from_value(document)
                 .map_err(|error| RuntimeError::Unfit(format!("manifest {digest}: {error}")));
         }
-        let child = pick(&document).filter(|_| depth < 4).ok_or_else(|| {
+        let child = pick(&document).filter(|_| depth < MAX_INDEX_DEPTH).ok_or_else(|| {
             RuntimeError::Unfit(format!("no image for linux/{} in {digest}", architecture()))
         })?;
         Box::pin(self.manifest(&child, depth + 1)).await
@@ -364,12 +382,13 @@ impl ImageStore {
         parent: &str,
         chain: &str,
     ) -> Result<(), RuntimeError> {
+        let _unpacking = self.locks.take(chain).await;
         if self.is_unpacked(chain).await {
             return Ok(());
         }
         let key = format!("extract-{} {chain}", uuid::Uuid::new_v4());
         let prepare = snaps::PrepareSnapshotRequest {
-            snapshotter: SNAPSHOTTER.to_owned(),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             key: key.clone(),
             parent: parent.to_owned(),
             ..Default::default()
@@ -384,7 +403,8 @@ impl ImageStore {
             .mounts;
         let result = self.fill_layer(layer, diff, chain, &key, mounts).await;
         if result.is_err() {
-            let remove = snaps::RemoveSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key };
+            let remove =
+                snaps::RemoveSnapshotRequest { snapshotter: self.containerd.snapshotter().to_owned(), key };
             // The error that matters is the first.
             let _ignored = self.containerd.snapshots().remove(self.containerd.request(remove)).await;
         }
@@ -425,7 +445,7 @@ impl ImageStore {
                 .map_err(RuntimeError::io(format!("sync layer {}", layer.digest)))?;
         }
         let commit = snaps::CommitSnapshotRequest {
-            snapshotter: SNAPSHOTTER.to_owned(),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             name: chain.to_owned(),
             key: key.to_owned(),
             ..Default::default()
@@ -445,15 +465,9 @@ fn parse(digest: &str, bytes: &[u8]) -> Result<Value, RuntimeError> {
         .map_err(|error| RuntimeError::Unfit(format!("{digest} is not JSON: {error}")))
 }
 
-/// The digest of the entry for this machine in a list.
+/// The digest of this node's entry in an image index.
 pub(crate) fn pick(index: &Value) -> Option<String> {
-    let entries: Vec<&Value> = index["manifests"].as_array()?.iter().collect();
-    let fits = |entry: &&&Value| {
-        entry["platform"]["os"] == "linux" && entry["platform"]["architecture"] == architecture()
-    };
-    let unsaid = |entry: &&&Value| entry["platform"].is_null();
-    let entry = entries.iter().find(fits).or_else(|| entries.iter().find(unsaid))?;
-    entry["digest"].as_str().map(str::to_owned)
+    platform::select(index, architecture())
 }
 
 /// `repository@digest`.
@@ -480,8 +494,16 @@ fn image_config(document: &Value) -> ImageConfig {
         user: text("User"),
         working_dir: text("WorkingDir"),
         stop_signal: text("StopSignal"),
+        volumes: config["Volumes"]
+            .as_object()
+            .into_iter()
+            .flat_map(|volumes| volumes.keys().cloned())
+            .collect(),
     }
 }
+
+#[doc(hidden)]
+pub use crate::containerd::DEFAULT_SNAPSHOTTER as SNAPSHOTTER;
 
 #[cfg(test)]
 mod tests {

@@ -1,10 +1,17 @@
-//! Devices in a container: nodes, and the rules that let it use them.
+//! Device nodes of a container, and their device cgroup rules.
 
+use std::fs::Metadata;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use nix::sys::stat::{major, minor};
+use oci_spec::runtime::{Linux, LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType};
 
+use super::{SpecInputs, SpecOptions};
 use crate::containerd::RuntimeError;
+
+/// Entries of `/dev` that every container has for itself.
+const NOT_SHARED: [&str; 8] = ["pts", "shm", "fd", "mqueue", "console", ".lxc", ".lxd-mounts", ".udev"];
 
 /// A device of the machine that a container gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,56 +24,69 @@ pub struct Device {
     pub permissions: String,
 }
 
-/// A device as a node in the container and as a rule of its control group.
-pub(super) fn given(list: &[Device]) -> Result<Vec<(Value, Value)>, RuntimeError> {
-    let of = |device: &Device| {
-        let meta = std::fs::metadata(&device.source)
-            .map_err(RuntimeError::io(format!("look at device {}", device.source.display())))?;
-        let node = device_node(Path::new(&device.target), &meta)
-            .ok_or_else(|| RuntimeError::Unfit(format!("{} is not a device", device.source.display())))?;
-        let access = if device.permissions.is_empty() { "rwm" } else { &device.permissions };
-        let rule = json!({
-            "allow": true, "type": node["type"], "major": node["major"], "minor": node["minor"], "access": access,
-        });
-        Ok((node, rule))
-    };
-    list.iter().map(of).collect()
-}
-
-fn device_node(path: &Path, meta: &std::fs::Metadata) -> Option<Value> {
-    use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-    let kind = meta.file_type();
-    if !kind.is_char_device() && !kind.is_block_device() {
-        return None;
-    }
-    let device = meta.rdev();
-    Some(json!({
-        "path": path, "type": if kind.is_block_device() { "b" } else { "c" },
-        "major": nix::sys::stat::major(device), "minor": nix::sys::stat::minor(device),
-        "fileMode": meta.mode() & 0o7777, "uid": meta.uid(), "gid": meta.gid(),
-    }))
-}
-
-/// The machine's devices, for privileged containers.
-pub(super) fn of_host() -> Vec<Value> {
-    let mut devices = Vec::new();
-    let mut directories = vec![PathBuf::from("/dev")];
-    while let Some(directory) = directories.pop() {
-        for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
-            let path = entry.path();
-            let Ok(meta) = std::fs::symlink_metadata(&path) else { continue };
-            let is_excluded = ["/dev/pts", "/dev/shm", "/dev/fd", "/dev/mqueue", "/dev/console"]
-                .iter()
-                .any(|excluded| path == Path::new(excluded));
-            if is_excluded {
-                continue;
+pub(super) fn configure(
+    linux: &mut Linux,
+    inputs: &SpecInputs<'_>,
+    is_privileged: bool,
+    options: &SpecOptions,
+) -> Result<(), RuntimeError> {
+    let has_host_devices = is_privileged && !options.runtime.privileged_without_host_devices;
+    let allows_all = has_host_devices
+        || (is_privileged && options.runtime.privileged_without_host_devices_all_devices_allowed);
+    let (mut nodes, mut rules) = (Vec::new(), vec![rule(allows_all, "rwm")]);
+    for device in &inputs.extras.devices {
+        let source = device.source.display();
+        let metadata =
+            std::fs::metadata(&device.source).map_err(RuntimeError::io(format!("stat device {source}")))?;
+        let found = find(&device.source, device.target.as_ref(), &metadata);
+        if found.is_empty() {
+            return Err(RuntimeError::Unfit(format!("{source} is not a device")));
+        }
+        for mut node in found {
+            let mut allow =
+                rule(true, if device.permissions.is_empty() { "rwm" } else { &device.permissions });
+            allow.set_typ(Some(node.typ())).set_major(Some(node.major())).set_minor(Some(node.minor()));
+            if options.chowns_devices && inputs.user.uid != 0 {
+                node.set_uid(Some(inputs.user.uid)).set_gid(Some(inputs.user.gid));
             }
-            if meta.is_dir() {
-                directories.push(path);
-            } else {
-                devices.extend(device_node(&path, &meta));
-            }
+            rules.push(allow);
+            nodes.push(node);
         }
     }
-    devices
+    if has_host_devices && let Ok(metadata) = std::fs::metadata("/dev") {
+        nodes.extend(find("/dev".as_ref(), "/dev".as_ref(), &metadata));
+    }
+    linux.devices_mut().get_or_insert_default().extend(nodes);
+    let base = linux.resources_mut().get_or_insert_default().devices_mut().get_or_insert_default();
+    rules.extend(base.drain(..).filter(LinuxDeviceCgroup::allow));
+    *base = rules;
+    Ok(())
+}
+
+fn rule(allow: bool, access: &str) -> LinuxDeviceCgroup {
+    let mut rule = LinuxDeviceCgroup::default();
+    rule.set_allow(allow).set_access(Some(access.to_owned()));
+    rule
+}
+
+/// The device at a host path, or all devices below it.
+fn find(source: &Path, target: &Path, metadata: &Metadata) -> Vec<LinuxDevice> {
+    let kind = match metadata.file_type() {
+        kind if kind.is_block_device() => LinuxDeviceType::B,
+        kind if kind.is_char_device() => LinuxDeviceType::C,
+        kind if kind.is_dir() => {
+            let entries = std::fs::read_dir(source).into_iter().flatten().flatten();
+            let shared = entries.filter(|entry| NOT_SHARED.iter().all(|name| entry.file_name() != *name));
+            let found = shared.filter_map(|entry| {
+                Some(find(&entry.path(), &target.join(entry.file_name()), &entry.metadata().ok()?))
+            });
+            return found.flatten().collect();
+        }
+        _ => return Vec::new(),
+    };
+    let mut node = LinuxDevice::default();
+    node.set_path(target.to_owned()).set_typ(kind).set_file_mode(Some(metadata.mode() & 0o7777));
+    node.set_major(major(metadata.rdev()).cast_signed()).set_minor(minor(metadata.rdev()).cast_signed());
+    node.set_uid(Some(metadata.uid())).set_gid(Some(metadata.gid()));
+    vec![node]
 }

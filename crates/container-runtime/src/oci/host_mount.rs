@@ -37,3 +37,16 @@ impl Access {
         }
     }
 }
+
+/// The absolute, lexically clean form of a path in a container.
+pub(crate) fn container_path(path: &str) -> PathBuf {
+    let mut clean = PathBuf::from("/");
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(clean.pop()),
+            name => clean.push(name),
+        }
+    }
+    clean
+}

@@ -1,123 +1,130 @@
-//! The profile that `RuntimeDefault` stands for.
-//!
-//! It names the system calls that a container must not make, rather than those
-//! that it may: a new kernel's harmless calls work at once, and what is refused
-//! is short enough to be reviewed. Calls that a capability governs are allowed
-//! together with the capability.
+//! The `RuntimeDefault` seccomp profile: an allowlist with the same system calls as containerd's
+//! default profile, which images are tested against. Other calls fail with `EPERM`.
 
-use serde_json::{Value, json};
+use nix::libc;
+use oci_spec::runtime::LinuxSeccompAction::{ScmpActAllow, ScmpActErrno};
+use oci_spec::runtime::LinuxSeccompOperator::{self, ScmpCmpEq, ScmpCmpGt, ScmpCmpLt, ScmpCmpMaskedEq};
+use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSeccompArgBuilder, LinuxSyscall};
 
-/// Calls that nothing in a container needs.
-const NEVER: &[&str] = &[
-    "add_key",
-    "keyctl",
-    "request_key",
-    "get_mempolicy",
-    "mbind",
-    "migrate_pages",
-    "move_pages",
-    "set_mempolicy",
-    "set_mempolicy_home_node",
-    "kcmp",
-    "nfsservctl",
-    "personality",
-    "pivot_root",
-    "swapoff",
-    "swapon",
-    "sysfs",
-    "_sysctl",
-    "uselib",
-    "userfaultfd",
-    "ustat",
-    "vm86",
-    "vm86old",
-    "create_module",
-    "get_kernel_syms",
-    "query_module",
-    "lookup_dcookie",
-    "vmsplice",
-    "io_uring_setup",
-    "io_uring_enter",
-    "io_uring_register",
-];
+const ALWAYS_ALLOWED: &str = "
+    _llseek _newselect accept accept4 access adjtimex alarm bind brk cachestat capget capset chdir chmod
+    chown chown32 clock_adjtime clock_adjtime64 clock_getres clock_getres_time64 clock_gettime
+    clock_gettime64 clock_nanosleep clock_nanosleep_time64 close close_range connect copy_file_range creat
+    dup dup2 dup3 epoll_create epoll_create1 epoll_ctl epoll_ctl_old epoll_pwait epoll_pwait2 epoll_wait
+    epoll_wait_old eventfd eventfd2 execve execveat exit exit_group faccessat faccessat2 fadvise64
+    fadvise64_64 fallocate fanotify_mark fchdir fchmod fchmodat fchmodat2 fchown fchown32 fchownat fcntl
+    fcntl64 fdatasync fgetxattr flistxattr flock fork fremovexattr fsetxattr fstat fstat64 fstatat64
+    fstatfs fstatfs64 fsync ftruncate ftruncate64 futex futex_requeue futex_time64 futex_wait futex_waitv
+    futex_wake futimesat get_robust_list get_thread_area getcpu getcwd getdents getdents64 getegid
+    getegid32 geteuid geteuid32 getgid getgid32 getgroups getgroups32 getitimer getpeername getpgid
+    getpgrp getpid getppid getpriority getrandom getresgid getresgid32 getresuid getresuid32 getrlimit
+    getrusage getsid getsockname getsockopt gettid gettimeofday getuid getuid32 getxattr getxattrat
+    inotify_add_watch inotify_init inotify_init1 inotify_rm_watch io_cancel io_destroy io_getevents
+    io_pgetevents io_pgetevents_time64 io_setup io_submit ioctl ioprio_get ioprio_set ipc kill
+    landlock_add_rule landlock_create_ruleset landlock_restrict_self lchown lchown32 lgetxattr link linkat
+    listen listmount listxattr listxattrat llistxattr lremovexattr lseek lsetxattr lsm_get_self_attr
+    lsm_list_modules lsm_set_self_attr lstat lstat64 madvise map_shadow_stack membarrier memfd_create
+    memfd_secret mincore mkdir mkdirat mknod mknodat mlock mlock2 mlockall mmap mmap2 mprotect
+    mq_getsetattr mq_notify mq_open mq_timedreceive mq_timedreceive_time64 mq_timedsend
+    mq_timedsend_time64 mq_unlink mremap mseal msgctl msgget msgrcv msgsnd msync munlock munlockall munmap
+    name_to_handle_at nanosleep newfstatat open openat openat2 pause pidfd_open pidfd_send_signal pipe
+    pipe2 pkey_alloc pkey_free pkey_mprotect poll ppoll ppoll_time64 prctl pread64 preadv preadv2
+    prlimit64 process_mrelease process_vm_readv process_vm_writev pselect6 pselect6_time64 ptrace pwrite64
+    pwritev pwritev2 read readahead readlink readlinkat readv recv recvfrom recvmmsg recvmmsg_time64
+    recvmsg remap_file_pages removexattr removexattrat rename renameat renameat2 restart_syscall rmdir
+    rseq rt_sigaction rt_sigpending rt_sigprocmask rt_sigqueueinfo rt_sigreturn rt_sigsuspend
+    rt_sigtimedwait rt_sigtimedwait_time64 rt_tgsigqueueinfo sched_get_priority_max sched_get_priority_min
+    sched_getaffinity sched_getattr sched_getparam sched_getscheduler sched_rr_get_interval
+    sched_rr_get_interval_time64 sched_setaffinity sched_setattr sched_setparam sched_setscheduler
+    sched_yield seccomp select semctl semget semop semtimedop semtimedop_time64 send sendfile sendfile64
+    sendmmsg sendmsg sendto set_robust_list set_thread_area set_tid_address setfsgid setfsgid32 setfsuid
+    setfsuid32 setgid setgid32 setgroups setgroups32 setitimer setpgid setpriority setregid setregid32
+    setresgid setresgid32 setresuid setresuid32 setreuid setreuid32 setrlimit setsid setsockopt setuid
+    setuid32 setxattr setxattrat shmat shmctl shmdt shmget shutdown sigaltstack signalfd signalfd4
+    sigprocmask sigreturn socketcall socketpair splice stat stat64 statfs statfs64 statmount statx symlink
+    symlinkat sync sync_file_range syncfs sysinfo tee tgkill time timer_create timer_delete
+    timer_getoverrun timer_gettime timer_gettime64 timer_settime timer_settime64 timerfd_create
+    timerfd_gettime timerfd_gettime64 timerfd_settime timerfd_settime64 times tkill truncate truncate64
+    ugetrlimit umask uname unlink unlinkat uretprobe utime utimensat utimensat_time64 utimes vfork
+    vmsplice wait4 waitid waitpid write writev";
 
-/// Calls that need a capability: allowed with it.
-const WITH_CAPABILITY: &[(&str, &[&str])] = &[
+const ALLOWED_BY_CAPABILITY: [(&str, &str); 14] = [
+    ("CAP_BPF", "bpf"),
+    ("CAP_DAC_READ_SEARCH", "open_by_handle_at"),
+    ("CAP_PERFMON", "perf_event_open"),
+    ("CAP_SYSLOG", "syslog"),
     (
         "CAP_SYS_ADMIN",
-        &[
-            "mount",
-            "umount",
-            "umount2",
-            "unshare",
-            "setns",
-            "fsconfig",
-            "fsmount",
-            "fsopen",
-            "fspick",
-            "mount_setattr",
-            "move_mount",
-            "open_tree",
-            "quotactl",
-            "quotactl_fd",
-            "setdomainname",
-            "sethostname",
-            "fanotify_init",
-        ],
+        "bpf clone clone3 fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie mount mount_setattr
+         move_mount open_tree perf_event_open quotactl quotactl_fd setdomainname sethostname setns syslog
+         umount umount2 unshare",
     ),
-    ("CAP_BPF", &["bpf"]),
-    ("CAP_PERFMON", &["perf_event_open"]),
-    ("CAP_SYS_BOOT", &["reboot", "kexec_load", "kexec_file_load"]),
-    ("CAP_SYS_MODULE", &["init_module", "finit_module", "delete_module"]),
-    ("CAP_SYS_RAWIO", &["iopl", "ioperm"]),
-    ("CAP_SYS_TIME", &["settimeofday", "stime", "clock_settime", "clock_settime64", "clock_adjtime"]),
-    ("CAP_SYS_PACCT", &["acct"]),
-    ("CAP_SYS_TTY_CONFIG", &["vhangup"]),
-    ("CAP_SYSLOG", &["syslog"]),
-    ("CAP_DAC_READ_SEARCH", &["open_by_handle_at"]),
-    ("CAP_SYS_PTRACE", &["process_vm_readv", "process_vm_writev", "process_madvise"]),
+    ("CAP_SYS_BOOT", "reboot"),
+    ("CAP_SYS_CHROOT", "chroot"),
+    ("CAP_SYS_MODULE", "delete_module finit_module init_module"),
+    ("CAP_SYS_NICE", "get_mempolicy mbind set_mempolicy set_mempolicy_home_node"),
+    ("CAP_SYS_PACCT", "acct"),
+    ("CAP_SYS_PTRACE", "kcmp pidfd_getfd process_madvise"),
+    ("CAP_SYS_RAWIO", "ioperm iopl"),
+    ("CAP_SYS_TIME", "clock_settime clock_settime64 settimeofday stime"),
+    ("CAP_SYS_TTY_CONFIG", "vhangup"),
 ];
 
-/// Flags of `clone` that make namespaces.
+/// `PER_LINUX` and `PER_LINUX32`, each also with `UNAME26`, and the query.
+const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
+/// The `CLONE_NEW*` flags of `clone`.
 const NEW_NAMESPACES: u64 = 0x7e02_0000;
-const EPERM: u32 = 1;
-const ENOSYS: u32 = 38;
 
-/// The profile for a container with these capabilities.
-#[must_use]
-pub fn runtime_default(capabilities: &[&str]) -> Value {
-    let mut refused: Vec<&str> = NEVER.to_vec();
-    for (capability, calls) in WITH_CAPABILITY {
-        if !capabilities.contains(capability) {
-            refused.extend(*calls);
-        }
-    }
-    let mut rules = vec![json!({"names": refused, "action": "SCMP_ACT_ERRNO", "errnoRet": EPERM})];
-    if !capabilities.contains(&"CAP_SYS_ADMIN") {
-        // Each flag by itself: the filter compares one masked value at a time.
-        for bit in (0..32).map(|bit| 1_u64 << bit).filter(|flag| flag & NEW_NAMESPACES != 0) {
-            rules.push(json!({
-                "names": ["clone"], "action": "SCMP_ACT_ERRNO", "errnoRet": EPERM,
-                "args": [{"index": 0, "value": bit, "valueTwo": bit, "op": "SCMP_CMP_MASKED_EQ"}],
-            }));
-        }
-        // Its flags are behind a pointer; libraries fall back to clone.
-        rules.push(json!({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS}));
-    }
-    json!({
-        "defaultAction": "SCMP_ACT_ALLOW",
-        "architectures": architectures(),
-        "syscalls": rules,
-    })
-}
-
-fn architectures() -> &'static [&'static str] {
-    if cfg!(target_arch = "x86_64") {
-        &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"]
+/// The profile of a container with these capabilities.
+pub(crate) fn default_profile(capabilities: &[&str]) -> LinuxSeccomp {
+    let (architectures, native_calls) = if cfg!(target_arch = "x86_64") {
+        (vec![Arch::ScmpArchX86_64, Arch::ScmpArchX86, Arch::ScmpArchX32], "arch_prctl modify_ldt")
     } else {
-        &["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"]
+        (
+            vec![Arch::ScmpArchArm, Arch::ScmpArchAarch64],
+            "arm_fadvise64_64 arm_sync_file_range breakpoint cacheflush set_tls sync_file_range2",
+        )
+    };
+    let mut rules = vec![allow(ALWAYS_ALLOWED), allow(native_calls)];
+    rules.extend(PERSONALITIES.map(|personality| allow_if("personality", ScmpCmpEq, personality)));
+    // Every address family except AF_ALG and AF_VSOCK. AF_NFC lies between the two.
+    let families = [(ScmpCmpLt, libc::AF_ALG), (ScmpCmpEq, libc::AF_NFC), (ScmpCmpGt, libc::AF_VSOCK)];
+    rules.extend(
+        families.map(|(operator, family)| allow_if("socket", operator, family.unsigned_abs().into())),
+    );
+    let granted = ALLOWED_BY_CAPABILITY.iter().filter(|(capability, _)| capabilities.contains(capability));
+    rules.extend(granted.map(|(_, calls)| allow(calls)));
+    if !capabilities.contains(&"CAP_SYS_ADMIN") {
+        // A filter cannot read the flags of clone3. ENOSYS makes libc fall back to clone.
+        let mut clone3 = allow("clone3");
+        clone3.set_action(ScmpActErrno).set_errno_ret(Some(libc::ENOSYS.unsigned_abs()));
+        rules.extend([allow_if("clone", ScmpCmpMaskedEq, NEW_NAMESPACES), clone3]);
     }
+    let mut profile = LinuxSeccomp::default();
+    profile.set_default_action(ScmpActErrno).set_architectures(Some(architectures)).set_syscalls(Some(rules));
+    profile
 }
+
+fn allow(calls: &str) -> LinuxSyscall {
+    let mut rule = LinuxSyscall::default();
+    rule.set_names(calls.split_whitespace().map(str::to_owned).collect()).set_action(ScmpActAllow);
+    rule
+}
+
+/// Allows a call depending on its first argument.
+fn allow_if(call: &str, operator: LinuxSeccompOperator, value: u64) -> LinuxSyscall {
+    let argument = LinuxSeccompArgBuilder::default()
+        .op(operator)
+        .value(value)
+        .build()
+        .expect("all fields have defaults");
+    let mut rule = allow(call);
+    rule.set_args(Some(vec![argument]));
+    rule
+}
+
+#[doc(hidden)]
+pub use crate::released::runtime_default;
 
 #[cfg(test)]
 mod tests {
@@ -126,14 +133,12 @@ mod tests {
     #[test]
     fn a_capability_opens_its_calls() {
         let refuses = |capabilities: &[&str], call: &str| {
-            runtime_default(capabilities)["syscalls"][0]["names"]
-                .as_array()
-                .expect("names")
-                .iter()
-                .any(|name| name == call)
+            let profile = default_profile(capabilities);
+            assert_eq!(profile.default_action(), ScmpActErrno);
+            profile.syscalls().iter().flatten().flat_map(LinuxSyscall::names).all(|name| name != call)
         };
         assert!(refuses(&[], "mount") && refuses(&["CAP_SYS_TIME"], "mount"));
-        assert!(!refuses(&["CAP_SYS_ADMIN"], "mount"));
+        assert!(!refuses(&["CAP_SYS_ADMIN"], "mount") && !refuses(&[], "vmsplice"));
         assert!(refuses(&["CAP_SYS_ADMIN"], "add_key"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use api::types::core::v1::{Container, Pod, SELinuxOptions, SecurityContext};
-use serde_json::Value;
+use oci_spec::runtime::Spec;
 
 use crate::containerd::RuntimeError;
 use crate::pod;
@@ -87,11 +87,11 @@ fn apparmor_parser() -> Option<PathBuf> {
 ///
 /// # Errors
 /// When the pod insists on what this kernel cannot do.
-pub fn apply(
-    spec: &mut Value,
+pub(crate) fn configure(
+    spec: &mut Spec,
     pod: &Pod,
     security: &SecurityContext,
-    kernel: &SecurityModules,
+    kernel: SecurityModules,
 ) -> Result<(), RuntimeError> {
     let of_pod = pod::spec(pod).security_context.as_ref();
     let is_privileged = security.privileged == Some(true);
@@ -102,19 +102,19 @@ pub fn apply(
     let wanted = match profile.map(|profile| profile.type_.as_str()) {
         Some("Unconfined") => None,
         Some("Localhost") => profile.and_then(|profile| profile.localhost_profile.clone()),
-        Some(_) => Some(DEFAULT_PROFILE.to_owned()),
+        Some(_) => (!is_privileged).then(|| DEFAULT_PROFILE.to_owned()),
         None => (kernel.apparmor && !is_privileged).then(|| DEFAULT_PROFILE.to_owned()),
     };
     if let Some(wanted) = wanted {
         if !kernel.apparmor {
             return Err(RuntimeError::Unfit("AppArmor is not enabled on the host".to_owned()));
         }
-        spec["process"]["apparmorProfile"] = wanted.into();
+        spec.process_mut().get_or_insert_with(super::process::empty).set_apparmor_profile(Some(wanted));
     }
     if kernel.selinux {
         let (process, files) = labels_of(pod, Some(security));
-        spec["process"]["selinuxLabel"] = process.into();
-        spec["linux"]["mountLabel"] = files.into();
+        spec.process_mut().get_or_insert_with(super::process::empty).set_selinux_label(Some(process));
+        spec.linux_mut().get_or_insert_with(super::linux::empty).set_mount_label(Some(files));
     }
     Ok(())
 }
@@ -184,9 +184,12 @@ fn categories(uid: &str) -> String {
     format!("s0:c{},c{}", first.min(second), first.max(second))
 }
 
+#[doc(hidden)]
+pub use crate::released::apply;
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

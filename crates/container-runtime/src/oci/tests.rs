@@ -1,5 +1,9 @@
 //! Tables for specifications.
 
+use api::types::core::v1::Capabilities;
+use serde_json::json;
+
+use super::capability_sets::DEFAULT_CAPABILITIES;
 use super::*;
 use crate::cgroups::limits::Memory;
 use crate::oci::host_mount::Access;
@@ -50,6 +54,8 @@ fn capability_rules() {
     assert!(!of(&[], &["chown"], false).contains(&"CAP_CHOWN"));
     assert_eq!(of(&["ALL"], &[], false).len(), ALL_CAPABILITIES.len());
     assert!(!of(&["ALL"], &["SYS_ADMIN"], false).contains(&"CAP_SYS_ADMIN"));
+    assert!(of(&["ALL"], &["ALL"], false).is_empty());
+    assert!(!of(&["SYS_ADMIN"], &["SYS_ADMIN"], false).contains(&"CAP_SYS_ADMIN"));
     assert_eq!(of(&[], &["ALL"], true).len(), ALL_CAPABILITIES.len());
 }
 
@@ -155,4 +161,32 @@ fn security() {
         assert!(spec["linux"]["seccomp"]["syscalls"].is_array());
         assert_eq!(spec["linux"]["maskedPaths"][0], "/proc/acpi");
     });
+}
+
+#[test]
+fn privileged_containers_keep_the_host_cgroup_namespace() {
+    for (is_privileged, count) in [(true, ALL_CAPABILITIES.len()), (false, DEFAULT_CAPABILITIES.len())] {
+        blueprint_of(json!({"name": "c", "securityContext": {"privileged": is_privileged}}), |spec| {
+            assert_ne!(spec["linux"]["namespaces"].to_string().contains("cgroup"), is_privileged);
+            assert_eq!(spec["process"]["capabilities"]["bounding"].as_array().map(Vec::len), Some(count));
+        });
+    }
+}
+
+#[test]
+fn the_apparmor_annotation_stands_in_for_the_field() {
+    let annotations = json!({"container.apparmor.security.beta.kubernetes.io/c": "localhost/own"});
+    let pod = serde_json::from_value(json!({"metadata": {"annotations": annotations}})).expect("a Pod");
+    let profile = |name: &str| {
+        let container = Container { name: name.to_owned(), ..Container::default() };
+        effective_security_context(&pod, &container).app_armor_profile?.localhost_profile
+    };
+    assert_eq!((profile("c").as_deref(), profile("other")), (Some("own"), None));
+}
+
+#[test]
+fn a_seccomp_profile_without_a_default_action_is_refused() {
+    let file = tempfile::NamedTempFile::new().expect("temp file");
+    std::fs::write(&file, "{}").expect("write");
+    assert!(read_json::<::oci_spec::runtime::LinuxSeccomp>("seccomp profile", file.path()).is_err());
 }

@@ -3,14 +3,13 @@
 
 use std::fs::File;
 use std::io::Read as _;
-use std::os::fd::AsFd as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::types::core::v1::{Container, Pod, PodSecurityContext, SecurityContext};
 use containerd_client::types::Mount;
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
 use crate::containerd::RuntimeError;
+use crate::fs::tree;
 use crate::pod;
 
 /// The identity of a process.
@@ -68,15 +67,17 @@ pub fn layers(mounts: &[Mount]) -> Vec<PathBuf> {
 /// the layer.
 fn read(layers: &[PathBuf], path: &str) -> String {
     for layer in layers {
-        let Ok(root) = File::open(layer) else { continue };
-        let how = OpenHow::new()
-            .flags(OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
-            .resolve(ResolveFlag::RESOLVE_IN_ROOT);
-        let Ok(descriptor) = openat2(root.as_fd(), Path::new(path), how) else { continue };
-        let mut text = String::new();
-        // A bound, because the file is the image's.
-        if File::from(descriptor).take(4 << 20).read_to_string(&mut text).is_ok() {
-            return text;
+        let Ok(found) = File::open(layer).and_then(|root| tree::open_in_root(&root, path.as_ref())) else {
+            continue;
+        };
+        // The image is untrusted: the file may be a device, or huge.
+        let mut bytes = Vec::new();
+        if found.metadata().is_ok_and(|metadata| metadata.is_file())
+            && File::open(tree::itself(&found))
+                .and_then(|file| file.take(4 << 20).read_to_end(&mut bytes))
+                .is_ok()
+        {
+            return String::from_utf8_lossy(&bytes).into_owned();
         }
     }
     String::new()
@@ -178,7 +179,7 @@ struct Entry {
 fn passwd_entry(passwd: &str, wanted: &str) -> Option<Entry> {
     let wanted = if wanted.is_empty() { "0" } else { wanted };
     passwd.lines().find_map(|line| {
-        let fields: Vec<&str> = line.split(':').collect();
+        let fields: Vec<&str> = line.trim().split(':').collect();
         let [name, _, uid, gid, ..] = fields.as_slice() else { return None };
         (*name == wanted || *uid == wanted).then(|| {
             Some(Entry { name: (*name).to_owned(), uid: uid.parse().ok()?, gid: gid.parse().ok()? })
@@ -200,7 +201,7 @@ fn group_id(group: &str, wanted: &str) -> Result<u32, RuntimeError> {
 
 fn memberships<'a>(group: &'a str, user: &'a str) -> impl Iterator<Item = u32> + 'a {
     group.lines().filter_map(move |line| {
-        let fields: Vec<&str> = line.split(':').collect();
+        let fields: Vec<&str> = line.trim().split(':').collect();
         let [_, _, gid, members, ..] = fields.as_slice() else { return None };
         members.split(',').any(|member| member == user).then(|| gid.parse().ok())?
     })

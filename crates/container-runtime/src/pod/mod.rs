@@ -239,6 +239,14 @@ pub fn restart_action(container: &Container, exit_code: i32) -> Option<&str> {
     container.restart_policy_rules.iter().flatten().find(matches).map(|rule| rule.action.as_str())
 }
 
+/// Whether a container has a `RestartAllContainers` rule.
+#[must_use]
+pub fn may_restart_all(pod: &Pod) -> bool {
+    containers(pod)
+        .flat_map(|(_, container)| container.restart_policy_rules.iter().flatten())
+        .any(|rule| rule.action == RESTART_ALL)
+}
+
 /// Whether a container that ended with `exit_code` is started again.
 #[must_use]
 pub fn should_restart(pod: &Pod, role: Role, container: &Container, exit_code: i32) -> bool {
@@ -286,7 +294,7 @@ pub fn may_mount_images(pod: &Pod) -> bool {
     spec.containers.is_empty() || spec.volumes.iter().flatten().any(|volume| volume.image.is_some())
 }
 
-/// The 32 hexadecimal digits that every container id of a pod starts with, so
+/// The 32 hexadecimal digits that every container ID of a Pod contains, so
 /// that an event about a container leads to its pod without a look-up.
 #[must_use]
 pub fn id_prefix(uid: &str) -> String {

@@ -1,50 +1,16 @@
-//! Resource requests and limits of containers and Pods.
-//!
-//! The rules are upstream's (`PodRequests`, `PodLimits`, `GetPodQOS`): init
-//! containers count by their largest, together with the sidecars that run beside
-//! them; resources of the whole pod stand before those of its containers.
+//! Resource requests and limits of containers and Pods. The aggregation rules are those of
+//! [`component_rules`].
 
 use std::collections::BTreeMap;
 
 use api::Quantity;
 use api::openapi::apimachinery::pkg::api::resource::Quantity as Text;
 use api::types::core::v1::{Container, Pod, ResourceRequirements};
+use component_rules::pod_resources::{ContainerRole, PodResources, peak};
+pub use component_rules::pod_resources::{ResourceList as Amounts, parse_list as amounts};
+pub use component_rules::qos::QosClass;
 
 use super::{Role, containers, spec};
-
-/// Amounts by resource.
-pub type Amounts = BTreeMap<String, Quantity>;
-
-/// Quality-of-service class of a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum QosClass {
-    /// Nothing is requested or limited.
-    BestEffort,
-    /// Something is.
-    Burstable,
-    /// Every container's limits equal its requests, for CPU and memory.
-    Guaranteed,
-}
-
-impl QosClass {
-    /// The word used in the pod's status.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Guaranteed => "Guaranteed",
-            Self::Burstable => "Burstable",
-            Self::BestEffort => "BestEffort",
-        }
-    }
-}
-
-/// Reads a list of the API; what is no quantity is left out (the API server has
-/// validated it).
-#[must_use]
-pub fn amounts(list: Option<&BTreeMap<String, Text>>) -> Amounts {
-    let read = |(name, amount): (&String, &Text)| Some((name.clone(), amount.0.parse().ok()?));
-    list.into_iter().flatten().filter_map(read).collect()
-}
 
 fn amount(list: Option<&BTreeMap<String, Text>>, name: &str) -> Option<Quantity> {
     list?.get(name)?.0.parse().ok()
@@ -73,56 +39,35 @@ pub fn of_container(container: &Container) -> Amounts {
     all
 }
 
-fn add(total: &mut Amounts, more: &Amounts) {
-    for (name, amount) in more {
-        *total.entry(name.clone()).or_default() += *amount;
-    }
-}
-
-fn raise(total: &mut Amounts, other: &Amounts) {
-    for (name, amount) in other {
-        let own = total.entry(name.clone()).or_default();
-        *own = (*own).max(*amount);
-    }
-}
-
 /// What a pod needs at once: the sum of what runs together, or the largest of
 /// the init containers together with the sidecars before it.
 #[must_use]
 pub fn at_once(pod: &Pod, of: impl Fn(&Container) -> Amounts) -> Amounts {
-    let (mut together, mut init, mut sidecars) = (Amounts::new(), Amounts::new(), Amounts::new());
-    for (role, container) in containers(pod) {
-        let own = of(container);
-        match role {
-            Role::Ephemeral => {}
-            Role::Main => add(&mut together, &own),
-            Role::Sidecar => {
-                add(&mut together, &own);
-                add(&mut sidecars, &own);
-                raise(&mut init, &sidecars);
-            }
-            Role::Init => {
-                let mut beside = sidecars.clone();
-                add(&mut beside, &own);
-                raise(&mut init, &beside);
-            }
+    let role = |role| match role {
+        Role::Init => ContainerRole::Init,
+        Role::Sidecar => ContainerRole::Sidecar,
+        Role::Main | Role::Ephemeral => ContainerRole::Regular,
+    };
+    let lists: Vec<_> = containers(pod).map(|(kind, container)| (role(kind), of(container))).collect();
+    peak(lists.iter().map(|(role, list)| (*role, list)))
+}
+
+/// The Pod's resources, with limits standing in for missing requests as in API defaulting.
+fn defaulted(pod: &Pod) -> PodResources {
+    let mut resources = PodResources::from_spec(spec(pod));
+    let containers = resources.containers.iter_mut().map(|(_, requirements)| requirements);
+    for requirements in containers.chain([&mut resources.pod_level]) {
+        for (name, limit) in &requirements.limits {
+            requirements.requests.entry(name.clone()).or_insert(*limit);
         }
     }
-    raise(&mut together, &init);
-    together
+    resources
 }
 
 /// The requests of a whole pod, with its overhead.
 #[must_use]
 pub fn requests(pod: &Pod) -> Amounts {
-    let mut all = at_once(pod, of_container);
-    if let Some(own) = &spec(pod).resources {
-        let mut whole = amounts(own.limits.as_ref());
-        whole.extend(amounts(own.requests.as_ref()));
-        all.extend(whole);
-    }
-    add(&mut all, &amounts(spec(pod).overhead.as_ref()));
-    all
+    defaulted(pod).requests()
 }
 
 /// The limit of a whole pod: its own, or the sum of its containers' if each has
@@ -151,27 +96,7 @@ pub fn whole_limit(pod: &Pod, name: &str) -> Option<Quantity> {
 /// The pod's quality-of-service class.
 #[must_use]
 pub fn qos_class(pod: &Pod) -> QosClass {
-    let mut anything = false;
-    let mut guaranteed = true;
-    let mut look = |resources: Option<&ResourceRequirements>| {
-        for name in ["cpu", "memory"] {
-            let request = request(resources, name).filter(|amount| !amount.is_zero());
-            let limit = limit(resources, name).filter(|amount| !amount.is_zero());
-            anything |= request.is_some() || limit.is_some();
-            guaranteed &= request.is_some() && request == limit;
-        }
-    };
-    let own = spec(pod).resources.as_ref().filter(|own| own.requests.is_some() || own.limits.is_some());
-    if own.is_some() {
-        look(own);
-    } else {
-        containers(pod).for_each(|(_, container)| look(container.resources.as_ref()));
-    }
-    match (anything, guaranteed) {
-        (false, _) => QosClass::BestEffort,
-        (true, true) => QosClass::Guaranteed,
-        (true, false) => QosClass::Burstable,
-    }
+    QosClass::of(&defaulted(pod))
 }
 
 /// What of a container can be changed while it runs: its share of CPU and memory.

@@ -5,12 +5,12 @@
 
 use api::types::core::v1::Pod;
 use containerd_client::services::v1::Container;
-use serde_json::Value;
+use oci_spec::runtime::Spec;
 
 use super::Runtime;
-use super::handlers::Handler;
+use super::handlers::ConfiguredHandler;
 use crate::cgroups::systemd::parse_oci_path;
-use crate::containerd::{RuntimeError, gone_is_fine};
+use crate::containerd::{RuntimeError, decode_spec, gone_is_fine};
 
 /// The label with the OOM kills in the pod's slice before the container was created.
 const OOM_BASELINE: &str = "corten.dev/pod-oom-kills";
@@ -19,17 +19,22 @@ const KILLED: i32 = 137;
 
 impl Runtime {
     /// A runtime handler, set up for the cgroup driver.
-    pub(super) fn handler(&self, name: &str) -> Result<Handler, RuntimeError> {
-        let handler = self.settings.handlers.get(name)?.clone();
-        Ok(if self.cgroups.uses_systemd() { handler.with_systemd_cgroup() } else { handler })
+    pub(super) fn handler(&self, name: &str) -> Result<ConfiguredHandler, RuntimeError> {
+        let mut configured = self.settings.handlers.current(name)?;
+        if self.cgroups.uses_systemd() {
+            configured.handler = configured.handler.with_systemd_cgroup();
+        }
+        Ok(configured)
     }
 
     /// Limits how long systemd waits for a container when the host shuts down. Its default, 90
     /// seconds, is the upper bound.
-    pub(super) fn set_stop_timeout(&self, spec: &mut Value, seconds: i64) {
+    pub(super) fn set_stop_timeout(&self, spec: &mut Spec, seconds: i64) {
         if self.cgroups.uses_systemd() {
             let timeout = format!("uint64 {}", seconds.clamp(1, 90) * 1_000_000);
-            spec["annotations"]["org.systemd.property.TimeoutStopUSec"] = timeout.into();
+            spec.annotations_mut()
+                .get_or_insert_default()
+                .insert("org.systemd.property.TimeoutStopUSec".to_owned(), timeout);
         }
     }
 
@@ -52,8 +57,10 @@ impl Runtime {
     /// Whether the kernel's OOM killer struck in a container that has exited.
     pub(super) fn was_oom_killed(&self, container: &Container, code: i32) -> bool {
         let kills = |group: &str| self.cgroups.usage(group).map_or(0, |usage| usage.oom_kills);
-        let spec = container.spec.as_ref().and_then(|spec| serde_json::from_slice::<Value>(&spec.value).ok());
-        let Some(path) = spec.as_ref().and_then(|spec| spec["linux"]["cgroupsPath"].as_str()) else {
+        let spec = decode_spec(container);
+        let Some(path) =
+            spec.as_ref().and_then(|spec| spec.linux().as_ref()?.cgroups_path().as_ref()?.to_str())
+        else {
             return false;
         };
         let Some((slice, scope)) = parse_oci_path(path) else { return kills(path) > 0 };

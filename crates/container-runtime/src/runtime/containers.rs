@@ -4,25 +4,24 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 use std::time::Duration;
 
-use api::types::core::v1::{Container as Specification, Pod};
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots as snaps};
 use containerd_client::types::Mount;
 use nix::sys::signal::Signal;
-use prost_types::Any;
 
-use super::relabel::relabel;
-use super::sandbox::{SPEC_TYPE, blocking};
+use super::container_mounts::add_image_defined_volumes;
+use super::handlers::ConfiguredHandler;
+pub use super::new_container::NewContainer;
+use super::rootfs::ImageFiles;
+use super::sandbox::blocking;
 use super::user_namespaces::IdMappedMounts;
-use super::{Runtime, labels, log_links};
-use crate::containerd::{RuntimeError, failed, gone_is_fine};
-use crate::images::store::{Image, SNAPSHOTTER};
-use crate::oci::host_mount::{Access, HostMount};
+use super::{Runtime, ids, labels, log_links};
+use crate::containerd::{RuntimeError, encode_spec, failed, gone_is_fine};
+use crate::oci::host_mount::HostMount;
 use crate::oci::users::User;
-use crate::oci::{ContainerEdits, ProcessNamespace, SpecInputs, oci_spec, security_modules, users};
-use crate::pod;
+use crate::oci::{ProcessNamespace, SpecInputs, users};
 use crate::pod::resources::ContainerResources;
-use crate::runtime::record::ContainerStart;
+use crate::{oci, pod};
 
 /// How long after its kill a container may take to end: longer is a process that
 /// the kernel holds, or a shim that lost it, and looked at anew.
@@ -30,33 +29,6 @@ const KILLED: Duration = Duration::from_secs(10);
 
 /// How long a container waits for others that are being started.
 const LONGEST_TURN: Duration = Duration::from_secs(5);
-
-/// A container to be started.
-#[derive(Clone, Debug)]
-pub struct NewContainer<'a> {
-    /// The pod.
-    pub pod: &'a Pod,
-    /// The container's specification.
-    pub container: &'a Specification,
-    /// Attempt and back-off.
-    pub start: &'a ContainerStart,
-    /// The image.
-    pub image: &'a Image,
-    /// The sandbox to run in.
-    pub sandbox: &'a str,
-    /// The runtime handler of the pod's class.
-    pub handler: &'a str,
-    /// The shim of a container that runs in it, to be shared.
-    pub shim: Option<&'a str>,
-    /// Environment, expanded, in order.
-    pub environment: &'a [(String, String)],
-    /// Volumes.
-    pub mounts: Vec<HostMount>,
-    /// What it gets beside its own wishes.
-    pub extras: &'a ContainerEdits,
-    /// The process whose process namespace is shared instead of the pod's.
-    pub process_of: Option<u32>,
-}
 
 /// A container that was not started.
 #[derive(Debug)]
@@ -96,9 +68,11 @@ impl Runtime {
         // Whoever has waited for long goes on: one that hangs holds nobody up.
         let _turn = tokio::time::timeout(LONGEST_TURN, self.turns.acquire()).await;
         let uid = pod::id(new.pod).uid;
-        let id = format!("{}{}", pod::id_prefix(&uid), uuid::Uuid::new_v4().simple());
-        let (rootfs, views) = self.make_container(&id, &new).await.map_err(StartError::unmade)?;
-        let run = self.run_task(&id, &new, rootfs).await;
+        let id = ids::generate(&uid);
+        let configured = self.handler(new.handler).map_err(StartError::unmade)?;
+        let (rootfs, views) =
+            self.make_container(&id, &new, &configured).await.map_err(StartError::unmade)?;
+        let run = self.run_task(&id, &new, &configured, rootfs).await;
         drop(views);
         match run {
             Ok(()) => Ok(id),
@@ -118,11 +92,14 @@ impl Runtime {
         &self,
         id: &str,
         new: &NewContainer<'_>,
+        configured: &ConfiguredHandler,
     ) -> Result<(Vec<Mount>, Option<IdMappedMounts>), RuntimeError> {
         let operations = &self.operations;
         let rootfs = operations.timed("prepare_root", self.prepare_rootfs(id, &new.image.chain)).await?;
-        let created = operations.timed("create_container", self.create_record(id, new, rootfs)).await;
+        let created =
+            operations.timed("create_container", self.create_record(id, new, configured, rootfs)).await;
         if created.is_err() {
+            self.remove_image_defined_volumes(&pod::id(new.pod).uid, id).await?;
             self.remove_snapshot(id).await?;
         }
         created
@@ -139,7 +116,7 @@ impl Runtime {
 
     async fn prepare_rootfs(&self, id: &str, chain: &str) -> Result<Vec<Mount>, RuntimeError> {
         let request = snaps::PrepareSnapshotRequest {
-            snapshotter: SNAPSHOTTER.to_owned(),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             key: id.to_owned(),
             parent: chain.to_owned(),
             // Ours to remove, also in the moment before the record refers to it.
@@ -157,29 +134,28 @@ impl Runtime {
         &self,
         id: &str,
         new: &NewContainer<'_>,
+        configured: &ConfiguredHandler,
         mut rootfs: Vec<Mount>,
     ) -> Result<(Vec<Mount>, Option<IdMappedMounts>), RuntimeError> {
         let pod_id = pod::id(new.pod);
-        let user = users::resolve(
-            pod::spec(new.pod).security_context.as_ref(),
-            new.container.security_context.as_ref(),
-            &new.image.config.user,
-            &users::layers(&rootfs),
-        )?;
         let termination = self.termination_file(new)?;
-        let mut mounts = self.mounts(new, &termination);
+        let (user, mut mounts) =
+            self.read_image(id, new, configured, &rootfs, self.mounts(new, &termination)?).await?;
+        let sandbox_id = &configured.sandbox_annotation(new.sandbox);
+        let shim =
+            if configured.needs_sandbox_container(new.pod) { sandbox_id } else { new.shim.unwrap_or(id) };
         self.label_files(new, &mounts).await?;
         let mut extras = new.extras.clone();
         let mut namespaces = self.namespaces(new.pod, new.sandbox).await?;
-        let mut handler = self.handler(new.handler)?;
+        let mut handler = configured.handler.clone();
         let mut views = None;
         if let Some(users) = &namespaces.users {
-            let what = || RuntimeError::io("show files to the pod's own users");
+            let what = || RuntimeError::io("create ID-mapped mounts of the image");
             let mut own = IdMappedMounts::new(self.views_of(id), users).map_err(what())?;
             rootfs = own.root(rootfs).map_err(what())?;
             for mount in mounts.iter_mut().chain(&mut extras.mounts) {
                 mount.source = own.mount(mount).map_err(RuntimeError::io(format!(
-                    "show {} to the pod's own users",
+                    "create an ID-mapped mount of {}",
                     mount.source.display()
                 )))?;
             }
@@ -190,7 +166,7 @@ impl Runtime {
             namespaces.process = ProcessNamespace::Shared(format!("/proc/{pid}/ns/pid").into());
         }
         let group = self.cgroups.of_pod(&pod_id.uid, pod::qos_class(new.pod));
-        let mut spec = oci_spec(&SpecInputs {
+        let inputs = SpecInputs {
             pod: new.pod,
             container: new.container,
             image: &new.image.config,
@@ -198,20 +174,26 @@ impl Runtime {
             environment: new.environment,
             mounts: &mounts,
             namespaces: &namespaces,
-            sandbox_id: new.sandbox,
-            shim: shim_of(id, new),
+            sandbox_id,
+            shim,
             cgroup: self.cgroups.oci_path(&group, id),
             extras: &extras,
             machine: &self.machine,
-        })?;
+        };
+        let mut spec = oci::build(&inputs, &self.spec_options(new.pod, configured)?)?;
         self.set_stop_timeout(&mut spec, pod::grace_seconds(new.pod));
+        let mut labels = self.labels_of(shim, new, &termination, &user);
+        let logger = self.logger_plan(id, new, &handler);
+        if logger.pipes.is_some() {
+            labels.insert(labels::LOGGER.to_owned(), serde_json::to_string(&logger).unwrap_or_default());
+        }
         let container = Container {
             id: id.to_owned(),
-            labels: self.labels_of(id, new, &termination, &user),
+            labels,
             image: new.image.name.clone(),
             runtime: Some(handler.into()),
-            spec: Some(Any { type_url: SPEC_TYPE.to_owned(), value: spec.to_string().into_bytes() }),
-            snapshotter: SNAPSHOTTER.to_owned(),
+            spec: Some(encode_spec("Spec", &spec)?),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             snapshot_key: id.to_owned(),
             ..Container::default()
         };
@@ -219,16 +201,34 @@ impl Runtime {
         Ok((rootfs, views))
     }
 
-    /// Gives files that the pod has for itself its containers' label, where SELinux is on.
-    async fn label_files(&self, new: &NewContainer<'_>, mounts: &[HostMount]) -> Result<(), RuntimeError> {
-        if !self.machine.confinement.selinux {
-            return Ok(());
-        }
-        let (_, label) = security_modules::labels_of(new.pod, new.container.security_context.as_ref());
-        let own = mounts.iter().filter(|mount| mount.takes_label).map(|mount| mount.source.clone());
-        let own: Vec<PathBuf> = own.collect();
+    /// Resolves the container's user in the image, and adds the image's volumes to `mounts`.
+    async fn read_image(
+        &self,
+        id: &str,
+        new: &NewContainer<'_>,
+        configured: &ConfiguredHandler,
+        rootfs: &[Mount],
+        mut mounts: Vec<HostMount>,
+    ) -> Result<(User, Vec<HostMount>), RuntimeError> {
+        let (rootfs, scratch, image) = (rootfs.to_vec(), self.views_of(id), new.image.config.clone());
+        let (of_pod, own) =
+            (pod::spec(new.pod).security_context.clone(), new.container.security_context.clone());
+        let parent = self.image_defined_volumes(&pod::id(new.pod).uid, id);
+        let volumes = if configured.cri.ignore_image_defined_volumes { Vec::new() } else { image.volumes };
         blocking(move || {
-            own.iter().try_for_each(|path| relabel(path, &label)).map_err(RuntimeError::io("label files"))
+            let files = ImageFiles::open(&rootfs, &scratch).map_err(RuntimeError::io("mount the image"))?;
+            let user = users::resolve(of_pod.as_ref(), own.as_ref(), &image.user, &[files.path()])?;
+            add_image_defined_volumes(&mut mounts, &volumes, &files, &parent)?;
+            Ok((user, mounts))
+        })
+        .await
+    }
+
+    async fn remove_image_defined_volumes(&self, uid: &str, id: &str) -> Result<(), RuntimeError> {
+        let directory = self.image_defined_volumes(uid, id);
+        blocking(move || {
+            crate::fs::tree::remove(&directory)
+                .map_err(RuntimeError::io(format!("remove {}", directory.display())))
         })
         .await
     }
@@ -240,7 +240,7 @@ impl Runtime {
 
     fn labels_of(
         &self,
-        id: &str,
+        shim: &str,
         new: &NewContainer<'_>,
         termination: &Path,
         user: &User,
@@ -257,7 +257,7 @@ impl Runtime {
             (labels::HASH, pod::container_hash(new.container)),
             (labels::IMAGE_ID, new.image.id.clone()),
             (labels::SANDBOX, new.sandbox.to_owned()),
-            (labels::SHIM, shim_of(id, new).to_owned()),
+            (labels::SHIM, shim.to_owned()),
             (labels::SHARE, ContainerResources::of(new.pod, new.container).to_string()),
             (labels::USER, user.to_string()),
             (labels::LOG_PATH, self.log_path(new).display().to_string()),
@@ -268,10 +268,6 @@ impl Runtime {
             labels.insert(key.to_owned(), value);
         }
         labels.extend(self.oom_baseline(new.pod));
-        let plan = self.logger_plan(id, new);
-        if plan.pipes.is_some() {
-            labels.insert(labels::LOGGER.to_owned(), serde_json::to_string(&plan).unwrap_or_default());
-        }
         labels
     }
 
@@ -279,51 +275,14 @@ impl Runtime {
         crate::logs::path(&self.settings.logs, &pod::id(new.pod), &new.container.name, new.start.attempt)
     }
 
-    /// An empty file for the container's last words.
-    fn termination_file(&self, new: &NewContainer<'_>) -> Result<PathBuf, RuntimeError> {
-        use std::os::unix::fs::PermissionsExt as _;
-        let directory =
-            self.pod_directory(&pod::id(new.pod).uid).join("containers").join(&new.container.name);
-        let path = directory.join(format!("termination-{}", new.start.attempt));
-        std::fs::create_dir_all(&directory)
-            .and_then(|()| std::fs::write(&path, ""))
-            .and_then(|()| std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o666)))
-            .map_err(RuntimeError::io(format!("write {}", path.display())))?;
-        Ok(path)
-    }
-
-    /// Volumes, and the files that every container gets unless a volume is there.
-    fn mounts(&self, new: &NewContainer<'_>, termination: &Path) -> Vec<HostMount> {
-        let pod_directory = self.pod_directory(&pod::id(new.pod).uid);
-        let shm = match pod::spec(new.pod).host_ipc {
-            Some(true) => PathBuf::from("/dev/shm"),
-            _ => self.sandbox_directory(new.sandbox).join("shm"),
-        };
-        let message = new.container.termination_message_path.as_deref().unwrap_or("/dev/termination-log");
-        let mut mounts = new.mounts.clone();
-        for (target, source) in [
-            ("/dev/shm", shm),
-            ("/etc/hosts", pod_directory.join("etc-hosts")),
-            ("/etc/resolv.conf", pod_directory.join("resolv.conf")),
-            ("/etc/hostname", pod_directory.join("hostname")),
-            (message, termination.to_owned()),
-        ] {
-            if !mounts.iter().any(|mount| mount.target == target) {
-                mounts.push(HostMount {
-                    target: target.to_owned(),
-                    access: Access::ReadWrite,
-                    propagation: "rprivate",
-                    // The host's own shared memory stays as it is.
-                    takes_label: !source.starts_with("/dev"),
-                    source,
-                });
-            }
-        }
-        mounts
-    }
-
-    async fn run_task(&self, id: &str, new: &NewContainer<'_>, rootfs: Vec<Mount>) -> Result<(), TaskError> {
-        let stdio = self.stdio(id, new).map_err(TaskError::Container)?;
+    async fn run_task(
+        &self,
+        id: &str,
+        new: &NewContainer<'_>,
+        configured: &ConfiguredHandler,
+        rootfs: Vec<Mount>,
+    ) -> Result<(), TaskError> {
+        let stdio = self.stdio(id, new, &configured.handler).map_err(TaskError::Container)?;
         let logs = &self.settings.logs;
         if let Err(error) =
             log_links::link(logs, &self.log_path(new), &pod::id(new.pod), &new.container.name, id)
@@ -333,6 +292,7 @@ impl Runtime {
         let create = services::CreateTaskRequest {
             container_id: id.to_owned(),
             rootfs,
+            runtime_path: configured.runtime.runtime_path.clone(),
             stdin: stdio.stdin,
             stdout: stdio.stdout,
             stderr: stdio.stderr,
@@ -362,10 +322,14 @@ impl Runtime {
     /// # Errors
     /// When containerd fails.
     pub async fn kill(&self, id: &str, signal: Signal) -> Result<(), RuntimeError> {
+        self.send_signal(id, signal as u32).await
+    }
+
+    async fn send_signal(&self, id: &str, signal: u32) -> Result<(), RuntimeError> {
         let request = services::KillRequest {
             container_id: id.to_owned(),
-            signal: signal as u32,
-            all: signal == Signal::SIGKILL,
+            signal,
+            all: signal == Signal::SIGKILL as u32,
             ..Default::default()
         };
         let killed = self.containerd.tasks().kill(self.containerd.request(request)).await;
@@ -392,12 +356,12 @@ impl Runtime {
     }
 
     /// The signal that asks a container to stop.
-    async fn stop_signal(&self, id: &str) -> Signal {
+    async fn stop_signal(&self, id: &str) -> u32 {
         let container = self.record(id).await.ok().flatten();
         let text = container
             .and_then(|container| container.labels.get(labels::STOP_SIGNAL).cloned())
             .unwrap_or_default();
-        parse_signal(&text).unwrap_or(Signal::SIGTERM)
+        parse_signal(&text).unwrap_or(Signal::SIGTERM as u32)
     }
 
     /// Stops a container: asks, waits for the grace period, then insists.
@@ -406,7 +370,7 @@ impl Runtime {
     /// When containerd fails.
     pub async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         let signal = self.stop_signal(id).await;
-        if let Err(error) = self.kill(id, signal).await {
+        if let Err(error) = self.send_signal(id, signal).await {
             // While containerd is away the caller retries, so that the container still gets its signal.
             self.process(id).await?;
             tracing::warn!(container = id, %error, "stop signal refused; killing after the grace period");
@@ -441,8 +405,12 @@ impl Runtime {
     }
 
     pub(super) async fn remove_snapshot(&self, id: &str) -> Result<(), RuntimeError> {
+        self.remove_snapshot_of(self.containerd.snapshotter(), id).await
+    }
+
+    async fn remove_snapshot_of(&self, snapshotter: &str, id: &str) -> Result<(), RuntimeError> {
         let request =
-            snaps::RemoveSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
+            snaps::RemoveSnapshotRequest { snapshotter: snapshotter.to_owned(), key: id.to_owned() };
         let removed = self.containerd.snapshots().remove(self.containerd.request(request)).await;
         gone_is_fine(removed.map_err(failed(format!("remove root of {id}"))))
     }
@@ -453,7 +421,11 @@ impl Runtime {
     /// When containerd fails.
     pub async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
         self.delete_task(id).await?;
-        self.remove_snapshot(id).await?;
+        if let Some(container) = self.record(id).await?.filter(|container| !container.snapshotter.is_empty())
+        {
+            self.remove_snapshot_of(&container.snapshotter, id).await?;
+            self.remove_image_defined_volumes(&labels::pod_id(&container.labels).uid, id).await?;
+        }
         self.delete(id).await?;
         log_links::unlink(&self.settings.logs, id)
             .map_err(RuntimeError::io(format!("remove the link to the log of {id}")))?;
@@ -461,22 +433,20 @@ impl Runtime {
     }
 }
 
-/// The group of containers whose shim a container shares: that of the pod's process
-/// namespace, if one holds it, or of a container that runs; else it has its own.
-fn shim_of<'a>(id: &'a str, new: &NewContainer<'a>) -> &'a str {
-    match pod::spec(new.pod).share_process_namespace {
-        Some(true) => new.sandbox,
-        _ => new.shim.unwrap_or(id),
-    }
-}
-
-/// `SIGTERM`, `TERM` or `15`.
-fn parse_signal(text: &str) -> Option<Signal> {
-    if let Ok(number) = text.parse::<i32>() {
-        return Signal::try_from(number).ok();
-    }
-    let name = if text.starts_with("SIG") { text.to_owned() } else { format!("SIG{text}") };
-    Signal::from_str(&name).ok()
+/// Parses `SIGTERM`, `term`, `15` or `SIGRTMIN+3`. Real-time signals have glibc's numbers.
+fn parse_signal(text: &str) -> Option<u32> {
+    let upper = text.to_uppercase();
+    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+    let offset = |text: &str| if text.is_empty() { Some(0) } else { text.parse::<i8>().ok().map(i32::from) };
+    let number = match name.split_at_checked(5) {
+        Some(("RTMIN", rest)) => 34 + offset(rest)?,
+        Some(("RTMAX", rest)) => 64 + offset(rest)?,
+        _ => name
+            .parse()
+            .or_else(|_| Signal::from_str(&format!("SIG{name}")).map(|signal| signal as i32))
+            .ok()?,
+    };
+    u32::try_from(number).ok().filter(|number| (1..=64).contains(number))
 }
 
 #[cfg(test)]
@@ -486,9 +456,14 @@ mod tests {
     #[test]
     fn signals() {
         for (text, expected) in [
-            ("SIGQUIT", Some(Signal::SIGQUIT)),
-            ("INT", Some(Signal::SIGINT)),
-            ("9", Some(Signal::SIGKILL)),
+            ("SIGQUIT", Some(3)),
+            ("INT", Some(2)),
+            ("9", Some(9)),
+            ("sigint", Some(2)),
+            ("SIGRTMIN+3", Some(37)),
+            ("RTMAX-1", Some(63)),
+            ("37", Some(37)),
+            ("SIGRTMAX+1", None),
             ("", None),
         ] {
             assert_eq!(parse_signal(text), expected, "{text}");

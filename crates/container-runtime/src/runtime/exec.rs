@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use containerd_client::services::v1 as services;
 use prost_types::Any;
-use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::unix::pipe;
 
 use super::Runtime;
 use super::stdio::make_fifo;
-use crate::containerd::{RuntimeError, failed, gone_is_fine};
+use crate::containerd::{RuntimeError, decode_spec, encode_spec, failed, gone_is_fine};
 
 /// A process to be started in a container.
 #[derive(Clone, Debug)]
@@ -121,23 +120,16 @@ impl Runtime {
 
     /// The container's own process with other arguments.
     async fn process_spec(&self, container: &str, command: &Command) -> Result<Any, RuntimeError> {
-        let found = self.record(container).await?;
-        let spec = found.and_then(|container| container.spec).unwrap_or_default();
-        let spec: Value = serde_json::from_slice(&spec.value)
-            .map_err(|error| RuntimeError::Unfit(format!("specification of {container}: {error}")))?;
-        let mut process = spec["process"].clone();
-        process["args"] = json!(command.arguments);
-        process["terminal"] = command.terminal.into();
-        if command.terminal
-            && let Some(environment) = process["env"].as_array_mut()
-            && !environment.iter().any(|entry| entry.as_str().is_some_and(|entry| entry.starts_with("TERM=")))
-        {
-            environment.push("TERM=xterm".into());
+        let spec = self.record(container).await?.as_ref().and_then(decode_spec);
+        let process = spec.and_then(|mut spec| spec.process_mut().take());
+        let mut process =
+            process.ok_or_else(|| RuntimeError::Unfit(format!("container {container} not found")))?;
+        process.set_args(Some(command.arguments.clone())).set_terminal(Some(command.terminal));
+        let environment = process.env_mut().get_or_insert_default();
+        if command.terminal && !environment.iter().any(|entry| entry.starts_with("TERM=")) {
+            environment.push("TERM=xterm".to_owned());
         }
-        Ok(Any {
-            type_url: "types.containerd.io/opencontainers/runtime-spec/1/Process".to_owned(),
-            value: process.to_string().into_bytes(),
-        })
+        encode_spec("Process", &process)
     }
 
     /// Runs a program to its end, which comes in time, or by force.

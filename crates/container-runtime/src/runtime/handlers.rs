@@ -2,18 +2,22 @@
 //! has them for CRI, so that an operator writes them once.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use anyhow::Context as _;
+use api::types::core::v1::Pod;
 use prost::Message as _;
 use prost_types::Any;
-use toml_edit::{DocumentMut, Item};
+use serde::Deserialize;
+use serde_json::Value;
 
+use crate::config::{CriConfig, RuntimeConfig};
 use crate::containerd::RuntimeError;
+use crate::pod;
 
 /// containerd's shim for runc and whatever has its command line.
 const RUNC: &str = "io.containerd.runc.v2";
-/// Where the CRI plugin's configuration is, in version 3 of the file and in version 2.
-const PLUGINS: [&str; 2] = ["io.containerd.cri.v1.runtime", "io.containerd.grpc.v1.cri"];
 
 /// How containerd is told to run a container.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +38,20 @@ impl Handler {
     /// Whether its containers can have users of their own.
     #[must_use]
     pub fn has_users(&self) -> bool {
-        self.runtime == RUNC
+        !self.is_sandboxed()
+    }
+
+    /// Whether the runtime puts a Pod into a kernel or VM of its own, which a sandbox container creates.
+    pub(super) fn is_sandboxed(&self) -> bool {
+        let binary = self.runc_options().binary_name;
+        self.runtime != RUNC || binary.rsplit('/').next().is_some_and(|name| name.contains("runsc"))
+    }
+
+    fn runc_options(&self) -> RuncOptions {
+        self.options
+            .as_ref()
+            .and_then(|options| RuncOptions::decode(options.value.as_slice()).ok())
+            .unwrap_or_default()
     }
 
     /// The same, for a container whose root is another user of the node: its output is for
@@ -52,19 +69,66 @@ impl Handler {
     }
 
     fn with_runc_options(self, change: impl FnOnce(RuncOptions) -> RuncOptions) -> Self {
-        let known = self.options.as_ref().map(|options| RuncOptions::decode(options.value.as_slice()));
-        let known = known.and_then(Result::ok).unwrap_or_default();
+        let known = self.runc_options();
         Self { options: Some(runc_options(&change(known))), ..self }
     }
 }
 
 /// All handlers by name; the default one has an empty name.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Handlers(BTreeMap<String, Handler>);
+pub struct Handlers {
+    by_name: BTreeMap<String, Handler>,
+    config: Arc<CriConfig>,
+    /// The arguments of [`Handlers::read`].
+    source: Option<(PathBuf, String)>,
+}
+
+/// A handler with the settings that apply to its containers.
+pub(super) struct ConfiguredHandler {
+    pub(super) handler: Handler,
+    pub(super) runtime: RuntimeConfig,
+    pub(super) cri: Arc<CriConfig>,
+}
+
+impl ConfiguredHandler {
+    pub(super) fn needs_sandbox_container(&self, pod: &Pod) -> bool {
+        self.handler.is_sandboxed() || pod::spec(pod).share_process_namespace == Some(true)
+    }
+
+    /// The sandbox ID in OCI annotations. Sandboxed runtimes look up the sandbox container by it.
+    pub(super) fn sandbox_annotation(&self, sandbox: &str) -> String {
+        if self.handler.is_sandboxed() { super::ids::pause(sandbox) } else { sandbox.to_owned() }
+    }
+
+    /// The defaults of containerd 2, followed by the Pod's own sysctls.
+    pub(super) fn sysctls(&self, pod: &Pod) -> Vec<(String, String)> {
+        let spec = pod::spec(pod);
+        // The group range is invalid where not all GIDs are mapped.
+        let maps_all_groups = spec.host_users != Some(false)
+            && std::fs::read_to_string("/proc/self/gid_map").map_or(true, |map| map.contains("4294967295"));
+        let defaults = [
+            (self.cri.enable_unprivileged_ports != Some(false))
+                .then_some(("net.ipv4.ip_unprivileged_port_start", "0")),
+            (self.cri.enable_unprivileged_icmp != Some(false) && maps_all_groups)
+                .then_some(("net.ipv4.ping_group_range", "0 2147483647")),
+        ];
+        let defaults = defaults.into_iter().flatten().filter(|_| !pod::uses_host_network(pod));
+        let own = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
+        let all = defaults.chain(own.map(|sysctl| (sysctl.name.as_str(), sysctl.value.as_str())));
+        all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+}
 
 /// Options of the runc shim (`containerd.runc.v1.Options`), as far as they matter.
-#[derive(Clone, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 struct RuncOptions {
+    #[prost(bool, tag = "1")]
+    no_pivot_root: bool,
+    #[prost(bool, tag = "2")]
+    no_new_keyring: bool,
+    #[prost(string, tag = "3")]
+    shim_cgroup: String,
     #[prost(uint32, tag = "4")]
     io_uid: u32,
     #[prost(uint32, tag = "5")]
@@ -74,6 +138,7 @@ struct RuncOptions {
     #[prost(string, tag = "7")]
     root: String,
     #[prost(bool, tag = "9")]
+    #[serde(skip)]
     systemd_cgroup: bool,
 }
 
@@ -84,12 +149,18 @@ struct OtherOptions {
     type_url: String,
     #[prost(string, tag = "2")]
     config_path: String,
+    #[prost(string, tag = "3")]
+    config_body: String,
 }
 
 impl Default for Handlers {
     fn default() -> Self {
         let runc = Handler { runtime: RUNC.to_owned(), options: None };
-        Self([(String::new(), runc.clone()), ("runc".to_owned(), runc)].into())
+        Self {
+            by_name: [(String::new(), runc.clone()), ("runc".to_owned(), runc)].into(),
+            config: Arc::default(),
+            source: None,
+        }
     }
 }
 
@@ -100,38 +171,51 @@ impl Handlers {
     /// # Errors
     /// When the file is there and cannot be read.
     pub fn read(file: &Path, binary: &str) -> anyhow::Result<Self> {
-        use anyhow::Context as _;
-        let mut handlers = match std::fs::read_to_string(file) {
-            Ok(text) => {
-                Self::parse(&text).with_context(|| format!("runtime handlers of {}", file.display()))?
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Self::default(),
-            Err(error) => return Err(error).with_context(|| format!("read {}", file.display())),
-        };
+        let config = Arc::new(CriConfig::read(file)?);
+        let mut by_name = Self::default().by_name;
+        for (name, runtime) in &config.containerd.runtimes {
+            let handler = handler(runtime)
+                .with_context(|| format!("invalid options of runtime {name:?} in {}", file.display()))?;
+            by_name.insert(name.clone(), handler);
+        }
         if !binary.is_empty() {
             let options = RuncOptions { binary_name: binary.to_owned(), ..RuncOptions::default() };
-            let default = Handler { runtime: RUNC.to_owned(), options: Some(runc_options(&options)) };
-            handlers.0.insert(String::new(), default);
+            by_name.insert(
+                String::new(),
+                Handler { runtime: RUNC.to_owned(), options: Some(runc_options(&options)) },
+            );
+        } else if let Some(default) = by_name.get(default_name(&config)).cloned() {
+            by_name.insert(String::new(), default);
         }
-        Ok(handlers)
+        Ok(Self { by_name, config, source: Some((file.to_owned(), binary.to_owned())) })
     }
 
-    fn parse(text: &str) -> anyhow::Result<Self> {
-        let document: DocumentMut = text.parse()?;
-        let mut handlers = Self::default();
-        for plugin in PLUGINS {
-            let containerd = document.get("plugins").and_then(|all| all.get(plugin)?.get("containerd"));
-            let Some(containerd) = containerd else { continue };
-            let runtimes = containerd.get("runtimes").and_then(Item::as_table_like);
-            for (name, runtime) in runtimes.into_iter().flat_map(|runtimes| runtimes.iter()) {
-                handlers.0.insert(name.to_owned(), handler(runtime));
-            }
-            let default = containerd.get("default_runtime_name").and_then(Item::as_str);
-            if let Some(default) = default.and_then(|name| handlers.0.get(name)).cloned() {
-                handlers.0.insert(String::new(), default);
-            }
-        }
-        Ok(handlers)
+    /// The settings that the handlers were read from.
+    #[must_use]
+    pub fn config(&self) -> &CriConfig {
+        &self.config
+    }
+
+    /// A handler as the files define it now. Installers such as NVIDIA's add a runtime and restart
+    /// only containerd.
+    pub(super) fn current(&self, name: &str) -> Result<ConfiguredHandler, RuntimeError> {
+        let reread = self.source.as_ref().and_then(|(file, binary)| {
+            let warn = |error: &anyhow::Error| {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "using containerd's configuration as it was at start"
+                )
+            };
+            Self::read(file, binary).inspect_err(warn).ok()
+        });
+        let handlers = reread.as_ref().unwrap_or(self);
+        let cri = Arc::clone(&handlers.config);
+        let runtime = cri.containerd.runtimes.get(if name.is_empty() { default_name(&cri) } else { name });
+        Ok(ConfiguredHandler {
+            handler: handlers.get(name)?.clone(),
+            runtime: runtime.cloned().unwrap_or_default(),
+            cri,
+        })
     }
 
     /// The handler of that name.
@@ -139,30 +223,47 @@ impl Handlers {
     /// # Errors
     /// When this node has none.
     pub fn get(&self, name: &str) -> Result<&Handler, RuntimeError> {
-        self.0.get(name).ok_or_else(|| RuntimeError::Unfit(format!("no runtime for {name:?} is configured")))
+        self.by_name
+            .get(name)
+            .ok_or_else(|| RuntimeError::Unfit(format!("no runtime for {name:?} is configured")))
     }
 
     /// All of them by name, for the node's status.
     pub fn all(&self) -> impl Iterator<Item = (&str, &Handler)> {
-        self.0.iter().map(|(name, handler)| (name.as_str(), handler))
+        self.by_name.iter().map(|(name, handler)| (name.as_str(), handler))
     }
 }
 
-fn handler(runtime: &Item) -> Handler {
-    let text = |item: Option<&Item>| item.and_then(Item::as_str).unwrap_or_default().to_owned();
-    let kind = text(runtime.get("runtime_type"));
-    let kind = if kind.is_empty() { RUNC.to_owned() } else { kind };
-    let option = |name: &str| text(runtime.get("options").and_then(|options| options.get(name)));
-    let options = if kind == RUNC {
-        let options =
-            RuncOptions { binary_name: option("BinaryName"), root: option("Root"), ..RuncOptions::default() };
-        (options != RuncOptions::default()).then(|| runc_options(&options))
-    } else {
-        let options = OtherOptions { type_url: option("TypeUrl"), config_path: option("ConfigPath") };
-        (options != OtherOptions::default())
-            .then(|| Any { type_url: "runtimeoptions.v1.Options".to_owned(), value: options.encode_to_vec() })
-    };
-    Handler { runtime: kind, options }
+fn default_name(config: &CriConfig) -> &str {
+    match config.containerd.default_runtime_name.as_str() {
+        "" => "runc",
+        name => name,
+    }
+}
+
+fn handler(config: &RuntimeConfig) -> serde_json::Result<Handler> {
+    if matches!(config.runtime_type.as_str(), "" | RUNC) {
+        let options: RuncOptions = serde_json::from_value(config.options.clone().into())?;
+        let options = (options != RuncOptions::default()).then(|| runc_options(&options));
+        return Ok(Handler { runtime: RUNC.to_owned(), options });
+    }
+    let [type_url, config_path] = ["TypeUrl", "ConfigPath"]
+        .map(|key| config.options.get(key).and_then(Value::as_str).unwrap_or_default().to_owned());
+    let config_body =
+        if config_path.is_empty() { toml_entries(&config.options).join("\n") } else { String::new() };
+    let value = OtherOptions { type_url, config_path, config_body }.encode_to_vec();
+    let options =
+        (!value.is_empty()).then(|| Any { type_url: "runtimeoptions.v1.Options".to_owned(), value });
+    Ok(Handler { runtime: config.runtime_type.clone(), options })
+}
+
+/// A table as TOML, in which scalars and lists are written as in JSON.
+fn toml_entries(table: &serde_json::Map<String, Value>) -> Vec<String> {
+    let entries = table.iter().map(|(key, value)| match value {
+        Value::Object(table) => format!("{key:?} = {{ {} }}", toml_entries(table).join(", ")),
+        value => format!("{key:?} = {value}"),
+    });
+    entries.collect()
 }
 
 fn runc_options(options: &RuncOptions) -> Any {
@@ -186,7 +287,12 @@ mod tests {
             [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.gvisor]
               runtime_type = "io.containerd.runsc.v1"
         "#;
-        let handlers = Handlers::parse(text).expect("parses");
+        let file = tempfile::NamedTempFile::new().expect("temp file");
+        let parse = |text: &str| {
+            std::fs::write(&file, text).expect("write");
+            Handlers::read(file.path(), "")
+        };
+        let handlers = parse(text).expect("parses");
         let names: Vec<&str> = handlers.all().map(|(name, _)| name).collect();
         assert_eq!(names, ["", "gvisor", "quick", "runc"]);
         assert_eq!(handlers.get("").ok(), handlers.get("quick").ok());
@@ -199,6 +305,9 @@ mod tests {
         assert_eq!(handlers.get("gvisor").expect("gvisor").runtime, "io.containerd.runsc.v1");
         let error = handlers.get("kata").expect_err("there is none").to_string();
         assert!(error.contains("kata"), "{error}");
-        assert!(Handlers::parse("not toml").is_err());
+        assert!(parse("not toml").is_err());
+        assert!(handlers.current("gvisor").expect("as at start").handler.is_sandboxed());
+        parse("[plugins.cri.containerd.runtimes.runc.options]\nNoPivotRoot = true").expect("parses");
+        assert!(handlers.current("").expect("reloaded").handler.runc_options().no_pivot_root);
     }
 }

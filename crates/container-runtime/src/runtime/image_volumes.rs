@@ -4,13 +4,11 @@
 use std::path::Path;
 
 use containerd_client::services::v1::snapshots as snaps;
-use containerd_client::types::Mount;
-use nix::mount::{MsFlags, mount};
 
 use super::Runtime;
 use crate::containerd::{RuntimeError, failed};
 use crate::fs::mounts::is_mounted;
-use crate::images::store::{Image, SNAPSHOTTER};
+use crate::images::store::Image;
 use crate::pod;
 
 /// The label that says which pod a view is for.
@@ -34,7 +32,7 @@ impl Runtime {
         std::fs::create_dir_all(target).map_err(RuntimeError::io(format!("make {}", target.display())))?;
         let key = format!("{}-volume-{volume}", pod::id_prefix(uid));
         let request = snaps::ViewSnapshotRequest {
-            snapshotter: SNAPSHOTTER.to_owned(),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             key: key.clone(),
             parent: image.chain.clone(),
             labels: [
@@ -47,15 +45,19 @@ impl Runtime {
         let mounts = match made.map_err(failed(format!("view image {}", image.name))) {
             Ok(answer) => answer.into_inner().mounts,
             Err(error) if error.already_exists() => {
-                let request = snaps::MountsRequest { snapshotter: SNAPSHOTTER.to_owned(), key };
+                let request =
+                    snaps::MountsRequest { snapshotter: self.containerd.snapshotter().to_owned(), key };
                 let found = self.containerd.snapshots().mounts(self.containerd.request(request)).await;
                 found.map_err(failed(format!("view image {}", image.name)))?.into_inner().mounts
             }
             Err(error) => return Err(error),
         };
         let target = target.to_owned();
-        super::sandbox::blocking(move || mounts.iter().try_for_each(|one| mount_read_only(one, &target)))
-            .await
+        super::sandbox::blocking(move || {
+            super::rootfs::mount_read_only(&mounts, &target)
+                .map_err(RuntimeError::io(format!("mount {}", target.display())))
+        })
+        .await
     }
 
     /// Removes the views of a pod's images, after they were unmounted.
@@ -64,7 +66,7 @@ impl Runtime {
     /// When containerd fails.
     pub async fn remove_image_views(&self, uid: &str) -> Result<(), RuntimeError> {
         let request = snaps::ListSnapshotsRequest {
-            snapshotter: SNAPSHOTTER.to_owned(),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             filters: vec![format!("labels.\"{VIEW_OF}\"=={uid:?}")],
         };
         let listed = self.containerd.snapshots().list(self.containerd.request(request)).await;
@@ -76,27 +78,4 @@ impl Runtime {
         }
         Ok(())
     }
-}
-
-/// Mounts what containerd describes, so that nothing can be written or run.
-fn mount_read_only(from: &Mount, target: &Path) -> Result<(), RuntimeError> {
-    let what = || RuntimeError::errno(format!("mount {}", target.display()));
-    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOEXEC | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    if from.r#type == "bind" {
-        let bind = MsFlags::MS_BIND | MsFlags::MS_REC;
-        mount(Some(from.source.as_str()), target, None::<&str>, bind, None::<&str>).map_err(what())?;
-        // The flags of a bind mount are set by a second call.
-        return mount(
-            None::<&str>,
-            target,
-            None::<&str>,
-            MsFlags::MS_BIND | MsFlags::MS_REMOUNT | flags,
-            None::<&str>,
-        )
-        .map_err(what());
-    }
-    let is_data = |option: &&String| !matches!(option.as_str(), "ro" | "rw");
-    let data = from.options.iter().filter(is_data).cloned().collect::<Vec<_>>().join(",");
-    mount(Some(from.source.as_str()), target, Some(from.r#type.as_str()), flags, Some(data.as_str()))
-        .map_err(what())
 }

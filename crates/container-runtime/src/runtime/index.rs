@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use super::user_namespaces;
-use crate::pod;
 
 /// The ids; complete as soon as all records were looked at once.
 #[derive(Debug, Default)]
@@ -55,8 +54,8 @@ impl Index {
 
     /// A pod is gone, with what was to be made for it and never was.
     pub(super) fn forget(&self, uid: &str) {
-        let prefix = pod::id_prefix(uid);
-        self.0.lock().ids.retain(|id, _| !id.starts_with(&prefix));
+        let is_of_pod = super::ids::of_pod(uid);
+        self.0.lock().ids.retain(|id, _| !is_of_pod(id));
     }
 
     /// Whether there is, or is to be, such a record.
@@ -66,10 +65,9 @@ impl Index {
 
     /// The ids of a pod's records; nothing before all were looked at.
     pub(super) fn of(&self, uid: &str) -> Option<Vec<String>> {
-        let prefix = pod::id_prefix(uid);
+        let is_of_pod = super::ids::of_pod(uid);
         let known = self.0.lock();
-        let own =
-            known.ids.range(prefix.clone()..).map(|(id, _)| id).take_while(|id| id.starts_with(&prefix));
+        let own = known.ids.keys().filter(|id| is_of_pod(id));
         known.is_whole.then(|| own.cloned().collect())
     }
 }
@@ -81,7 +79,7 @@ mod tests {
     #[test]
     fn a_pods_records_are_known_once_all_were_looked_at() {
         let index = Index::default();
-        let id = |uid: &str, number: u8| format!("{}{number}", pod::id_prefix(uid));
+        let id = |uid: &str, number: u8| format!("{}{number}", crate::pod::id_prefix(uid));
         index.add(&id("a", 1));
         assert_eq!(index.of("a"), None);
         assert_eq!(index.reserve_users(&id("d", 1), ""), None, "somebody may have them");

@@ -3,28 +3,35 @@
 //!
 //! A sandbox is a container record without a process: its namespaces are pinned
 //! as files ([`namespaces`]), so a pod needs no pause container. Only a pod
-//! with `shareProcessNamespace` gets a process that holds the namespace
+//! with `shareProcessNamespace` or a sandboxed runtime gets one
 //! ([`pause`]). All state is in containerd's records, under the labels of
 //! [`labels`]; this module remembers nothing but their names ([`index`]).
 
 mod cgroup;
+mod container_mounts;
 pub mod containers;
 pub mod etc_files;
+mod events;
 pub mod exec;
 pub mod handlers;
+pub mod ids;
 mod image_volumes;
 mod index;
+pub mod inspect;
 pub(crate) mod labels;
 mod log_links;
 pub mod logger_process;
 pub mod metrics;
 pub mod namespaces;
 pub mod network;
+mod new_container;
 mod orphans;
 pub mod pause;
 pub mod record;
 mod relabel;
+mod rootfs;
 pub mod sandbox;
+mod sandbox_container;
 mod stdio;
 pub mod user_namespaces;
 
@@ -33,37 +40,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::types::core::v1::Pod;
-use containerd_client::events::TaskExit;
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots};
-use containerd_client::tonic::Streaming;
-use containerd_client::types::Envelope;
 use etc_files::Dns;
 use handlers::Handlers;
 use index::Index;
 use metrics::OperationMetrics;
 use network::PodNetwork;
-use prost::Message as _;
 use prost_types::Any;
 use record::{Exit, Observed, State};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 
 use crate::cgroups::Cgroups;
 use crate::cgroups::limits::CpuLimit;
 use crate::containerd::{Containerd, RuntimeError, failed, gone_is_fine, timestamp};
-use crate::images::store::SNAPSHOTTER;
 use crate::oci::HostInfo;
 use crate::pod::PodId;
 use crate::pod::allocation::{Assignment, Grant};
 use crate::pod::resources::ContainerResources;
 use crate::runtime::record::DiskUsage;
-
-/// The topic of containerd's events about ends.
-const EXIT: &str = "/tasks/exit";
-/// The topic of our own event.
-const SUBSCRIBED: &str = "/corten/subscribed";
-/// How often it is published until it comes back.
-const SUBSCRIPTION: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// How many containers are started at once for each processor.
 const STARTS: usize = 2;
@@ -277,7 +272,8 @@ impl Runtime {
         for container in self.of_pod(uid).await? {
             match container.labels.get(labels::KIND).map(String::as_str) {
                 Some("sandbox") => {
-                    let exists = self.sandbox_exists(&container);
+                    let exists =
+                        self.sandbox_exists(&container) && !self.has_lost_pause(&container.id).await?;
                     observed.sandboxes.push(labels::sandbox(&container, exists));
                 }
                 Some("container") => {
@@ -330,7 +326,10 @@ impl Runtime {
     /// # Errors
     /// When containerd does not know.
     pub async fn root_usage(&self, id: &str) -> Result<DiskUsage, RuntimeError> {
-        let request = snapshots::UsageRequest { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
+        let request = snapshots::UsageRequest {
+            snapshotter: self.containerd.snapshotter().to_owned(),
+            key: id.to_owned(),
+        };
         let answer = self.containerd.snapshots().usage(self.containerd.request(request)).await;
         let usage = answer.map_err(failed(format!("usage of {id}")))?.into_inner();
         let number = |number: i64| u64::try_from(number).unwrap_or_default();
@@ -458,75 +457,6 @@ impl Runtime {
         };
         let updated = self.containerd.containers().update(self.containerd.request(request)).await;
         updated.map(drop).map_err(failed(format!("label container {id}")))
-    }
-
-    /// Exits of containers, as containerd reports them, until the receiver is
-    /// dropped. After a lost connection everything is to be looked at.
-    #[must_use]
-    pub fn events(&self) -> mpsc::Receiver<RuntimeEvent> {
-        let (sender, receiver) = mpsc::channel(256);
-        let runtime = self.clone();
-        daemon::tasks::spawn("runtime-events", async move {
-            while !sender.is_closed() {
-                if let Err(error) = runtime.follow_events(&sender).await {
-                    tracing::warn!(error = %error, "event stream of containerd broke");
-                }
-                tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-            }
-        });
-        receiver
-    }
-
-    /// Subscribes to exits. containerd answers a subscription with its first event
-    /// and not before, so one of our own is published until that comes: from then
-    /// on nothing is missed, and what was before is to be looked at.
-    async fn subscribe(&self) -> Result<Streaming<Envelope>, RuntimeError> {
-        let filters = vec![format!("topic==\"{EXIT}\""), format!("topic==\"{SUBSCRIBED}\"")];
-        let mut events = self.containerd.events();
-        let subscribing =
-            events.subscribe(self.containerd.open_ended(services::SubscribeRequest { filters }));
-        let publishing = async {
-            loop {
-                let event = Any { type_url: "corten.dev/subscribed".to_owned(), value: Vec::new() };
-                let publish = services::PublishRequest { topic: SUBSCRIBED.to_owned(), event: Some(event) };
-                if let Err(status) = self.containerd.events().publish(self.containerd.request(publish)).await
-                {
-                    return failed("publish an event")(status);
-                }
-                tokio::time::sleep(SUBSCRIPTION).await;
-            }
-        };
-        tokio::select! {
-            answer = subscribing => Ok(answer.map_err(failed("subscribe to events"))?.into_inner()),
-            error = publishing => Err(error),
-        }
-    }
-
-    async fn follow_events(&self, sender: &mpsc::Sender<RuntimeEvent>) -> Result<(), RuntimeError> {
-        let mut stream = self.subscribe().await?;
-        if sender.send(RuntimeEvent::Resynchronize).await.is_err() {
-            return Ok(());
-        }
-        loop {
-            let next = tokio::select! {
-                next = stream.message() => next,
-                () = sender.closed() => return Ok(()),
-            };
-            let Some(envelope) = next.map_err(failed("follow events"))? else { return Ok(()) };
-            if envelope.namespace != self.containerd.namespace() || envelope.topic != EXIT {
-                continue;
-            }
-            let Some(exit) = envelope.event.and_then(|event| TaskExit::decode(event.value.as_slice()).ok())
-            else {
-                continue;
-            };
-            // Processes started by exec have an id of their own.
-            if exit.id == exit.container_id
-                && sender.send(RuntimeEvent::Exited(exit.container_id)).await.is_err()
-            {
-                return Ok(());
-            }
-        }
     }
 }
 

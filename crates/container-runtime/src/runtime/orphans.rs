@@ -9,7 +9,6 @@ use prost_types::Any;
 use super::sandbox::SPEC_TYPE;
 use super::{Runtime, labels, stdio, user_namespaces};
 use crate::containerd::{RuntimeError, failed};
-use crate::images::store::SNAPSHOTTER;
 
 impl Runtime {
     /// Removes roots whose container was never recorded, and pipes whose reader
@@ -93,7 +92,7 @@ impl Runtime {
     /// The keys of this kubelet's containers' roots.
     async fn roots(&self) -> Result<Vec<String>, RuntimeError> {
         let request = snaps::ListSnapshotsRequest {
-            snapshotter: SNAPSHOTTER.to_owned(),
+            snapshotter: self.containerd.snapshotter().to_owned(),
             filters: vec![format!("labels.\"{}\"=={:?}", labels::ROOT, self.root_label())],
         };
         let listed = self.containerd.snapshots().list(self.containerd.request(request)).await;

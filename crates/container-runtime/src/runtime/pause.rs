@@ -1,9 +1,6 @@
-//! The program that holds a shared process namespace: there is no pause image
-//! to pull, so it is built here, as the smallest possible static executable.
+//! The pause program, generated as a minimal static executable so that no pause image is needed.
 //!
-//! It ignores SIGCHLD (so the kernel reaps orphans that it inherits) and sleeps
-//! forever. Only pods with `shareProcessNamespace` need it; everything else
-//! that a sandbox shares is pinned as a file.
+//! It ignores SIGCHLD, which makes the kernel reap the orphans that it inherits, and sleeps forever.
 
 /// Its path in its own root file system.
 pub const PATH: &str = "/pause";

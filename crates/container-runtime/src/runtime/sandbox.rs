@@ -8,27 +8,27 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use api::types::core::v1::Pod;
-use containerd_client::services::v1 as services;
 use containerd_client::services::v1::Container;
-use containerd_client::types::Mount;
+use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use prost_types::Any;
-use serde_json::json;
 
-use super::handlers::Handler;
+use super::handlers::{ConfiguredHandler, Handler};
 use super::namespaces::{Namespace, NewUsers, Pins, inside_network, pin, unpin};
 use super::network::SandboxNetwork;
 use super::record::Sandbox;
 use super::user_namespaces::UserNamespace;
-use super::{Runtime, etc_files, labels, pause};
-use crate::containerd::{RuntimeError, failed};
-use crate::oci::{Namespaces, ProcessNamespace, SHIM_GROUP, join_users};
+use super::{Runtime, etc_files, ids, labels};
+use crate::containerd::RuntimeError;
+use crate::oci::{Namespaces, ProcessNamespace, SpecOptions};
 use crate::pod::allocation::Assignment;
 use crate::pod::{self, PodId};
 
 pub(super) const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
 
-fn boot_id() -> String {
+/// The ID of the current boot.
+#[must_use]
+pub fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
@@ -80,10 +80,10 @@ impl Runtime {
         placement: &[Assignment],
     ) -> Result<Sandbox, RuntimeError> {
         let id = pod::id(pod);
-        let runtime = self.settings.handlers.get(handler)?.clone();
-        let sandbox_id = format!("{}{}", pod::id_prefix(&id.uid), uuid::Uuid::new_v4().simple());
+        let configured = self.handler(handler)?;
+        let sandbox_id = ids::generate(&id.uid);
         let users = match pod::spec(pod).host_users {
-            Some(false) => Some(self.reserve_users(&sandbox_id, handler, &runtime)?),
+            Some(false) => Some(self.reserve_users(&sandbox_id, handler, &configured.handler)?),
             _ => None,
         };
         let mut labels = labels::of_pod(&id, "sandbox", &self.root_label());
@@ -95,19 +95,19 @@ impl Runtime {
             id: sandbox_id.clone(),
             labels,
             extensions: labels::extensions(pod, placement),
-            runtime: Some(runtime.into()),
+            runtime: Some(configured.handler.clone().into()),
             spec: Some(Any { type_url: SPEC_TYPE.to_owned(), value: b"{}".to_vec() }),
             ..Container::default()
         };
         self.create(container).await?;
         let directory = self.sandbox_directory(&sandbox_id);
-        let pinned = self.pin_namespaces(pod, &directory, users);
+        let pinned = self.pin_namespaces(pod, &directory, users, configured.sysctls(pod));
         self.operations.timed("pin_namespaces", pinned).await?;
         let connected = self.connect(pod, &sandbox_id, &directory);
         let addresses = self.operations.timed("set_up_network", connected).await?;
         self.write_pod_files(pod, &addresses)?;
-        if pod::spec(pod).share_process_namespace == Some(true) {
-            self.start_pause(pod, &sandbox_id, &directory, handler).await?;
+        if configured.needs_sandbox_container(pod) {
+            self.start_pause(pod, &sandbox_id, &configured).await?;
         }
         let text = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let ready = vec![(labels::READY.to_owned(), "true".to_owned()), (labels::ADDRESSES.to_owned(), text)];
@@ -150,13 +150,13 @@ impl Runtime {
         pod: &Pod,
         directory: &Path,
         users: Option<u32>,
+        sysctls: Vec<(String, String)>,
     ) -> Result<(), RuntimeError> {
-        let sysctls = pod::spec(pod).security_context.as_ref().and_then(|context| context.sysctls.as_ref());
         let pins = Pins {
             directory: directory.to_owned(),
             kinds: own_namespaces(pod),
             hostname: etc_files::hostname(pod, &self.settings.dns.domain).map_err(RuntimeError::Unfit)?,
-            sysctls: sysctls.into_iter().flatten().map(|s| (s.name.clone(), s.value.clone())).collect(),
+            sysctls,
             users: users.map(|first| NewUsers { first, program: self.settings.program.clone() }),
         };
         let shm = directory.join("shm");
@@ -189,6 +189,26 @@ impl Runtime {
             })
     }
 
+    fn hostname(&self, pod: &Pod) -> Result<String, RuntimeError> {
+        if pod::uses_host_network(pod) {
+            return Ok(self.machine.hostname.clone());
+        }
+        etc_files::hostname(pod, &self.settings.dns.domain).map_err(RuntimeError::Unfit)
+    }
+
+    pub(super) fn spec_options(
+        &self,
+        pod: &Pod,
+        configured: &ConfiguredHandler,
+    ) -> Result<SpecOptions, RuntimeError> {
+        Ok(SpecOptions {
+            runtime: configured.runtime.clone(),
+            hostname: self.hostname(pod)?,
+            chowns_devices: configured.cri.device_ownership_from_security_context,
+            limits_v1_swap: self.cgroups.limits_v1_swap(),
+        })
+    }
+
     /// Writes the files that every container of the pod gets.
     fn write_pod_files(&self, pod: &Pod, addresses: &[IpAddr]) -> Result<(), RuntimeError> {
         let directory = self.pod_directory(&pod::id(pod).uid);
@@ -199,7 +219,7 @@ impl Runtime {
         for (name, text) in [
             ("etc-hosts", etc_files::hosts(pod, addresses, &dns.domain, &host)),
             ("resolv.conf", etc_files::resolver(pod, dns).text),
-            ("hostname", format!("{}\n", pod::hostname(pod))),
+            ("hostname", format!("{}\n", self.hostname(pod)?)),
         ] {
             let path = directory.join(name);
             std::fs::write(&path, text).map_err(RuntimeError::io(format!("write {}", path.display())))?;
@@ -209,13 +229,11 @@ impl Runtime {
 
     /// The namespaces that a container of the sandbox joins.
     pub(super) async fn namespaces(&self, pod: &Pod, sandbox: &str) -> Result<Namespaces, RuntimeError> {
-        let directory = self.sandbox_directory(sandbox);
-        let path = |kind: Namespace| kind.is_pinned(&directory).then(|| kind.path(&directory));
         let spec = pod::spec(pod);
         let process = if spec.host_pid == Some(true) {
             ProcessNamespace::Host
         } else if spec.share_process_namespace == Some(true) {
-            let holder = self.process(&pause_id(sandbox)).await?;
+            let holder = self.process(&ids::pause(sandbox)).await?;
             let pid = holder.map(|process| process.pid).filter(|pid| *pid > 0).ok_or_else(|| {
                 RuntimeError::Unfit("the process that holds the pod's process namespace is gone".to_owned())
             })?;
@@ -223,12 +241,23 @@ impl Runtime {
         } else {
             ProcessNamespace::Own
         };
+        self.pinned_namespaces(pod, sandbox, process)
+    }
+
+    pub(super) fn pinned_namespaces(
+        &self,
+        pod: &Pod,
+        sandbox: &str,
+        process: ProcessNamespace,
+    ) -> Result<Namespaces, RuntimeError> {
+        let directory = self.sandbox_directory(sandbox);
+        let path = |kind: Namespace| kind.is_pinned(&directory).then(|| kind.path(&directory));
         Ok(Namespaces {
             network: path(Namespace::Network),
             ipc: path(Namespace::Ipc),
             uts: path(Namespace::Uts),
             process,
-            users: match spec.host_users {
+            users: match pod::spec(pod).host_users {
                 Some(false) => Some(
                     self.users(sandbox)
                         .ok_or_else(|| RuntimeError::Unfit("the pod's own users are not known".to_owned()))?,
@@ -236,72 +265,6 @@ impl Runtime {
                 _ => None,
             },
         })
-    }
-
-    async fn start_pause(
-        &self,
-        pod: &Pod,
-        sandbox: &str,
-        directory: &Path,
-        handler: &str,
-    ) -> Result<(), RuntimeError> {
-        let root = directory.join("pause-root");
-        let binary = root.join(pause::PATH.trim_start_matches('/'));
-        // Its root is read-only: runc makes devices on what is mounted there.
-        std::fs::create_dir_all(root.join("proc"))
-            .and_then(|()| std::fs::create_dir_all(root.join("dev")))
-            .and_then(|()| std::fs::write(&binary, pause::executable()))
-            .and_then(|()| {
-                use std::os::unix::fs::PermissionsExt as _;
-                std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o555))
-            })
-            .map_err(RuntimeError::io(format!("write {}", binary.display())))?;
-        let mut spec = json!({
-            "ociVersion": "1.0.2",
-            "process": {"user": {"uid": 65534, "gid": 65534}, "args": [pause::PATH], "cwd": "/", "noNewPrivileges": true},
-            "root": {"path": "rootfs", "readonly": true},
-            "mounts": [
-                {"destination": "/proc", "type": "proc", "source": "proc", "options": ["nosuid", "noexec", "nodev"]},
-                {"destination": "/dev", "type": "tmpfs", "source": "tmpfs", "options": ["nosuid", "mode=755", "size=64k"]},
-            ],
-            "linux": {"namespaces": [{"type": "pid"}, {"type": "mount"}],
-                "cgroupsPath": self.cgroups.oci_path(&self.cgroups.all_pods(), &pause_id(sandbox))},
-            "annotations": {"io.kubernetes.cri.sandbox-id": sandbox, SHIM_GROUP: sandbox},
-        });
-        if let Some(users) = self.users(sandbox) {
-            join_users(&mut spec["linux"], &users);
-        }
-        self.set_stop_timeout(&mut spec, pod::grace_seconds(pod));
-        let mut labels = labels::of_pod(&pod::id(pod), "pause", &self.root_label());
-        labels.insert(labels::SANDBOX.to_owned(), sandbox.to_owned());
-        let container = Container {
-            id: pause_id(sandbox),
-            labels,
-            runtime: Some(self.handler(handler)?.into()),
-            spec: Some(Any { type_url: SPEC_TYPE.to_owned(), value: spec.to_string().into_bytes() }),
-            ..Container::default()
-        };
-        self.create(container).await?;
-        let rootfs = vec![Mount {
-            r#type: "bind".to_owned(),
-            source: root.display().to_string(),
-            options: vec!["rbind".to_owned(), "ro".to_owned()],
-            ..Mount::default()
-        }];
-        let create =
-            services::CreateTaskRequest { container_id: pause_id(sandbox), rootfs, ..Default::default() };
-        self.containerd
-            .tasks()
-            .create(self.containerd.request(create))
-            .await
-            .map_err(failed("create pause task"))?;
-        let start = services::StartRequest { container_id: pause_id(sandbox), ..Default::default() };
-        self.containerd
-            .tasks()
-            .start(self.containerd.request(start))
-            .await
-            .map(drop)
-            .map_err(failed("start pause"))
     }
 
     /// Takes a sandbox down, its record last. Harmless if parts are gone.
@@ -319,7 +282,7 @@ impl Runtime {
     /// # Errors
     /// When something refuses to go.
     pub async fn release_sandbox(&self, id: &PodId, sandbox: &str) -> Result<(), RuntimeError> {
-        self.remove_container(&pause_id(sandbox)).await?;
+        self.remove_container(&ids::pause(sandbox)).await?;
         let directory = self.sandbox_directory(sandbox);
         // Without one there is still the address to give back.
         let namespace = self.network_namespace(sandbox).unwrap_or_default();
@@ -327,13 +290,11 @@ impl Runtime {
             RuntimeError::Unfit(format!("tear down network: {}", api::text::chain(error.as_ref())))
         })?;
         blocking(move || {
-            let shm = directory.join("shm");
-            if shm.exists() {
-                // EINVAL: it is not mounted.
-                match umount2(&shm, MntFlags::MNT_DETACH) {
-                    Ok(()) | Err(nix::errno::Errno::EINVAL) => {}
+            for tmpfs in ["shm", "pause-root"].map(|name| directory.join(name)) {
+                match umount2(&tmpfs, MntFlags::MNT_DETACH) {
+                    Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
                     Err(errno) => {
-                        return Err(RuntimeError::errno(format!("unmount {}", shm.display()))(errno));
+                        return Err(RuntimeError::errno(format!("unmount {}", tmpfs.display()))(errno));
                     }
                 }
             }
@@ -383,14 +344,6 @@ fn plain(error: &std::io::Error) -> String {
         Some(number) => nix::errno::Errno::from_raw(number).desc().to_lowercase(),
         None => error.to_string(),
     }
-}
-
-/// The id of the process that holds a sandbox's process namespace.
-fn pause_id(sandbox: &str) -> String {
-    let mut id = sandbox.to_owned();
-    id.truncate(58);
-    id.push_str("-pause");
-    id
 }
 
 /// Runs blocking work off the event loop.

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use kubelet_logger::{LoggerConfig, Pipes};
 
-use super::containers::NewContainer;
+use super::handlers::Handler;
+use super::new_container::NewContainer;
 use super::{Runtime, labels};
 use crate::containerd::RuntimeError;
 use crate::pod;
@@ -38,12 +39,14 @@ impl Runtime {
 
     /// The logger of a container: the shim's, or ours where the shim's would cost
     /// the container its input.
-    pub(super) fn logger_plan(&self, id: &str, new: &NewContainer<'_>) -> LoggerConfig {
+    pub(super) fn logger_plan(&self, id: &str, new: &NewContainer<'_>, handler: &Handler) -> LoggerConfig {
         let has_stdin = new.container.stdin == Some(true);
         let holds_stdin = has_stdin && new.container.stdin_once != Some(true);
         // The shim's pipes are the node's root's, who is nobody in a pod with its own users.
         let has_users = pod::spec(new.pod).host_users == Some(false);
-        let needs_pipes = (has_stdin || has_users) && new.container.tty != Some(true);
+        let has_terminal = new.container.tty == Some(true);
+        // Only the runc shim is sure to support `binary://`.
+        let needs_pipes = ((has_stdin || has_users) && !has_terminal) || handler.is_sandboxed();
         LoggerConfig {
             file: self.log_path(new),
             max_size: self.settings.log_max_size,
@@ -51,7 +54,7 @@ impl Runtime {
             hold: holds_stdin.then(|| self.stdin_path(id)),
             pipes: needs_pipes.then(|| Pipes {
                 stdout: self.pipe(id, "-stdout"),
-                stderr: self.pipe(id, "-stderr"),
+                stderr: if has_terminal { "/dev/null".into() } else { self.pipe(id, "-stderr") },
                 lock: self.pipe(id, "-logger"),
             }),
         }
@@ -59,8 +62,13 @@ impl Runtime {
 
     /// Makes the pipes of a container and the directory of its log, and starts its
     /// logger if that is ours to do.
-    pub(super) fn stdio(&self, id: &str, new: &NewContainer<'_>) -> Result<Stdio, RuntimeError> {
-        let plan = self.logger_plan(id, new);
+    pub(super) fn stdio(
+        &self,
+        id: &str,
+        new: &NewContainer<'_>,
+        handler: &Handler,
+    ) -> Result<Stdio, RuntimeError> {
+        let plan = self.logger_plan(id, new, handler);
         if let Some(directory) = plan.file.parent() {
             std::fs::create_dir_all(directory)
                 .map_err(RuntimeError::io(format!("make {}", directory.display())))?;
@@ -73,9 +81,11 @@ impl Runtime {
         }
         if let Some(pipes) = &plan.pipes {
             make_fifo(&pipes.stdout)?;
-            make_fifo(&pipes.stderr)?;
             stdio.stdout = pipes.stdout.display().to_string();
-            stdio.stderr = pipes.stderr.display().to_string();
+            if new.container.tty != Some(true) {
+                make_fifo(&pipes.stderr)?;
+                stdio.stderr = pipes.stderr.display().to_string();
+            }
             self.start_logger(&plan)?;
         } else {
             stdio.stdout = plan.uri(&self.settings.logger);

@@ -373,6 +373,7 @@ impl Reporter {
                     }
                 }
             }
+            self.network.publish_status(self.cluster.as_ref(), &node).await;
             if awaits_cidr {
                 // The pod range comes from a controller, and soon.
                 ticks.reset_after(Duration::from_millis(500));

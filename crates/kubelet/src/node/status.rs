@@ -106,7 +106,8 @@ fn for_pods(node: &Node, inputs: &Inputs) -> Value {
 /// The largest images, with most of their names.
 fn images(list: &[(String, String, u64)]) -> Vec<Value> {
     let mut by_digest: std::collections::BTreeMap<&str, (u64, Vec<String>)> = Default::default();
-    for (name, digest, size) in list {
+    // containerd's CRI plugin adds each image's ID as a name.
+    for (name, digest, size) in list.iter().filter(|(name, ..)| !name.starts_with("sha256:")) {
         let entry = by_digest.entry(digest).or_insert((*size, Vec::new()));
         for name in [identity(name, digest), name.clone()] {
             if !entry.1.contains(&name) {
@@ -261,7 +262,7 @@ mod tests {
 
     #[test]
     fn images_with_all_their_names() {
-        let list = [("a:1", "x", 5), ("b:1", "y", 9), ("a:2", "x", 5)]
+        let list = [("a:1", "x", 5), ("b:1", "y", 9), ("a:2", "x", 5), ("sha256:1", "x", 5)]
             .map(|(name, digest, size)| (name.to_owned(), digest.to_owned(), size));
         let told = images(&list);
         assert_eq!(told[0]["names"], json!(["b@y", "b:1"]));

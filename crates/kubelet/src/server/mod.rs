@@ -4,6 +4,7 @@
 //! ([`endpoints`]) are for whom the API server allows them ([`auth`]).
 
 mod auth;
+pub(crate) mod cri;
 mod endpoints;
 mod exec;
 mod images;

@@ -122,6 +122,15 @@ impl FileSystems {
         self.ask(path, file_system).await
     }
 
+    /// Like [`Self::of`], with statistics from a CSI driver. `query` runs only if none are cached.
+    pub(super) async fn query(
+        &self,
+        path: PathBuf,
+        query: impl Future<Output = FileSystem> + Send + 'static,
+    ) -> Option<FileSystem> {
+        self.ask(path, |_| tokio::runtime::Handle::current().block_on(query)).await
+    }
+
     async fn ask(
         &self,
         path: PathBuf,

@@ -161,17 +161,6 @@ impl StatsProvider {
         let groups = self.pods.tools().runtime.cgroups();
         let group = groups.group_of(&pod);
         let usage = groups.usage(&group).unwrap_or_default();
-        let container = |record: &ContainerRecord| {
-            let usage = groups.usage(&groups.of_container(&group, &record.id)).unwrap_or_default();
-            ContainerStats {
-                name: record.name.clone(),
-                id: record.id.clone(),
-                image: record.image.clone(),
-                since: record.created_at,
-                usage,
-                nanocores: self.rates.take(&record.id, usage.cpu_nanoseconds),
-            }
-        };
         let process = shown.observed.running().find_map(|record| match record.state {
             State::Running { pid } => Some(pid),
             _ => None,
@@ -182,8 +171,22 @@ impl StatsProvider {
             usage,
             nanocores: self.rates.take(&pod::id(&pod).uid, usage.cpu_nanoseconds),
             interfaces: process.map(network::of_process).unwrap_or_default(),
-            containers: shown.observed.running().map(container).collect(),
+            containers: shown.observed.running().map(|record| self.of_container(&group, record)).collect(),
             pod,
+        }
+    }
+
+    /// Usage of a container in a Pod's cgroup.
+    pub(crate) fn of_container(&self, group: &str, record: &ContainerRecord) -> ContainerStats {
+        let groups = self.pods.tools().runtime.cgroups();
+        let usage = groups.usage(&groups.of_container(group, &record.id)).unwrap_or_default();
+        ContainerStats {
+            name: record.name.clone(),
+            id: record.id.clone(),
+            image: record.image.clone(),
+            since: record.created_at,
+            usage,
+            nanocores: self.rates.take(&record.id, usage.cpu_nanoseconds),
         }
     }
 
@@ -191,7 +194,10 @@ impl StatsProvider {
     pub async fn claims(&self, pod: &Pod) -> Vec<VolumeStats> {
         let claims = self.pods.tools().volumes.claimed(&pod::id(pod).uid);
         let figures = claims.into_iter().map(async |claim| {
-            let disk = self.file_systems.of(claim.path.clone()).await?;
+            let disk = match self.pods.tools().volumes.csi().stats(&claim.path) {
+                Some(query) => self.file_systems.query(claim.path.clone(), query).await?,
+                None => self.file_systems.of(claim.path.clone()).await?,
+            };
             Some(VolumeStats { claim, disk })
         });
         futures::future::join_all(figures).await.into_iter().flatten().collect()

@@ -92,7 +92,7 @@ fn is_since(release: &str, version: (u32, u32)) -> bool {
 }
 
 fn mount_memory(kind: &str, directory: &Path, options: &str) -> nix::Result<()> {
-    mount(Some(kind), directory, Some(kind), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options))
+    mount(Some(kind), directory, Some(kind), MsFlags::empty(), Some(options))
 }
 
 /// Makes a directory whose files are in memory only: they may be secret. One that has files
@@ -142,7 +142,9 @@ pub(super) fn prepare(
         is_new = true;
     }
     if is_new {
-        std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o777))?;
+        // Upstream leaves a tmpfs its default mode, which has the sticky bit.
+        let mode = if matches!(medium, Medium::Memory("tmpfs", _)) { 0o1777 } else { 0o777 };
+        std::fs::set_permissions(directory, std::fs::Permissions::from_mode(mode))?;
         if let Some((group, _)) = fs_group::group_of(pod) {
             fs_group::give(directory, group, false, false)?;
         }

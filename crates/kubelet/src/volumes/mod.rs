@@ -15,7 +15,6 @@ pub mod fs_group;
 mod host_path;
 mod kernel;
 pub(crate) mod local_path;
-mod locks;
 mod nested;
 mod persistent;
 pub mod projected;
@@ -197,7 +196,8 @@ impl VolumeManager {
         let used = used(pod);
         let volumes = pod::spec(pod).volumes.iter().flatten().filter(|volume| used.contains(&volume.name));
         let all = volumes.map(async |volume| Ok((volume.name.clone(), self.prepare_one(pod, volume).await?)));
-        Ok(futures::future::try_join_all(all).await?.into_iter().collect())
+        // One failing volume must not cancel the calls to the drivers of the others.
+        futures::future::join_all(all).await.into_iter().collect()
     }
 
     async fn prepare_one(&self, pod: &Pod, volume: &Volume) -> Result<Ready, VolumeError> {

@@ -196,7 +196,7 @@ async fn bad_connections(machine: &Machine) {
 
     // It never heals: the pull fails, with nothing left of it.
     let broken = registry.push_image("broken", "1", &[2 << 20]).await;
-    *front.faults.lock() = Faults { cut: Some((1000, u32::MAX)), ..Faults::default() };
+    *front.faults.lock() = Faults { cut: Some((1000, u32::MAX)), ignores_ranges: true, ..Faults::default() };
     let error = pull(&tools, &format!("{at}/broken:1")).await.expect_err("broken");
     assert_eq!(error.reason(), "ErrImagePull");
     assert_nothing_of(machine, &broken.layers[1], "broken").await;

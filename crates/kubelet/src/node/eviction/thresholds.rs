@@ -179,11 +179,7 @@ impl FromStr for Periods {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        pairs(text, '=', |value| {
-            container_runtime::time::parse_go_duration(value)
-                .ok_or_else(|| format!("{value:?} is no duration"))
-        })
-        .map(Self)
+        pairs(text, '=', |value| api::duration::parse_flag(value.trim())).map(Self)
     }
 }
 

@@ -84,6 +84,7 @@ where
         _ => {}
     }
     let listener = tokio::net::UnixListener::bind(socket)?;
+    std::fs::set_permissions(socket, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
     loop {
         let (stream, _) = listener.accept().await?;
         let service = service.clone();

@@ -20,6 +20,8 @@ use crate::pods::worker::stage::Verdict;
 
 /// Where logind's longest delay is raised.
 const LOGIND: &str = "/etc/systemd/logind.conf.d/99-kubelet.conf";
+/// Matches only logind's own signal; any local user can send logind a message of the same name.
+const SHUTDOWN_SIGNAL: &str = "type='signal',sender='org.freedesktop.login1',member='PrepareForShutdown'";
 /// How soon a lost connection to logind is made again.
 const RETRY: Duration = Duration::from_secs(10);
 /// How often it is looked whether all pods of a turn have ended.
@@ -100,7 +102,7 @@ async fn wait(
     is_ending: &watch::Sender<bool>,
 ) -> std::io::Result<()> {
     let mut monitor = Command::new("busctl")
-        .args(["--system", "--json=short", "monitor", "org.freedesktop.login1"])
+        .args(["--system", "--json=short", "monitor", "--match", SHUTDOWN_SIGNAL])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use api::types::core::v1::Pod;
 use container_runtime::images::credentials::{Credentials, fits};
 use container_runtime::pod;
-use container_runtime::time::{monotonic, parse_go_duration};
+use container_runtime::time::monotonic;
 use oci_client::Reference;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -50,7 +50,7 @@ impl Provider {
         if self.match_images.is_empty() {
             return Err("at least 1 item in matchImages is required".to_owned());
         }
-        if parse_go_duration(&self.default_cache_duration).is_none() {
+        if api::duration::parse(&self.default_cache_duration).is_none() {
             return Err("defaultCacheDuration is required: 1h30m, 0s".to_owned());
         }
         let versions = ["v1", "v1beta1", "v1alpha1"];
@@ -242,7 +242,7 @@ impl CredentialProviders {
         );
         let credentials = Credentials::from_auths(&answer["auth"]);
         let duration = answer["cacheDuration"].as_str().unwrap_or(&provider.default_cache_duration);
-        let duration = parse_go_duration(duration).unwrap_or_default();
+        let duration = api::duration::parse(duration).unwrap_or_default();
         let key = match answer["cacheKeyType"].as_str() {
             Some("Image") => &keys[0],
             Some("Registry") => &keys[1],

@@ -70,10 +70,7 @@ pub(crate) const IN_PROGRESS: &str = "PodResizeInProgress";
 
 /// Whether the pod begins anew, if one of its containers can ask for that.
 fn restarting(inputs: &Inputs<'_>, phase: &str) -> Option<Finding> {
-    let mut rules =
-        pod::containers(inputs.pod).flat_map(|(_, one)| one.restart_policy_rules.iter().flatten());
-    rules.find(|rule| rule.action == pod::RESTART_ALL)?;
-    Some(match phase {
+    pod::may_restart_all(inputs.pod).then(|| match phase {
         "Succeeded" => Finding::no("PodCompleted", None),
         "Failed" => Finding::no("PodFailed", None),
         _ if asks_for_all(inputs.pod, inputs.observed).is_some() => Finding {

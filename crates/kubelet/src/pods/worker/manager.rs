@@ -415,7 +415,7 @@ impl PodManager {
         for (uid, entry) in &state.entries {
             let is_meant = match event {
                 RuntimeEvent::Resynchronize => true,
-                RuntimeEvent::Exited(container) => container.starts_with(&pod::id_prefix(uid)),
+                RuntimeEvent::Exited(container) => container_runtime::runtime::ids::of_pod(uid)(container),
             };
             if is_meant {
                 entry.nudge.notify_one();

@@ -128,10 +128,12 @@ pub fn plan(pod: &Pod, observed: &Observed, probes: &ProbeResults, now: Timestam
     if let Some(cause) = asks_for_all(pod, observed) {
         let message = format!("Container {cause} asked for all containers of the pod to be restarted");
         let own = observed.running().filter(|record| record.role != Role::Ephemeral);
-        plan.kill = own.map(|record| kill(record, &message, None)).collect();
-        plan.begin_anew = pod::containers(pod)
-            .filter_map(|(_, container)| observed.latest(&container.name).map(|record| record.id.clone()))
-            .collect();
+        plan.kill = own.map(|record| kill(record, &message, Some(0))).collect();
+        let mut latest: Vec<_> =
+            pod::containers(pod).filter_map(|(_, container)| observed.latest(&container.name)).collect();
+        // The cause goes last, so that a kubelet that restarts in between finishes the reset.
+        latest.sort_by_key(|record| record.name == cause);
+        plan.begin_anew = latest.into_iter().map(|record| record.id.clone()).collect();
         return plan;
     }
     for container in pod::ephemeral_containers(pod) {

@@ -76,11 +76,16 @@ impl Worker {
         // A plan is made anew after each start, so only the first that can be
         // started is, unless it failed: then the next.
         let mut wait = REFRESH;
+        let mut current: Option<Observed> = None;
         for start in &plan.start {
-            match self.start(pod, observed, start).boxed().await {
+            match self.start(pod, current.as_ref().unwrap_or(observed), start).boxed().await {
                 Ok(()) => {
                     self.waiting.remove(&start.name);
-                    return Ok(Next::Again);
+                    if !pod::may_restart_all(pod) {
+                        return Ok(Next::Again);
+                    }
+                    // A new plan could restart the Pod before the other containers have run at all.
+                    current = Some(self.tools.runtime.observe(&self.id.uid).await?);
                 }
                 Err(Halt::Down) => return Ok(Next::Again),
                 Err(Halt::Waits(waiting, pause)) => {
@@ -90,6 +95,9 @@ impl Worker {
                     wait = wait.min(pause);
                 }
             }
+        }
+        if current.is_some() {
+            return Ok(Next::Again);
         }
         if !plan.start.is_empty() {
             self.report(pod, observed, &self.prober.results());

@@ -416,6 +416,7 @@ fn one_container_can_restart_all() {
     ]);
     let plan = planned(&pod, &first, &none);
     assert_eq!((plan.kill.len(), plan.begin_anew.len(), plan.start.len()), (1, 3, 0));
+    assert_eq!((plan.kill[0].grace_override, plan.begin_anew[2].as_str()), (Some(0), "a-0"));
     let dismissed = |name, code| ContainerRecord {
         is_replaced: true,
         sandbox_id: String::new(),

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use api::selector::{Requirement, Test};
-use api::types::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, Pod, Taint, Toleration};
-use api::{LabelSelector, Quantity};
+use api::Quantity;
+use api::types::core::v1::{NodeSelectorTerm, Pod, Taint};
+use component_rules::node_affinity::{NodeIdentity, NodeTerm, RequiredNodeAffinity};
+use component_rules::taints::is_tolerated;
 use container_runtime::pod;
 use container_runtime::pod::resources::{Amounts, QosClass, qos_class, requests};
 use container_runtime::runtime::namespaces::sysctl_name;
@@ -131,7 +132,7 @@ fn pressure(pod: &Pod, node: &NodeFacts) -> Option<String> {
             effect: "NoSchedule".to_owned(),
             ..Taint::default()
         };
-        tolerates(pod, &taint)
+        is_tolerated(&taint, pod::spec(pod).tolerations.as_deref().unwrap_or_default())
     };
     // Who has asked for memory, or accepts its lack, is taken while only memory is short.
     if !node.is_disk_or_pids_short && (qos_class(pod) != QosClass::BestEffort || tolerates()) {
@@ -228,65 +229,32 @@ fn conflicts(wanted: &[HostPort], taken: &HostPort) -> bool {
 /// Whether a taint of the node drives the pod away.
 #[must_use]
 pub fn is_expelled(pod: &Pod, node: &NodeFacts) -> bool {
-    let expels = |taint: &Taint| taint.effect == "NoExecute" && !tolerates(pod, taint);
+    let tolerations = pod::spec(pod).tolerations.as_deref().unwrap_or_default();
+    let expels = |taint: &Taint| taint.effect == "NoExecute" && !is_tolerated(taint, tolerations);
     !pod::is_static(pod) && node.taints.iter().any(expels)
-}
-
-fn tolerates(pod: &Pod, taint: &Taint) -> bool {
-    let fits = |toleration: &Toleration| {
-        let effect = toleration.effect.as_deref().unwrap_or_default();
-        let key = toleration.key.as_deref().unwrap_or_default();
-        let is_about = (effect.is_empty() || effect == taint.effect) && (key.is_empty() || key == taint.key);
-        let value = toleration.value.as_deref().unwrap_or_default();
-        let own = taint.value.as_deref().unwrap_or_default();
-        is_about
-            && match toleration.operator.as_deref().unwrap_or("Equal") {
-                "Exists" => true,
-                "Lt" => number(own).zip(number(value)).is_some_and(|(own, limit)| own < limit),
-                "Gt" => number(own).zip(number(value)).is_some_and(|(own, limit)| own > limit),
-                _ => own == value,
-            }
-    };
-    pod::spec(pod).tolerations.iter().flatten().any(fits)
-}
-
-fn number(text: &str) -> Option<i64> {
-    text.parse().ok()
 }
 
 /// Whether the pod's node selector and required affinity match the node.
 #[must_use]
 pub fn matches_node(pod: &Pod, node: &NodeFacts) -> bool {
-    let spec = pod::spec(pod);
-    if !LabelSelector::from_map(spec.node_selector.iter().flatten()).matches(&node.labels) {
-        return false;
-    }
-    let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-    affinity
-        .and_then(|one| one.required_during_scheduling_ignored_during_execution.as_ref())
-        .is_none_or(|required| required.node_selector_terms.iter().any(|term| matches_term(term, node)))
+    RequiredNodeAffinity::of(pod::spec(pod)).is_none_or(|affinity| affinity.matches(node))
 }
 
 /// Whether a node meets a term. One that asks for nothing, or for what cannot be
 /// understood, matches no node.
 #[must_use]
 pub fn matches_term(term: &NodeSelectorTerm, node: &NodeFacts) -> bool {
-    let expressions = term.match_expressions.as_deref().unwrap_or_default();
-    let fields = term.match_fields.as_deref().unwrap_or_default();
-    if expressions.is_empty() && fields.is_empty() {
-        return false;
+    NodeTerm::new(term).matches(node)
+}
+
+impl NodeIdentity for NodeFacts {
+    fn name(&self) -> &str {
+        &self.name
     }
-    let labels: Option<Vec<Requirement>> = expressions
-        .iter()
-        .map(|one| Some(Requirement { key: one.key.clone(), test: Test::of_node(one)? }))
-        .collect();
-    let names = |one: &NodeSelectorRequirement| match Test::of_node(one) {
-        Some(Test::In(names)) if one.key == "metadata.name" => names.contains(&node.name),
-        Some(Test::NotIn(names)) if one.key == "metadata.name" => !names.contains(&node.name),
-        _ => false,
-    };
-    labels.is_some_and(|labels| LabelSelector::from_requirements(labels).matches(&node.labels))
-        && fields.iter().all(names)
+
+    fn labels(&self) -> Option<&BTreeMap<String, String>> {
+        Some(&self.labels)
+    }
 }
 
 /// A resource of which there is too little.

@@ -1,13 +1,11 @@
-//! Volumes of CSI drivers: attached (by a controller, for whom we wait), staged once
-//! for the node, published to each pod, grown, and all of it undone. What is asked of
-//! a driver is computed by [`plan`]; who the drivers are, is known to [`drivers`].
-//!
-//! Each published volume has a note beside it ([`plan::VolumeRecord`]), so that it can be
-//! taken down by a kubelet that knows nothing else.
+//! CSI volumes: waits for the attachment, stages a volume once per node, publishes it to each Pod,
+//! expands it, and undoes each step. [`plan`] builds the requests and [`drivers`] tracks the registered
+//! drivers. The mount state is on disk, so it survives restarts.
 
 pub mod drivers;
 mod expansion;
 pub mod plan;
+mod state;
 #[cfg(test)]
 mod tests;
 
@@ -19,20 +17,19 @@ use api::types::core::v1::{PersistentVolumeClaim, Pod};
 use api::types::storage::v1::{CSIDriver, VolumeAttachment, VolumeError as AttachError};
 use client::verbs::{Patch, target};
 use container_runtime::fs::{mounts, tree};
+use container_runtime::keyed_locks::KeyedLocks;
 use container_runtime::pod;
 use drivers::{Driver, Drivers, LIMIT};
 use expansion::growth;
 use plan::{MountRequest, VolumeRecord, staging};
 use serde_json::{Value, json};
+use state::TrackedMount;
 use wire::csi as pb;
 
 use super::claims::Claimed;
-use super::locks::Turns;
 use super::{VolumeError, fs_group, give};
 use crate::cluster::{self, Cluster, ClusterError, EventMessage, token_request};
-
-/// The file with a published volume's note.
-const NOTE: &str = "vol_data.json";
+use crate::stats::disk::FileSystem;
 
 /// CSI on this node.
 #[derive(Clone)]
@@ -42,7 +39,7 @@ pub struct Csi {
     cluster: Arc<dyn Cluster>,
     drivers: Arc<Drivers>,
     /// Who stages or unstages a volume does it alone.
-    staging: Turns,
+    staging: KeyedLocks,
 }
 
 fn limited<T>(message: T) -> tonic::Request<T> {
@@ -52,7 +49,7 @@ fn limited<T>(message: T) -> tonic::Request<T> {
 }
 
 /// What a driver said, as people know it from Go's programs.
-fn told(status: &tonic::Status) -> String {
+fn rpc_error(status: &tonic::Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
@@ -60,7 +57,7 @@ impl Csi {
     /// CSI below a kubelet's directory.
     #[must_use]
     pub fn new(root: PathBuf, node: &str, cluster: Arc<dyn Cluster>, drivers: Arc<Drivers>) -> Self {
-        Self { root, node: node.to_owned(), cluster, drivers, staging: Turns::default() }
+        Self { root, node: node.to_owned(), cluster, drivers, staging: KeyedLocks::default() }
     }
 
     /// The drivers.
@@ -97,16 +94,14 @@ impl Csi {
         };
         wanted.check(settings.as_ref()).map_err(unfit)?;
         let wanted = &wanted.labelled(settings.as_ref());
-        let target = directory.join(if wanted.is_block { "device" } else { "mount" });
-        let is_there = directory.join(NOTE).exists() && (mounts::is_mounted(&target) || target.is_file());
+        let name = if wanted.is_block { "device" } else { "mount" };
+        let mut mount =
+            TrackedMount::open(directory, name, VolumeRecord::of(wanted, &self.node)).map_err(io)?;
+        let (target, is_there) = (mount.target.clone(), mount.is_mounted());
         let asks_again = settings.as_ref().is_some_and(|one| one.spec.requires_republish == Some(true));
         if is_there && !asks_again {
             return Ok(target);
         }
-        std::fs::create_dir_all(directory).map_err(io)?;
-        let note = serde_json::to_vec(&VolumeRecord::of(wanted, &self.node))
-            .map_err(|error| unfit(error.to_string()))?;
-        container_runtime::fs::durable::write(&directory.join(NOTE), &note).map_err(io)?;
         let attached = self.attachment(wanted, settings.as_ref()).await?;
         let group = fs_group::group_of(pod);
         let staged = self.stage(wanted, &driver, &attached, group.map(|(group, _)| group)).await?;
@@ -121,11 +116,20 @@ impl Csi {
             volume_context: wanted.context(pod, settings.as_ref()),
         };
         let request = self.with_tokens(pod, request, settings.as_ref()).await.map_err(object)?;
-        let published = driver.client().node_publish_volume(limited(request)).await;
-        published.map_err(|status| unfit(told(&status)))?;
-        if !is_there && wanted.takes_group(driver.can, settings.as_ref()) {
+        let publish = async { driver.client().node_publish_volume(limited(request)).await };
+        if is_there {
+            // A failed republish leaves the volume mounted.
+            return publish.await.map(|_| target).map_err(|status| unfit(rpc_error(&status)));
+        }
+        mount.begin().map_err(io)?;
+        if let Err(status) = publish.await {
+            mount.fail(&status).map_err(io)?;
+            return Err(unfit(rpc_error(&status)));
+        }
+        if wanted.takes_group(driver.can, settings.as_ref()) {
             give(self.cluster.as_ref(), pod, &target, false).await.map_err(io)?;
         }
+        mount.succeed().map_err(io)?;
         Ok(target)
     }
 
@@ -176,13 +180,17 @@ impl Csi {
         }
         let _alone = self.staging.take(&wanted.unique_name()).await;
         let directory = self.staging_directory(&wanted.driver, &wanted.handle);
-        let path = directory.join("globalmount");
         let io = |source| VolumeError::Io { volume: wanted.name.clone(), source };
-        std::fs::create_dir_all(&path).map_err(io)?;
-        let note = serde_json::to_vec(&VolumeRecord::of(wanted, &self.node))
-            .map_err(std::io::Error::other)
+        let mut mount = TrackedMount::open(&directory, "globalmount", VolumeRecord::of(wanted, &self.node))
             .map_err(io)?;
-        container_runtime::fs::durable::write(&directory.join(NOTE), &note).map_err(io)?;
+        let path = mount.target.clone();
+        if mount.is_mounted() {
+            return Ok(path.display().to_string());
+        }
+        // A broken mount cannot be inspected, and is the driver's to repair.
+        if !mounts::is_mounted(&path) {
+            std::fs::create_dir_all(&path).map_err(io)?;
+        }
         let secrets = self.secret(wanted.stage_secret.as_ref()).await;
         let request = pb::NodeStageVolumeRequest {
             volume_id: wanted.handle.clone(),
@@ -192,8 +200,12 @@ impl Csi {
             secrets: secrets.map_err(|source| VolumeError::Object { volume: wanted.name.clone(), source })?,
             volume_context: wanted.attributes.clone().into_iter().collect(),
         };
-        let staged = driver.client().node_stage_volume(limited(request)).await;
-        staged.map_err(|status| VolumeError::Device { volume: wanted.name.clone(), why: told(&status) })?;
+        mount.begin().map_err(io)?;
+        if let Err(status) = driver.client().node_stage_volume(limited(request)).await {
+            mount.fail(&status).map_err(io)?;
+            return Err(VolumeError::Device { volume: wanted.name.clone(), why: rpc_error(&status) });
+        }
+        mount.succeed().map_err(io)?;
         Ok(path.display().to_string())
     }
 
@@ -233,68 +245,91 @@ impl Csi {
     /// other pod has it. Harmless if nothing is there.
     ///
     /// # Errors
-    /// When the driver is not there or refuses; the note stays, for another try.
+    /// When the driver is not there or refuses; the record stays, for another try.
     pub(super) async fn unpublish(&self, directory: &Path) -> Result<(), VolumeError> {
-        let Some(note) = read_note(directory) else {
-            // A crash before the note was written: nothing was published.
-            return mounts::unmount_below(directory)
-                .and_then(|()| tree::remove(directory))
-                .map_err(|source| VolumeError::Io { volume: directory.display().to_string(), source });
+        let io = |source| VolumeError::Io { volume: directory.display().to_string(), source };
+        let Some(mut mount) = TrackedMount::load(directory).map_err(io)? else {
+            // A crash before the record was written: nothing was published.
+            return mounts::unmount_below(directory).and_then(|()| tree::remove(directory)).map_err(io);
         };
-        let unfit = |why: String| VolumeError::Unfit { volume: note.name.clone(), why };
-        let io = |source| VolumeError::Io { volume: note.name.clone(), source };
-        let driver = self.drivers.get(&note.driver_name).ok_or_else(|| {
-            unfit(format!("driver name {} not found in the list of registered CSI drivers", note.driver_name))
+        let record = mount.record.clone();
+        let unfit = |why: String| VolumeError::Unfit { volume: record.name.clone(), why };
+        let driver = self.drivers.get(&record.driver_name).ok_or_else(|| {
+            unfit(format!(
+                "driver name {} not found in the list of registered CSI drivers",
+                record.driver_name
+            ))
         })?;
-        for name in ["mount", "device"] {
-            let target = directory.join(name);
-            if std::fs::symlink_metadata(&target).is_err() {
-                continue;
-            }
+        if mount.begin_undo() {
+            let target = &mount.target;
             let request = pb::NodeUnpublishVolumeRequest {
-                volume_id: note.volume_handle.clone(),
+                volume_id: record.volume_handle.clone(),
                 target_path: target.display().to_string(),
             };
             let done = driver.client().node_unpublish_volume(limited(request)).await;
             done.map_err(|status| unfit(format!("unpublish: {}", status.message())))?;
-            mounts::unmount_below(&target).map_err(io)?;
-            if target.is_dir() { mounts::remove_empty(&target) } else { remove_file(&target) }.map_err(io)?;
         }
-        remove_file(&directory.join(NOTE)).map_err(io)?;
-        mounts::remove_empty(directory).map_err(io)?;
-        self.unstage(&note, &driver).await
+        mount.remove().map_err(io)?;
+        self.unstage(&record, &driver).await
     }
 
-    async fn unstage(&self, note: &VolumeRecord, driver: &Driver) -> Result<(), VolumeError> {
-        let _alone = self.staging.take(&note.unique_name()).await;
-        let directory = self.staging_directory(&note.driver_name, &note.volume_handle);
-        let is_used = self.published().iter().any(|other| other.unique_name() == note.unique_name());
+    async fn unstage(&self, record: &VolumeRecord, driver: &Driver) -> Result<(), VolumeError> {
+        let _alone = self.staging.take(&record.unique_name()).await;
+        let directory = self.staging_directory(&record.driver_name, &record.volume_handle);
+        let is_used = self.published().iter().any(|other| other.unique_name() == record.unique_name());
         if is_used || !directory.exists() {
             return Ok(());
         }
-        let io = |source| VolumeError::Io { volume: note.name.clone(), source };
-        let path = directory.join("globalmount");
+        let io = |source| VolumeError::Io { volume: record.name.clone(), source };
+        let Some(mut mount) = TrackedMount::load(&directory).map_err(io)? else { return Ok(()) };
+        if !mount.begin_undo() {
+            return mount.remove().map_err(io);
+        }
+        let path = &mount.target;
         let request = pb::NodeUnstageVolumeRequest {
-            volume_id: note.volume_handle.clone(),
+            volume_id: record.volume_handle.clone(),
             staging_target_path: path.display().to_string(),
         };
         driver.client().node_unstage_volume(limited(request)).await.map_err(|status| VolumeError::Unfit {
-            volume: note.name.clone(),
+            volume: record.name.clone(),
             why: format!("unstage: {}", status.message()),
         })?;
-        mounts::unmount_below(&path).map_err(io)?;
-        mounts::remove_empty(&path).map_err(io)?;
-        remove_file(&directory.join(NOTE)).map_err(io)?;
-        mounts::remove_empty(&directory).map_err(io)
+        mount.remove().map_err(io)
     }
 
-    /// The notes of all volumes that pods have.
+    /// The `NodeGetVolumeStats` call for a target path, if its driver supports it. A failure yields zeros.
+    pub(crate) fn stats(&self, target: &Path) -> Option<impl Future<Output = FileSystem> + Send + use<>> {
+        let record = read_record(target.parent()?)?;
+        let mut client = self.drivers.get(&record.driver_name).filter(|driver| driver.can.counts)?.client();
+        let request = pb::NodeGetVolumeStatsRequest {
+            volume_id: record.volume_handle,
+            volume_path: target.display().to_string(),
+            ..Default::default()
+        };
+        Some(async move {
+            let response = client.node_get_volume_stats(limited(request)).await;
+            let usages = response.map(|response| response.into_inner().usage).unwrap_or_else(|status| {
+                tracing::warn!(volume = record.name, error = rpc_error(&status), "NodeGetVolumeStats failed");
+                Vec::new()
+            });
+            let of = |unit| {
+                let usage = usages.iter().find(|usage| usage.unit() == unit).copied().unwrap_or_default();
+                [usage.total, usage.used, usage.available]
+                    .map(|number| u64::try_from(number).unwrap_or_default())
+            };
+            let [capacity, used, available] = of(pb::volume_usage::Unit::Bytes);
+            let [inodes, _, inodes_free] = of(pb::volume_usage::Unit::Inodes);
+            FileSystem { capacity, free: capacity.saturating_sub(used), available, inodes, inodes_free }
+        })
+    }
+
+    /// The records of all volumes that pods have.
     fn published(&self) -> Vec<VolumeRecord> {
         let list =
             |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
         let pods = list(&self.root.join("pods"));
         pods.flat_map(|pod| list(&pod.join("volumes/kubernetes.io~csi")).collect::<Vec<_>>())
-            .filter_map(|volume| read_note(&volume))
+            .filter_map(|volume| read_record(&volume))
             .collect()
     }
 
@@ -305,11 +340,11 @@ impl Csi {
             |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
         let staged = list(&self.root.join("plugins/kubernetes.io/csi"))
             .flat_map(|driver| list(&driver).collect::<Vec<_>>())
-            .filter_map(|directory| read_note(&directory));
-        for note in staged.collect::<Vec<_>>() {
-            let Some(driver) = self.drivers.get(&note.driver_name) else { continue };
-            if let Err(error) = self.unstage(&note, &driver).await {
-                tracing::warn!(volume = note.name, error = api::text::chain(&error), "volume not unstaged");
+            .filter_map(|directory| read_record(&directory));
+        for record in staged.collect::<Vec<_>>() {
+            let Some(driver) = self.drivers.get(&record.driver_name) else { continue };
+            if let Err(error) = self.unstage(&record, &driver).await {
+                tracing::warn!(volume = record.name, error = api::text::chain(&error), "volume not unstaged");
             }
         }
     }
@@ -322,11 +357,11 @@ impl Csi {
             |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
         let staged = list(&self.root.join("plugins/kubernetes.io/csi"))
             .flat_map(|driver| list(&driver).collect::<Vec<_>>())
-            .filter_map(|directory| read_note(&directory));
+            .filter_map(|directory| read_record(&directory));
         let mut names: Vec<String> = staged
             .chain(self.published())
-            .filter(|note| note.volume_lifecycle_mode != "Ephemeral")
-            .map(|note| note.unique_name())
+            .filter(|record| record.volume_lifecycle_mode != "Ephemeral")
+            .map(|record| record.unique_name())
             .collect();
         names.sort();
         names.dedup();
@@ -375,7 +410,7 @@ impl Csi {
                 (Some(expansion::grown(&claimed.claim, size)), Ok(()))
             }
             Err(status) => {
-                let why = format!("Expander.NodeExpand failed to expand the volume : {}", told(&status));
+                let why = format!("Expander.NodeExpand failed to expand the volume : {}", rpc_error(&status));
                 let failed =
                     expansion::failed(&claimed.claim, status.code(), &why, container_runtime::time::now());
                 // A volume that cannot grow while it is in use can be used as it is.
@@ -401,14 +436,8 @@ impl Csi {
     }
 }
 
-fn read_note(directory: &Path) -> Option<VolumeRecord> {
-    let note: VolumeRecord = serde_json::from_slice(&std::fs::read(directory.join(NOTE)).ok()?).ok()?;
-    (!note.driver_name.is_empty()).then_some(note)
-}
-
-fn remove_file(path: &Path) -> std::io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+fn read_record(directory: &Path) -> Option<VolumeRecord> {
+    let record: VolumeRecord =
+        serde_json::from_slice(&std::fs::read(directory.join(state::FILE)).ok()?).ok()?;
+    (!record.driver_name.is_empty()).then_some(record)
 }

@@ -21,7 +21,10 @@ use crate::volumes::VolumeManager;
 
 /// A driver whose volumes are directories.
 #[derive(Clone, Default)]
-struct Noting(Arc<Mutex<Vec<String>>>, Arc<AtomicI64>);
+struct Noting(Arc<Mutex<Vec<String>>>, Arc<AtomicI64>, Arc<Mutex<Option<Fault>>>);
+
+/// Replaces the next `NodePublishVolume`, and gets its target path.
+type Fault = fn(&Path) -> Status;
 
 impl Noting {
     fn note(&self, what: &str, path: &str) {
@@ -68,7 +71,10 @@ impl Node for Noting {
             return Err(Status::internal("not today"));
         }
         self.note("publish", &request.target_path);
-        std::fs::create_dir(&request.target_path)?;
+        if let Some(fault) = self.2.lock().take() {
+            return Err(fault(request.target_path.as_ref()));
+        }
+        std::fs::create_dir_all(&request.target_path)?;
         Ok(Response::new(pb::NodePublishVolumeResponse {}))
     }
     async fn node_unpublish_volume(
@@ -83,7 +89,13 @@ impl Node for Noting {
         &self,
         _: Request<pb::NodeGetVolumeStatsRequest>,
     ) -> Result<Response<pb::NodeGetVolumeStatsResponse>, Status> {
-        Err(Status::unimplemented("no figures"))
+        let bytes = pb::VolumeUsage {
+            total: 100,
+            used: 30,
+            available: 60,
+            unit: pb::volume_usage::Unit::Bytes.into(),
+        };
+        Ok(Response::new(pb::NodeGetVolumeStatsResponse { usage: vec![bytes] }))
     }
     async fn node_expand_volume(
         &self,
@@ -96,8 +108,9 @@ impl Node for Noting {
         &self,
         _: Request<pb::NodeGetCapabilitiesRequest>,
     ) -> Result<Response<pb::NodeGetCapabilitiesResponse>, Status> {
-        use pb::node_service_capability::rpc::Type::{ExpandVolume, StageUnstageVolume};
-        let capabilities = vec![capability(StageUnstageVolume), capability(ExpandVolume)];
+        use pb::node_service_capability::rpc::Type::{ExpandVolume, GetVolumeStats, StageUnstageVolume};
+        let capabilities =
+            vec![capability(StageUnstageVolume), capability(ExpandVolume), capability(GetVolumeStats)];
         Ok(Response::new(pb::NodeGetCapabilitiesResponse { capabilities }))
     }
     async fn node_get_info(
@@ -202,6 +215,13 @@ impl World {
         );
     }
 
+    /// A volume manager that knows only what is on disk.
+    fn restarted(&self) -> VolumeManager {
+        let (root, drivers) = (self.dir.path().to_owned(), Arc::clone(self.volumes.csi().drivers()));
+        let csi = Csi::new(root.clone(), "node", self.cluster.clone(), drivers);
+        VolumeManager::new(root, self.cluster.clone(), Arc::default(), csi)
+    }
+
     fn published(&self, uid: &str) -> PathBuf {
         self.dir.path().join("pods").join(uid).join("volumes/kubernetes.io~csi")
     }
@@ -226,11 +246,10 @@ async fn a_volume_is_staged_once_and_unstaged_after_the_last() {
     assert_eq!(world.driver.take(), [""; 0]);
     world.claim(true);
     for pod in [&a, &b] {
-        // The mount of a real driver would be in the mount table; this one's is asked for anew.
         let ready = world.volumes.prepare(pod).await.expect("published");
         assert!(ready["v"].path.ends_with("pv/mount"));
     }
-    assert_eq!(world.driver.take(), ["stage staging", "publish a", "stage staging", "publish b"]);
+    assert_eq!(world.driver.take(), ["stage staging", "publish a", "publish b"]);
     assert_eq!(world.volumes.csi().in_use(), ["kubernetes.io/csi/d^h"]);
     world.volumes.remove_pod("a").await.expect("removed");
     assert_eq!(world.driver.take(), ["unpublish a"]);
@@ -318,4 +337,57 @@ async fn a_node_without_room_for_volumes_says_so() {
     let error = world.volumes.prepare(&pod).await.expect_err("not attached").to_string();
     assert!(error.contains("full"), "{error}");
     assert_eq!(most(), 3);
+}
+
+async fn after_failed_publish(fault: Fault) -> (World, Pod) {
+    let world = World::new().await;
+    world.claim(true);
+    *world.driver.2.lock() = Some(fault);
+    let pod = pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}}));
+    world.volumes.prepare(&pod).await.expect_err("the driver fails");
+    assert_eq!(world.driver.take(), ["stage staging", "publish a"]);
+    (world, pod)
+}
+
+#[tokio::test]
+async fn an_uncertain_mount_is_retried_after_a_restart() {
+    let (world, pod) = after_failed_publish(|target| {
+        std::fs::create_dir(target).expect("mkdir");
+        nix::mount::mount(Some("tmpfs"), target, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>)
+            .expect("mount");
+        Status::deadline_exceeded("still copying")
+    })
+    .await;
+    for _ in 0..2 {
+        world.restarted().prepare(&pod).await.expect("published");
+    }
+    let stats = world.volumes.csi().stats(&world.published("a").join("pv/mount")).expect("supported").await;
+    world.restarted().remove_pod("a").await.expect("removed");
+    assert_eq!(world.driver.take(), ["publish a", "unpublish a", "unstage staging"]);
+    assert_eq!((stats.capacity, stats.used(), stats.available), (100, 30, 60));
+}
+
+#[tokio::test]
+async fn only_a_final_error_needs_no_unpublish() {
+    let cases: [(Fault, &[&str]); 2] = [
+        (|_| Status::deadline_exceeded(""), &["unpublish a", "unstage staging"]),
+        (|_| Status::invalid_argument(""), &["unstage staging"]),
+    ];
+    for (fault, expected) in cases {
+        let (world, _) = after_failed_publish(fault).await;
+        world.restarted().remove_pod("a").await.expect("removed");
+        assert_eq!(world.driver.take(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_newer_state_version_is_refused_and_the_oldest_is_read() {
+    let (world, _) = after_failed_publish(|_| Status::aborted("")).await;
+    let file = world.published("a").join("pv/vol_data.json");
+    std::fs::write(&file, r#"{"stateVersion": "2"}"#).expect("write");
+    let error = world.volumes.remove_pod("a").await.expect_err("too new").to_string();
+    assert!(error.contains("state version \"2\""), "{error}");
+    std::fs::write(&file, r#"{"driverName": "d", "volumeHandle": "h"}"#).expect("write");
+    world.volumes.remove_pod("a").await.expect("removed");
+    assert_eq!(world.driver.take(), ["unpublish a", "unstage staging"]);
 }

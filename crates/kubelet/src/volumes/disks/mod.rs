@@ -17,10 +17,9 @@ use std::path::{Path, PathBuf};
 use api::types::core::v1::{
     FCVolumeSource, ISCSIPersistentVolumeSource, PersistentVolumeSpec, SecretReference, Volume,
 };
+use container_runtime::keyed_locks::KeyedLocks;
 use scsi::Devices;
 use serde::{Deserialize, Serialize};
-
-use super::locks::Turns;
 
 /// A disk, as a volume names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,7 +125,7 @@ pub(super) struct Disks {
     devices: Devices,
     initiator: iscsi::Initiator,
     /// Nobody logs out of a target where another logs in.
-    turns: Turns,
+    turns: KeyedLocks,
 }
 
 impl Disks {
@@ -141,7 +140,7 @@ impl Disks {
             uses: root.join("plugins/kubernetes.io/disks"),
             initiator: iscsi::Initiator::new(initiator, devices.clone()),
             devices,
-            turns: Turns::default(),
+            turns: KeyedLocks::default(),
         }
     }
 

@@ -1,0 +1,56 @@
+//! Functions of release 0.1.0 that give parts of the OCI spec as JSON, kept for programs written
+//! against it. Do not use them here.
+
+#![allow(missing_docs, reason = "adapters of documented functions")]
+
+use ::oci_spec::runtime::{LinuxResources, Spec};
+use api::types::core::v1::{Container, Pod, SecurityContext};
+use serde_json::{Value, json};
+
+use crate::cgroups::limits::{self, CpuLimit, Memory};
+use crate::containerd::RuntimeError;
+use crate::oci::security_modules::{self, SecurityModules};
+use crate::oci::{self, SpecInputs, SpecOptions};
+use crate::pod;
+
+pub fn oci_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError> {
+    let hostname = if pod::uses_host_network(inputs.pod) {
+        inputs.machine.hostname.clone()
+    } else {
+        pod::hostname(inputs.pod)
+    };
+    Ok(json!(oci::build(inputs, &SpecOptions { hostname, ..SpecOptions::default() })?))
+}
+
+pub fn runtime_default(capabilities: &[&str]) -> Value {
+    json!(oci::seccomp::default_profile(capabilities))
+}
+
+pub fn apply(
+    spec: &mut Value,
+    pod: &Pod,
+    security: &SecurityContext,
+    kernel: &SecurityModules,
+) -> Result<(), RuntimeError> {
+    let mut labelled = Spec::default();
+    security_modules::configure(&mut labelled, pod, security, *kernel)?;
+    let labelled = json!(labelled);
+    for (section, key) in
+        [("process", "apparmorProfile"), ("process", "selinuxLabel"), ("linux", "mountLabel")]
+    {
+        if let Some(label) = labelled[section].get(key) {
+            spec[section][key] = label.clone();
+        }
+    }
+    Ok(())
+}
+
+pub fn of_container(container: (&Pod, &Container), cpu_limit: CpuLimit, page_sizes: &[u64]) -> Value {
+    let mut resources = LinuxResources::default();
+    limits::set_container_limits(&mut resources, container, cpu_limit, page_sizes);
+    json!(resources)
+}
+
+pub fn unified(pod: &Pod, container: &Container, memory: Memory) -> Value {
+    json!(limits::unified_files(pod, container, memory))
+}
