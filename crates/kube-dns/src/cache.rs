@@ -40,6 +40,13 @@ impl ResponseCache {
         Some(message)
     }
 
+    /// Drops the expired entries, and counts those of an [`entry_type`].
+    pub(crate) fn count(&self, kind: &str, now: Instant) -> usize {
+        let mut entries = self.0.lock();
+        entries.retain(|_, entry| entry.until > now);
+        entries.values().filter(|entry| entry_type(&entry.message) == kind).count()
+    }
+
     /// Caches a response for its TTL.
     pub fn keep(&self, key: CacheKey, message: &Message, now: Instant) {
         let seconds = lifetime(message);
@@ -56,6 +63,11 @@ impl ResponseCache {
         let until = now + Duration::from_secs(u64::from(seconds));
         kept.insert(key, Entry { message: message.clone(), since: now, until });
     }
+}
+
+/// CoreDNS's name for a positive or a negative entry.
+pub(crate) fn entry_type(message: &Message) -> &'static str {
+    if message.answers.is_empty() { "denial" } else { "success" }
 }
 
 /// The cache lifetime in seconds; negative responses follow RFC 2308.

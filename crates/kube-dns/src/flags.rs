@@ -19,6 +19,7 @@ Examples:
 
   # Forward to other servers than those in /etc/resolv.conf
   kube-dns --kubeconfig /etc/kubernetes/kube-dns.conf --forward 192.0.2.53,192.0.2.54";
+const RESOLV_CONF: &str = "/etc/resolv.conf";
 const SERVING: &str = "Serving";
 const FORWARDING: &str = "Forwarding";
 
@@ -51,7 +52,7 @@ pub struct Flags {
     #[arg(long, value_delimiter = ',', value_parser = parse_server, value_name = "ADDRESS[:PORT]", help_heading = FORWARDING)]
     pub forward: Vec<SocketAddr>,
     /// Resolver file listing upstream DNS servers, used unless --forward is set.
-    #[arg(long, default_value = "/etc/resolv.conf", value_name = "FILE", help_heading = FORWARDING)]
+    #[arg(long, default_value = RESOLV_CONF, value_name = "FILE", help_heading = FORWARDING)]
     pub resolv_conf: PathBuf,
     /// Flags of every daemon.
     #[command(flatten)]
@@ -77,6 +78,10 @@ impl Flags {
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<SocketAddr>> {
+    // An air-gapped host may have no resolver.
+    if path == Path::new(RESOLV_CONF) && !path.exists() {
+        return Ok(Vec::new());
+    }
     let text = api::yaml::read_text(path).with_context(|| format!("read {}", path.display()))?;
     Ok(name_servers(&text))
 }

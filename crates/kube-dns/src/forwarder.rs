@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
-use crate::cache::ResponseCache;
+use crate::cache::{ResponseCache, entry_type};
 use crate::metrics::ForwardMetrics;
 
 /// The timeout of one exchange.
@@ -39,9 +39,9 @@ pub enum ForwardError {
 /// A list of upstream servers, with a cache of their responses.
 pub struct Forwarder {
     upstreams: Vec<Arc<Upstream>>,
-    cache: ResponseCache,
+    pub(crate) cache: ResponseCache,
     permits: Semaphore,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     metrics: ForwardMetrics,
 }
 
@@ -83,11 +83,12 @@ impl Forwarder {
     /// # Errors
     /// No server responds.
     pub async fn ask(&self, name: &Name, kind: RecordType, signed: bool) -> Result<Message, ForwardError> {
-        let (key, began) = ((name.to_lowercase(), kind, signed), self.clock.monotonic());
-        if let Some(message) = self.cache.get(&key, began) {
-            self.metrics.cache_hits.inc();
+        let key = (name.to_lowercase(), kind, signed);
+        if let Some(message) = self.cache.get(&key, self.clock.monotonic()) {
+            self.metrics.cache_hits.get_or_create(&[("type", entry_type(&message))]).inc();
             return Ok(message);
         }
+        self.metrics.cache_misses.inc();
         let _permit = self.permits.try_acquire().map_err(|_| ForwardError::Busy)?;
         let (healthy, unhealthy): (Vec<_>, Vec<_>) =
             self.upstreams.iter().partition(|upstream| upstream.healthy.get() == 1);
@@ -95,9 +96,7 @@ impl Forwarder {
         for upstream in healthy.iter().chain(&unhealthy).chain(&healthy) {
             match exchange(upstream.address, name, kind, signed).await {
                 Ok(message) => {
-                    let now = self.clock.monotonic();
-                    self.metrics.duration.observe(now.duration_since(began).as_secs_f64());
-                    self.cache.keep(key, &message, now);
+                    self.cache.keep(key, &message, self.clock.monotonic());
                     return Ok(message);
                 }
                 Err(error) => {

@@ -10,7 +10,7 @@ use hickory_proto::rr::{DNSClass, Name, Record};
 
 use crate::config_map::DnsConfig;
 use crate::forwarder::Forwarder;
-use crate::metrics::{Metrics, Outcome, ServerMetrics};
+use crate::metrics::{Exchange, Metrics, Outcome, ServerMetrics};
 use crate::nodes::NodeIndex;
 use crate::records::{self, Question};
 use crate::zone::Zone;
@@ -47,6 +47,7 @@ pub struct QueryHandler {
     settings: ArcSwap<Settings>,
     nodes: ArcSwapOption<NodeIndex>,
     metrics: ServerMetrics,
+    clock: Arc<dyn Clock>,
 }
 
 /// Each reload makes new forwarders, so no cached response outlives its configuration.
@@ -65,13 +66,15 @@ impl Responder {
 
 impl From<Responder> for Arc<QueryHandler> {
     fn from(Responder { zone, forwarder, metrics }: Responder) -> Self {
+        let clock = Arc::clone(&forwarder.clock);
         let settings =
             Settings { config: DnsConfig::default(), stub_domains: Vec::new(), upstream: forwarder };
-        let metrics = ServerMetrics { totals: metrics, ..ServerMetrics::default() };
+        let metrics = ServerMetrics::new(metrics);
         Self::new(QueryHandler {
             zone,
             settings: ArcSwap::from_pointee(settings),
             nodes: ArcSwapOption::empty(),
+            clock,
             metrics,
         })
     }
@@ -79,10 +82,10 @@ impl From<Responder> for Arc<QueryHandler> {
 
 impl QueryHandler {
     /// Replaces the settings. `upstreams` are used unless the ConfigMap names others.
-    pub fn configure(&self, config: DnsConfig, upstreams: &[SocketAddr], clock: &Arc<dyn Clock>) {
+    pub fn configure(&self, config: DnsConfig, upstreams: &[SocketAddr]) {
         self.metrics.forwarding.healthy.clear();
         let forwarder = |servers: &[SocketAddr]| {
-            Forwarder::with_metrics(servers, Arc::clone(clock), self.metrics.forwarding.clone())
+            Forwarder::with_metrics(servers, Arc::clone(&self.clock), self.metrics.forwarding.clone())
         };
         let upstream =
             Arc::new(forwarder(if config.upstreams.is_empty() { upstreams } else { &config.upstreams }));
@@ -101,6 +104,7 @@ impl QueryHandler {
 
     /// The response to a message; `None` if it is not a query.
     pub async fn respond(&self, bytes: &[u8], client: IpAddr, transport: Transport) -> Option<Vec<u8>> {
+        let began = self.clock.monotonic();
         let Ok(request) = Message::from_vec(bytes) else { return malformed(bytes) };
         if request.metadata.message_type != MessageType::Query {
             return None;
@@ -118,7 +122,6 @@ impl QueryHandler {
             _ if !response.metadata.recursion_available => ResponseCode::Refused,
             _ if request.edns.as_ref().is_some_and(|edns| edns.version() > 0) => ResponseCode::BADVERS,
             (OpCode::Query, [query]) if matches!(query.query_class(), DNSClass::IN | DNSClass::ANY) => {
-                self.metrics.count_query(query.query_type(), transport == Transport::Tcp);
                 self.answer(&mut response, query, client).await
             }
             (OpCode::Query, [_]) => ResponseCode::Refused,
@@ -129,7 +132,31 @@ impl QueryHandler {
         };
         let udp_size =
             request.edns.as_ref().map_or(0, Edns::max_payload).clamp(CLASSIC_UDP_SIZE, MAX_UDP_SIZE);
-        fit(response, if transport == Transport::Udp { udp_size } else { u16::MAX }.into())
+        let (code, is_tcp) = (response.metadata.response_code, transport == Transport::Tcp);
+        let response = fit(response, if is_tcp { u16::MAX } else { udp_size }.into())?;
+        self.metrics.observe(&Exchange {
+            request: &request,
+            code,
+            is_tcp,
+            is_ipv6: client.to_canonical().is_ipv6(),
+            request_size: bytes.len(),
+            response_size: response.len(),
+            duration: self.clock.monotonic().duration_since(began),
+        });
+        Some(response)
+    }
+
+    /// Drops expired cache entries, and updates their gauge.
+    pub(crate) fn sweep_caches(&self) {
+        let (settings, now) = (self.settings.load(), self.clock.monotonic());
+        for kind in ["success", "denial"] {
+            let forwarders = settings.stub_domains.iter().map(|(_, stub)| stub).chain([&*settings.upstream]);
+            let count: usize = forwarders.map(|forwarder| forwarder.cache.count(kind, now)).sum();
+            self.metrics
+                .cache_entries
+                .get_or_create(&[("type", kind)])
+                .set(count.try_into().unwrap_or(i64::MAX));
+        }
     }
 
     /// Whether a client may send queries. Counts refusals.

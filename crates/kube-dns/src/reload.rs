@@ -25,7 +25,6 @@ const POLL_PERIOD: Duration = Duration::from_secs(10);
 pub(crate) struct Reloader {
     flags: Flags,
     handler: Arc<QueryHandler>,
-    clock: Arc<dyn Clock>,
     recorder: Recorder,
     config_maps: Arc<Informer<ConfigMap>>,
     nodes: Arc<Informer<Node>>,
@@ -55,7 +54,6 @@ impl Reloader {
         let mut reloader = Self {
             flags: flags.clone(),
             handler,
-            clock: Arc::clone(clock),
             recorder: Recorder::start(client, "kube-dns", host.to_str(), move || event_clock.now()),
             config_maps: Informer::start(client, scope),
             nodes: Informer::empty(Vec::new()).lightened(trim).follow(client, Scope::default()),
@@ -67,7 +65,7 @@ impl Reloader {
             Ok(config) => reloader.config = config,
             Err(error) => tracing::warn!(%error, "ignoring the ConfigMap saved in --cache-dir"),
         }
-        reloader.handler.configure(reloader.config.clone(), &reloader.upstreams, clock);
+        reloader.handler.configure(reloader.config.clone(), &reloader.upstreams);
         reloader.update_nodes();
         Ok(reloader)
     }
@@ -90,10 +88,11 @@ impl Reloader {
                 () = tokio::time::sleep(POLL_PERIOD) => {}
             }
             self.update_nodes();
+            self.handler.sweep_caches();
             let config = self.changed_config().unwrap_or_else(|| self.config.clone());
             let upstreams = self.flags.upstream().unwrap_or_else(|_| self.upstreams.clone());
             if config != self.config || upstreams != self.upstreams {
-                self.handler.configure(config.clone(), &upstreams, &self.clock);
+                self.handler.configure(config.clone(), &upstreams);
                 (self.config, self.upstreams) = (config, upstreams);
                 tracing::info!("reloaded the configuration");
             }

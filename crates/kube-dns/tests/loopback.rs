@@ -132,6 +132,11 @@ async fn a_client_gets_its_answers() {
     }
     assert_eq!(tcp(server, &question("many.ns.svc.cluster.local.", None)).await.answers.len(), 200);
 
+    let metrics = shell.health.metrics_text();
+    for series in ["coredns_cache_hits_total{", "coredns_dns_requests_total{", r#"rcode="NXDOMAIN"} 1"#] {
+        assert!(metrics.contains(series), "{series} in {metrics}");
+    }
+
     // Nonsense.
     let (_, refused) = udp(server, &[0, 9, 1, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0xff]).await;
     assert_eq!((refused.metadata.id, refused.metadata.response_code), (9, ResponseCode::FormErr));
@@ -195,10 +200,10 @@ async fn stub_domains_hosts_and_rewrites_apply_until_they_are_removed() {
     });
     let config = DnsConfig::parse(&serde_json::from_value(data).expect("strings")).expect("valid");
     for name in ["plain.ns.svc.corp.test.", "printer.corp.test.", "plain.apps.test."] {
-        handler.configure(config.clone(), &[], &shell.clock);
+        handler.configure(config.clone(), &[]);
         let record = respond(&handler, "127.0.0.1", &question(name, None)).await.answers.remove(0);
         assert_eq!([record.name.to_ascii(), record.data.to_string()], [name, "10.96.0.5"]);
-        handler.configure(DnsConfig::default(), &[], &shell.clock);
+        handler.configure(DnsConfig::default(), &[]);
         assert!(respond(&handler, "127.0.0.1", &question(name, None)).await.answers.is_empty(), "{name}");
     }
 }
