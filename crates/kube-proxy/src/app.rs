@@ -93,7 +93,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
 fn start_informers(client: &Client, flags: &Flags) -> Caches {
     let trim_service = |service: &mut Service| service.metadata.annotations = None;
     let trim_slice = |slice: &mut EndpointSlice| {
-        (slice.metadata.annotations, slice.metadata.owner_references) = (None, None);
+        slice.metadata.owner_references = None;
         slice.endpoints.iter_mut().for_each(Vec::shrink_to_fit);
         slice.endpoints.iter_mut().flatten().for_each(|endpoint| endpoint.target_ref = None);
     };

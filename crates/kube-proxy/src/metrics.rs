@@ -1,8 +1,16 @@
 //! kube-proxy's Prometheus metrics.
 
+use daemon::metrics::Histograms;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+
+pub(crate) static NETWORK_PROGRAMMING: Histograms<0> = Histograms::custom(
+    "kubeproxy_network_programming_duration_seconds",
+    "Time from a change of a Pod or Service to its rules on this node",
+    [],
+    || Histogram::new(exponential_buckets(0.25, 2.0, 12)),
+);
 
 /// The counters. Clones share them.
 #[derive(Clone, Debug)]

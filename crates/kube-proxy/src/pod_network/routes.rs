@@ -10,7 +10,7 @@ use daemon::tasks;
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol,
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteMetric, RouteProtocol,
 };
 use rtnetlink::{Handle, RouteMessageBuilder};
 
@@ -20,6 +20,8 @@ use super::peer::Peer;
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(199);
 /// Above the defaults, so that another program can add its own route to the same CIDR.
 const METRIC: u32 = 2048;
+/// The bit of `RTAX_MTU` in `RTAX_LOCK`.
+const LOCK_MTU: u32 = 1 << 2;
 
 /// Direct routes: gateways by destination.
 pub type RouteTable = BTreeMap<IpNet, IpAddr>;
@@ -46,7 +48,7 @@ pub(super) enum NextHop {
     /// A node on the same link.
     Direct(IpAddr),
     /// A tunnel device, and the gateway behind it if the tunnel carries Ethernet.
-    Tunnel(u32, Option<IpAddr>),
+    Tunnel { device: u32, gateway: Option<IpAddr>, mtu: Option<u32> },
 }
 
 /// The direct routes that the node `own` needs.
@@ -154,7 +156,12 @@ fn message(cidr: IpNet, hop: NextHop) -> RouteMessage {
     route.header.protocol = PROTOCOL;
     let gateway = match hop {
         NextHop::Direct(gateway) => Some(gateway),
-        NextHop::Tunnel(device, gateway) => {
+        NextHop::Tunnel { device, gateway, mtu } => {
+            // IPv6 forwards by a route's MTU only if it is locked.
+            let lock = cidr.addr().is_ipv6().then_some(RouteMetric::Lock(LOCK_MTU));
+            route.attributes.extend(mtu.map(|mtu| {
+                RouteAttribute::Metrics(lock.into_iter().chain([RouteMetric::Mtu(mtu)]).collect())
+            }));
             route.attributes.push(RouteAttribute::Oif(device));
             route.header.flags.set(RouteFlags::Onlink, gateway.is_some());
             gateway
@@ -170,18 +177,23 @@ fn parse(route: &RouteMessage) -> Option<(IpNet, NextHop)> {
         RouteAddress::Inet6(address) => Some(IpAddr::V6(*address)),
         _ => None,
     };
-    let (mut destination, mut gateway, mut device) = (None, None, 0);
+    let (mut destination, mut gateway, mut device, mut mtu) = (None, None, 0, None);
     for attribute in &route.attributes {
         match attribute {
             RouteAttribute::Destination(address) => destination = ip(address),
             RouteAttribute::Gateway(address) => gateway = ip(address),
+            RouteAttribute::Metrics(metrics) => {
+                mtu = metrics
+                    .iter()
+                    .find_map(|metric| if let RouteMetric::Mtu(mtu) = metric { Some(*mtu) } else { None });
+            }
             RouteAttribute::Oif(index) => device = *index,
             _ => {}
         }
     }
     let direct = gateway.filter(|_| !route.header.flags.contains(RouteFlags::Onlink));
     let cidr = IpNet::new(destination?, route.header.destination_prefix_length).ok()?;
-    Some((cidr, direct.map_or(NextHop::Tunnel(device, gateway), NextHop::Direct)))
+    Some((cidr, direct.map_or(NextHop::Tunnel { device, gateway, mtu }, NextHop::Direct)))
 }
 
 #[cfg(test)]

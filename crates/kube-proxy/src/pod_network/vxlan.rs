@@ -61,7 +61,10 @@ pub(super) async fn sync(
         entries.insert(Entry { is_forwarding: true, mac: mac(&peer.name), address });
         for cidr in &peer.pod_cidrs {
             entries.insert(Entry { is_forwarding: false, mac: mac(&peer.name), address: cidr.network() });
-            routes.insert(*cidr, NextHop::Tunnel(index, Some(cidr.network())));
+            routes.insert(
+                *cidr,
+                NextHop::Tunnel { device: index, gateway: Some(cidr.network()), mtu: peer.route_mtu(own) },
+            );
         }
     }
     sync_entries(netlink, index, entries).await.context("update the VXLAN neighbour tables")?;

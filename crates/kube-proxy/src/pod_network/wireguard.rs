@@ -30,11 +30,8 @@ pub(super) async fn ensure_device(
     let tunnel =
         Tunnel { name: DEVICE, link, alias, underlay, overhead: OVERHEAD, pod_cidrs: &own.pod_cidrs };
     let index = device::ensure(netlink, tunnel).await?;
-    Ok(peers
-        .iter()
-        .flat_map(|peer| &peer.pod_cidrs)
-        .map(|cidr| (*cidr, NextHop::Tunnel(index, None)))
-        .collect())
+    let hop = |peer: &Peer| NextHop::Tunnel { device: index, gateway: None, mtu: peer.route_mtu(own) };
+    Ok(peers.iter().flat_map(|peer| peer.pod_cidrs.iter().map(|cidr| (*cidr, hop(peer)))).collect())
 }
 
 /// Sets the keys and peers without disturbing sessions, and returns this node's public key.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ObjectKey;
+use api::openapi::jiff::Timestamp;
 use api::types::core::v1::Node;
+use api::types::discovery::v1::EndpointSlice;
 use client::Change;
 use daemon::tasks;
 use tokio::net::{UnixListener, UnixStream};
@@ -23,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) enum Event {
     Service(ObjectKey),
+    /// The time of the change that caused an EndpointSlice update.
+    Triggered(Timestamp),
     Nodes,
     Policies,
     /// The kubelet changed its sandboxes, and waits for their rules.
@@ -61,6 +65,11 @@ impl EventSender {
         caches.slices.subscribe(move |Change { old, new, .. }| {
             for key in [*old, *new].into_iter().flatten().filter_map(|slice| service_of(slice)) {
                 events.send(Event::Service(key));
+            }
+            if let Some(time) =
+                trigger_time(*new).filter(|time| old.is_some() && trigger_time(*old) != Some(*time))
+            {
+                events.send(Event::Triggered(time));
             }
         });
         let events = self.clone();
@@ -112,4 +121,14 @@ impl EventSender {
             });
         }
     }
+}
+
+fn trigger_time(slice: Option<&Arc<EndpointSlice>>) -> Option<Timestamp> {
+    slice?
+        .metadata
+        .annotations
+        .as_ref()?
+        .get("endpoints.kubernetes.io/last-change-trigger-time")?
+        .parse()
+        .ok()
 }

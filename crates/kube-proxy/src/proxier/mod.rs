@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::ObjectKey;
+use api::openapi::jiff::Timestamp;
 use api::text::chain;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
@@ -24,7 +25,7 @@ use self::planner::Planner;
 use crate::flags::NodePortAddress;
 use crate::host;
 use crate::kubelet_sync::{self, SharedDirectory};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, NETWORK_PROGRAMMING};
 use crate::network_policy::informers::PolicyInformers;
 use crate::network_policy::rules::DEFAULT_BRIDGE;
 use crate::nftables::monitor::TableMonitor;
@@ -104,6 +105,7 @@ pub struct Proxier {
     sender: EventSender,
     events: mpsc::UnboundedReceiver<Event>,
     dirty: Dirty,
+    trigger_times: Vec<Timestamp>,
     flows: BTreeMap<ObjectKey, BTreeSet<Flow>>,
     suspect_flows: BTreeSet<Flow>,
     health_checks: HealthCheckServers,
@@ -141,6 +143,7 @@ impl Proxier {
             sender,
             events,
             dirty: Dirty { nodes: true, sandboxes: true, ..Dirty::default() },
+            trigger_times: Vec::new(),
             flows: BTreeMap::new(),
             suspect_flows: BTreeSet::new(),
             health_checks: HealthCheckServers::default(),
@@ -223,6 +226,7 @@ impl Proxier {
     fn record(&mut self, event: Event) {
         match event {
             Event::Service(key) => _ = self.dirty.services.insert(key),
+            Event::Triggered(time) => self.trigger_times.push(time),
             Event::Nodes => self.dirty.nodes = true,
             Event::Policies => self.dirty.policies = true,
             Event::Sandboxes(request) => {
@@ -292,6 +296,10 @@ impl Proxier {
     async fn finish_sync(&mut self) {
         if !self.dirty.policies {
             futures::future::join_all(self.kubelet_requests.drain(..).map(kubelet_sync::acknowledge)).await;
+        }
+        let latency = NETWORK_PROGRAMMING.with([]);
+        for time in self.trigger_times.drain(..) {
+            latency.observe(self.parts.clock.now().duration_since(time).as_secs_f64().max(0.0));
         }
         for (name, value) in self.planner.options.sysctls.drain(..) {
             if let Err(error) = host::set_sysctl(name, value) {

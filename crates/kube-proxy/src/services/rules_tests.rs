@@ -24,7 +24,8 @@ fn slice(endpoints: &[(&str, Value, &str)]) -> EndpointSlice {
 }
 
 fn rules(spec: Value, endpoints: &[(&str, Value, &str)]) -> Rules {
-    let place = NodeContext { spot: spot("here"), cluster_cidr: vec!["10.244.0.0/16".parse().expect("a range")] };
+    let place =
+        NodeContext { spot: spot("here"), cluster_cidr: vec!["10.244.0.0/16".parse().expect("a range")] };
     let mut full = json!({
         "clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"],
         "ports": [{"name": "web", "port": 80, "protocol": "TCP"}],
