@@ -1,9 +1,5 @@
-//! The pod network that we configure ourselves, without its plugins: a bridge, and a
-//! pair of devices for each pod. What the plugins `bridge` and `host-local` would do
-//! with our configuration is done here with a few messages to the kernel, in the same
-//! places: a pod that was connected by the one is disconnected by the other.
-//!
-//! It knows no pod, and takes no configuration but the one that [`super`] writes.
+//! The built-in pod network: a bridge, and a veth pair for each Pod. It does in-process what the
+//! plugins `bridge` and `host-local` would do with our configuration, and is interchangeable with them.
 
 use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
@@ -16,10 +12,10 @@ use nix::errno::Errno;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::conf_dir::{OWN_NAME, default_route};
 use super::configuration::{Attachment, NetworkList};
-use super::everywhere;
-use super::leases::{Leases, gateway};
-use super::netlink::{Device, Netlink};
+use super::ipam::{HostLocalIpam, gateway};
+use super::netlink::{Link, Netlink};
 
 /// Our configuration of the plugin `bridge`; any other is the plugin's business.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -60,14 +56,13 @@ struct Route {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Bridge {
     name: String,
-    mtu: u32,
+    pub(super) mtu: u32,
     ranges: Vec<IpNet>,
     data: PathBuf,
 }
 
-/// A hardware address that follows from an address: whoever gets the address next has
-/// the same, so that nobody's cache is wrong.
-fn hardware(address: IpAddr) -> [u8; 6] {
+/// A MAC address derived from the IP, so that neighbour caches stay valid when the IP is reused.
+fn mac(address: IpAddr) -> [u8; 6] {
     let [a, b, c, d] = match address {
         IpAddr::V4(address) => address.octets(),
         IpAddr::V6(address) => {
@@ -79,24 +74,24 @@ fn hardware(address: IpAddr) -> [u8; 6] {
     [0x0a, 0x58, a, b, c, d]
 }
 
-fn text_of(hardware: [u8; 6]) -> String {
-    hardware.map(|byte| format!("{byte:02x}")).join(":")
+fn format_mac(mac: [u8; 6]) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
 /// The name of the node's end of a pod's pair.
-fn port_of(container: &str) -> String {
+fn host_veth_name(container: &str) -> String {
     use std::hash::{Hash as _, Hasher as _};
     let mut hasher = std::hash::DefaultHasher::new();
     container.hash(&mut hasher);
     format!("veth{:08x}", hasher.finish() & 0xffff_ffff)
 }
 
-fn tried<T>(what: &str, result: nix::Result<T>) -> io::Result<T> {
+fn context<T>(what: &str, result: nix::Result<T>) -> io::Result<T> {
     result.map_err(|errno| io::Error::other(format!("{what}: {}", errno.desc())))
 }
 
-/// Sets a switch of the kernel that is not set, if it exists.
-fn switch(path: &str, value: &str) -> io::Result<()> {
+/// Sets a network sysctl, if it exists.
+fn set_sysctl(path: &str, value: &str) -> io::Result<()> {
     let path = Path::new("/proc/sys/net").join(path);
     match fs::read_to_string(&path) {
         Ok(now) if now.trim() != value => fs::write(path, value),
@@ -107,7 +102,7 @@ fn switch(path: &str, value: &str) -> io::Result<()> {
 impl Bridge {
     /// The network of a plugin's configuration, if it is ours.
     pub(super) fn of(network: &NetworkList, plugin: &Value) -> Option<Self> {
-        if plugin["type"] != "bridge" || network.name != super::OWN_NAME {
+        if plugin["type"] != "bridge" || network.name != OWN_NAME {
             return None;
         }
         let own = Configuration::deserialize(plugin).ok()?;
@@ -119,12 +114,12 @@ impl Bridge {
             .routes
             .iter()
             .map(|route| route.dst.as_str())
-            .eq(ranges.iter().map(|range| everywhere(*range)));
+            .eq(ranges.iter().map(|range| default_route(*range)));
         let data = own.ipam.data_dir.join(&network.name);
         (is_usual && is_default).then_some(Self { name: own.bridge, mtu: own.mtu, ranges, data })
     }
 
-    /// Does what a plugin would; gives the result that the next one is told.
+    /// Runs a CNI operation and returns its result.
     pub(super) fn call(&self, operation: &str, version: &str, attachment: &Attachment) -> io::Result<Value> {
         match operation {
             "ADD" => self.connect(version, attachment),
@@ -133,54 +128,56 @@ impl Bridge {
         }
     }
 
-    /// Sets the sysctls that this network needs.
-    pub(super) fn prepare_kernel(&self) -> Result<(), String> {
-        crate::node::kernel::prepare_bridge(&self.ranges)
-    }
-
-    /// The network's own end: made when the first pod comes.
-    fn ensure(&self, kernel: &Netlink) -> io::Result<u32> {
-        let index = match kernel.index(&self.name) {
+    /// Sets the sysctls and creates the bridge, which other nodes probe even before it has Pods.
+    /// Returns the bridge's index.
+    pub(super) fn ensure(&self) -> io::Result<u32> {
+        crate::node::kernel::prepare_bridge(&self.ranges).map_err(io::Error::other)?;
+        let kernel = context("open a netlink socket", Netlink::open())?;
+        let index = match Netlink::index(&self.name) {
             Err(Errno::ENODEV) => {
                 // With an address of its own, or it would take that of a port, and change it.
-                let own = self.ranges.first().map(|range| hardware(gateway(*range)));
-                let bridge = Device { name: &self.name, hardware: own, mtu: self.mtu };
+                let own = self.ranges.first().map(|range| mac(gateway(*range)));
+                let bridge = Link { name: &self.name, mac: own, mtu: self.mtu };
                 match kernel.add_bridge(bridge) {
                     Ok(()) | Err(Errno::EEXIST) => {}
-                    Err(errno) => return tried(&format!("make bridge {}", self.name), Err(errno)),
+                    Err(errno) => return context(&format!("create bridge {}", self.name), Err(errno)),
                 }
-                kernel.index(&self.name)
+                Netlink::index(&self.name)
             }
             found => found,
         };
-        let index = tried(&format!("find bridge {}", self.name), index)?;
+        let index = context(&format!("find bridge {}", self.name), index)?;
         for range in &self.ranges {
             if range.addr().is_ipv6() {
-                switch(&format!("ipv6/conf/{}/disable_ipv6", self.name), "0")?;
-                switch(&format!("ipv6/conf/{}/accept_ra", self.name), "0")?;
+                set_sysctl(&format!("ipv6/conf/{}/disable_ipv6", self.name), "0")?;
+                set_sysctl(&format!("ipv6/conf/{}/accept_ra", self.name), "0")?;
             }
             let own = IpNet::new(gateway(*range), range.prefix_len()).unwrap_or(*range);
             match kernel.add_address(index, own) {
                 Ok(()) | Err(Errno::EEXIST) => {}
-                Err(errno) => return tried(&format!("give {} the address {own}", self.name), Err(errno)),
+                Err(errno) => return context(&format!("add {own} to {}", self.name), Err(errno)),
             }
         }
         Ok(index)
     }
 
+    /// Lets the host reach host ports at 127.0.0.1. kube-proxy keeps Pods away from that address.
+    pub(super) fn route_loopback(&self) -> io::Result<()> {
+        set_sysctl(&format!("ipv4/conf/{}/route_localnet", self.name), "1")
+    }
+
     fn connect(&self, version: &str, attachment: &Attachment) -> io::Result<Value> {
-        self.prepare_kernel().map_err(io::Error::other)?;
-        let own = Leases::new(&self.data).obtain(&owner(attachment), &self.ranges)?;
-        let port = port_of(&attachment.container_id);
-        let hardware = own.first().map(|address| hardware(address.addr()));
-        let kernel = tried("ask the kernel", Netlink::open())?;
-        let bridge = self.ensure(&kernel)?;
-        let here = Device { name: &port, hardware: None, mtu: self.mtu };
-        let there = Device { name: &attachment.interface, hardware, mtu: self.mtu };
+        let bridge = self.ensure()?;
+        let own = HostLocalIpam::new(&self.data).allocate(&owner(attachment), &self.ranges)?;
+        let port = host_veth_name(&attachment.container_id);
+        let mac = own.first().map(|address| mac(address.addr()));
+        let kernel = context("open a netlink socket", Netlink::open())?;
+        let host_end = Link { name: &port, mac: None, mtu: self.mtu };
+        let pod_end = Link { name: &attachment.interface, mac, mtu: self.mtu };
         let namespace = fs::File::open(&attachment.namespace)?;
-        let added = kernel.add_pair(here, bridge, there, namespace.as_raw_fd());
-        tried(&format!("connect {port} to {}", self.name), added)?;
-        tried(&format!("let {port} reach itself"), kernel.reflect(&port))?;
+        let added = kernel.add_veth(host_end, bridge, pod_end, namespace.as_raw_fd());
+        context(&format!("connect {port} to {}", self.name), added)?;
+        context(&format!("enable hairpin mode on {port}"), kernel.enable_hairpin(&port))?;
         let (interface, addresses, ranges) = (attachment.interface.clone(), own.clone(), self.ranges.clone());
         inside_network(attachment.namespace.clone(), move || configure(&interface, &addresses, &ranges))?;
         let ips = own.iter().zip(&self.ranges);
@@ -191,10 +188,10 @@ impl Bridge {
             "cniVersion": version,
             "interfaces": [
                 {"name": self.name}, {"name": port},
-                {"name": attachment.interface, "mac": hardware.map(text_of), "sandbox": attachment.namespace},
+                {"name": attachment.interface, "mac": mac.map(format_mac), "sandbox": attachment.namespace},
             ],
             "ips": ips.collect::<Vec<_>>(),
-            "routes": self.ranges.iter().map(|range| json!({"dst": everywhere(*range)})).collect::<Vec<_>>(),
+            "routes": self.ranges.iter().map(|range| json!({"dst": default_route(*range)})).collect::<Vec<_>>(),
             "dns": {},
         }))
     }
@@ -203,24 +200,24 @@ impl Bridge {
         let interface = attachment.interface.clone();
         let remove = move || match Netlink::open()?.remove(&interface) {
             Ok(()) | Err(Errno::ENODEV) => Ok(()),
-            Err(errno) => tried(&format!("remove {interface}"), Err(errno)),
+            Err(errno) => context(&format!("remove {interface}"), Err(errno)),
         };
         // A namespace that is gone took its devices along.
         if attachment.namespace.exists() {
             inside_network(attachment.namespace.clone(), remove)?;
         }
-        Leases::new(&self.data).release(&owner(attachment))
+        HostLocalIpam::new(&self.data).release(&owner(attachment))
     }
 
     fn check(&self, attachment: &Attachment) -> io::Result<()> {
         let interface = attachment.interface.clone();
         inside_network(attachment.namespace.clone(), move || {
-            tried(&format!("find {interface}"), Netlink::open()?.index(&interface)).map(drop)
+            context(&format!("find {interface}"), Netlink::index(&interface)).map(drop)
         })
     }
 }
 
-/// Who has an address, as the plugin writes it.
+/// The owner of an allocation, as `host-local` writes it.
 fn owner(attachment: &Attachment) -> String {
     format!("{}\r\n{}", attachment.container_id, attachment.interface)
 }
@@ -228,17 +225,17 @@ fn owner(attachment: &Attachment) -> String {
 /// Gives the pod's end its addresses and routes, on a thread in the pod's network.
 fn configure(interface: &str, addresses: &[IpNet], ranges: &[IpNet]) -> io::Result<()> {
     let kernel = Netlink::open()?;
-    let index = tried(&format!("find {interface}"), kernel.index(interface))?;
+    let index = context(&format!("find {interface}"), Netlink::index(interface))?;
     if addresses.iter().any(|address| address.addr().is_ipv6()) {
-        switch(&format!("ipv6/conf/{interface}/disable_ipv6"), "0")?;
+        set_sysctl(&format!("ipv6/conf/{interface}/disable_ipv6"), "0")?;
     }
     for address in addresses {
-        tried(&format!("give {interface} the address {address}"), kernel.add_address(index, *address))?;
+        context(&format!("add {address} to {interface}"), kernel.add_address(index, *address))?;
     }
-    tried(&format!("bring {interface} up"), kernel.bring_up(index))?;
+    context(&format!("bring {interface} up"), kernel.bring_up(index))?;
     for range in ranges {
         let gateway = gateway(*range);
-        tried(&format!("route by {gateway}"), kernel.add_default_route(index, gateway))?;
+        context(&format!("add a default route via {gateway}"), kernel.add_default_route(index, gateway))?;
     }
     Ok(())
 }
@@ -253,7 +250,8 @@ mod tests {
     use nix::sched::{CloneFlags, unshare};
 
     use super::*;
-    use crate::network::{Settings, own_configuration};
+    use crate::network::Settings;
+    use crate::network::conf_dir::own_configuration;
 
     fn ours(dir: &Path, ranges: &[&str]) -> NetworkList {
         let settings = Settings {

@@ -1,7 +1,5 @@
-//! Calling CNI plugins as the specification (1.0) has it: a list of plugins,
-//! each an executable that gets its configuration on standard input and the
-//! operation in the environment, each given the result of the one before. The one of
-//! our own configuration is built in ([`super::bridge`]).
+//! Invokes CNI plugins, following version 1.0 of the specification. The bridge of our own
+//! configuration runs in-process ([`super::bridge`]).
 
 use std::io;
 use std::net::IpAddr;
@@ -9,14 +7,15 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
 use super::bridge::Bridge;
 use super::configuration::{Attachment, CniError, NetworkList};
 
-/// A plugin that does not come to an end is ended.
-const LONGEST_CALL: Duration = Duration::from_secs(60);
+/// The timeout of one plugin invocation.
+const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects; gives the last plugin's result, which is kept for [`delete`].
 ///
@@ -24,23 +23,23 @@ const LONGEST_CALL: Duration = Duration::from_secs(60);
 /// When a plugin fails. The plugins called so far are undone by [`delete`].
 pub async fn add(network: &NetworkList, attachment: &Attachment) -> Result<Value, CniError> {
     // Kept before the first call, so that a crash half-way can be undone.
-    keep(network, attachment, &Value::Null)?;
+    write_cache(network, attachment, &Value::Null)?;
     let mut result = Value::Null;
     for plugin in &network.plugins {
         result = call(network, plugin, "ADD", attachment, &result).await?;
     }
-    keep(network, attachment, &result)?;
+    write_cache(network, attachment, &result)?;
     Ok(result)
 }
 
 /// Disconnects, in reverse order, with the configuration that was used to
-/// connect. Harmless if nothing is known of the attachment.
+/// connect. Harmless if no cached result for the attachment.
 ///
 /// # Errors
 /// When a plugin fails.
 pub async fn delete(attachment: &Attachment) -> Result<(), CniError> {
     // A result that a power cut tore is only removed.
-    if let Some((network, kept, result)) = recall(attachment) {
+    if let Some((network, kept, result)) = read_cache(attachment) {
         for plugin in network.plugins.iter().rev() {
             call(&network, plugin, "DEL", &kept, &result).await?;
         }
@@ -54,12 +53,12 @@ pub async fn delete(attachment: &Attachment) -> Result<(), CniError> {
     }
 }
 
-/// Asks the plugins whether all is still as they made it.
+/// Runs CHECK.
 ///
 /// # Errors
-/// When one says that it is not.
+/// A plugin reports a fault.
 pub async fn check(attachment: &Attachment) -> Result<(), CniError> {
-    let Some((network, kept, result)) = recall(attachment) else {
+    let Some((network, kept, result)) = read_cache(attachment) else {
         return Err(CniError::Result(format!("nothing is known of {}", attachment.container_id)));
     };
     // Plugins know CHECK since version 0.4.
@@ -72,11 +71,44 @@ pub async fn check(attachment: &Attachment) -> Result<(), CniError> {
     Ok(())
 }
 
-/// The addresses in a result.
+/// The name of a Pod's primary interface.
+pub(super) const POD_INTERFACE: &str = "eth0";
+
+/// The parts of a result that are read here. `ip4` and `ip6` are from versions before 0.3.
+#[derive(Default, Deserialize)]
+struct CniResult {
+    interfaces: Option<Vec<Interface>>,
+    ips: Option<Vec<IpConfig>>,
+    ip4: Option<IpConfig>,
+    ip6: Option<IpConfig>,
+}
+
+#[derive(Deserialize)]
+struct Interface {
+    #[serde(default)]
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct IpConfig {
+    #[serde(alias = "ip")]
+    address: String,
+    interface: Option<i64>,
+}
+
+/// The Pod's IPs in a result: the first of each family on `eth0`. As in containerd, an address
+/// without an interface belongs to `eth0`.
 #[must_use]
 pub fn addresses(result: &Value) -> Vec<IpAddr> {
-    let ips = result["ips"].as_array().into_iter().flatten();
-    ips.filter_map(|ip| ip["address"].as_str()?.split('/').next()?.parse().ok()).collect()
+    let CniResult { interfaces, ips, ip4, ip6 } = CniResult::deserialize(result).unwrap_or_default();
+    let interface_of = |ip: &IpConfig| interfaces.as_ref()?.get(usize::try_from(ip.interface?).ok()?);
+    let all = ips.iter().flatten().chain(&ip4).chain(&ip6);
+    let primary = all.filter(|ip| interface_of(ip).is_none_or(|interface| interface.name == POD_INTERFACE));
+    let mut addresses: Vec<IpAddr> =
+        primary.filter_map(|ip| ip.address.split('/').next()?.parse().ok()).collect();
+    addresses.dedup_by_key(|address| address.is_ipv4());
+    addresses.truncate(2);
+    addresses
 }
 
 /// The sandboxes with a kept result.
@@ -90,7 +122,7 @@ pub fn cached(cache_dir: &Path) -> Vec<String> {
         .collect()
 }
 
-fn keep(network: &NetworkList, attachment: &Attachment, result: &Value) -> Result<(), CniError> {
+fn write_cache(network: &NetworkList, attachment: &Attachment, result: &Value) -> Result<(), CniError> {
     let file = attachment.cache_file();
     let io = |source| CniError::Io { path: file.clone(), source };
     if let Some(directory) = file.parent() {
@@ -104,7 +136,7 @@ fn keep(network: &NetworkList, attachment: &Attachment, result: &Value) -> Resul
     std::fs::write(&file, document.to_string()).map_err(io)
 }
 
-fn recall(attachment: &Attachment) -> Option<(NetworkList, Attachment, Value)> {
+fn read_cache(attachment: &Attachment) -> Option<(NetworkList, Attachment, Value)> {
     let text = std::fs::read(attachment.cache_file()).ok()?;
     let document: Value = serde_json::from_slice(&text).ok()?;
     let kept = Attachment {
@@ -178,9 +210,9 @@ async fn call(
         // A plugin that does not read its input says why by itself.
         let _ignored = stdin.write_all(text.as_bytes()).await;
     }
-    let output = tokio::time::timeout(LONGEST_CALL, child.wait_with_output())
+    let output = tokio::time::timeout(PLUGIN_TIMEOUT, child.wait_with_output())
         .await
-        .map_err(|_| failed(format!("no answer within {LONGEST_CALL:?}")))?
+        .map_err(|_| failed(format!("timed out after {PLUGIN_TIMEOUT:?}")))?
         .map_err(|error| failed(error.to_string()))?;
     let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     if !output.status.success() {
@@ -213,6 +245,23 @@ mod tests {
 
     fn plugin(dir: &Path, name: &str, script: &str) {
         crate::testing::write_program(&dir.join(name), script);
+    }
+
+    #[test]
+    fn pod_ips_are_those_of_eth0() {
+        let ip = |interface: Value, address: &str| json!({"interface": interface, "address": address});
+        let ips = [
+            ip(json!(0), "192.0.2.5/24"),
+            ip(json!(1), "10.0.0.5/24"),
+            ip(json!(1), "10.0.0.6/24"),
+            ip(Value::Null, "fd00::5/64"),
+        ];
+        for result in [
+            json!({"interfaces": [{"name": "net1"}, {"name": "eth0"}], "ips": ips}),
+            json!({"ip4": {"ip": "10.0.0.5/24"}, "ip6": {"ip": "fd00::5/64"}}),
+        ] {
+            assert_eq!(json!(addresses(&result)), json!(["10.0.0.5", "fd00::5"]));
+        }
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! What CNI plugins are told: the configuration of a network, and what is to be connected.
+//! CNI's inputs: network configuration lists and attachments.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,25 +22,25 @@ pub enum CniError {
     /// There is no such plugin.
     #[error("CNI plugin {0} is in none of the plugin directories")]
     NoPlugin(String),
-    /// A plugin said no.
+    /// A plugin failed.
     #[error("CNI plugin {plugin} failed ({operation}): {why}")]
     Plugin {
         /// Its name.
         plugin: String,
-        /// What it was to do.
+        /// The CNI command.
         operation: &'static str,
         /// Its message.
         why: String,
     },
-    /// A result makes no sense.
+    /// A result is unusable.
     #[error("CNI result: {0}")]
     Result(String),
-    /// A file.
+    /// A file cannot be read or written.
     #[error("CNI file {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
 }
@@ -64,9 +64,10 @@ impl NetworkList {
     /// # Errors
     /// When the file is malformed.
     pub fn read(path: &Path) -> Result<Self, CniError> {
-        let text = std::fs::read(path).map_err(|source| CniError::Io { path: path.to_owned(), source })?;
+        let text =
+            api::yaml::read_text(path).map_err(|source| CniError::Io { path: path.to_owned(), source })?;
         let bad = |why: String| CniError::Configuration { path: path.to_owned(), why };
-        let value: Value = serde_json::from_slice(&text).map_err(|error| bad(error.to_string()))?;
+        let value: Value = serde_json::from_str(&text).map_err(|error| bad(error.to_string()))?;
         Self::from_value(&value).ok_or_else(|| bad("name or plugins are missing".to_owned()))
     }
 
@@ -93,7 +94,7 @@ impl NetworkList {
     }
 }
 
-/// What is to be connected.
+/// The attachment of a sandbox to a network.
 #[derive(Clone, Debug)]
 pub struct Attachment {
     /// The sandbox.
@@ -106,9 +107,9 @@ pub struct Attachment {
     pub arguments: Vec<(String, String)>,
     /// Values for plugins that declare the capability.
     pub capabilities: BTreeMap<String, Value>,
-    /// Where plugins are.
+    /// Plugin directories.
     pub bin_dirs: Vec<PathBuf>,
-    /// Where results are kept.
+    /// The directory of cached results.
     pub cache_dir: PathBuf,
 }
 

@@ -1,82 +1,119 @@
-//! Pod networks through CNI plugins: which configuration, and the calls
-//! ([`cni`]).
+//! Pod networking through CNI.
 //!
-//! The configuration is whatever the operator put into the directory; if there
-//! is nothing, one with the standard plugins is written from the node's pod
-//! ranges, and carried out here ([`bridge`]).
+//! A configuration that an operator or add-on installs is run by its plugins ([`cni`]). Without
+//! one, the kubelet writes its own from the node's pod CIDRs, and runs the bridge in-process.
+//! Traffic between nodes and NetworkPolicy belong to kube-proxy, for which new Pods wait.
 
 mod bridge;
+mod capabilities;
 pub mod cni;
+mod conf_dir;
 pub mod configuration;
-mod leases;
-pub(crate) mod netlink;
+mod ipam;
+mod named_namespace;
+mod netlink;
+mod node_status;
+mod proxy_sync;
+#[cfg(test)]
+mod tests;
 pub(crate) mod uplink;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use api::types::core::v1::Pod;
-use configuration::{Attachment, CniError, NetworkList};
+use api::types::core::v1::{Node, Pod};
 use container_runtime::pod::{self, PodId};
 use container_runtime::runtime::network::{NetworkError, PodNetwork, SandboxNetwork};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
-use serde_json::{Value, json};
 
-/// Name of the configuration that we write.
-const OWN_CONFIGURATION: &str = "10-corten.conflist";
-/// Name of the network in it.
-const OWN_NAME: &str = "corten";
+use self::bridge::Bridge;
+use self::conf_dir::{OWN_CONFIGURATION, OWN_NAME};
+use self::configuration::{Attachment, CniError, NetworkList};
+use self::proxy_sync::ProxyDirectory;
+use crate::cluster::Cluster;
 
-/// Where CNI's things are.
+/// IPv6 does not run on links with a smaller MTU.
+const MIN_IPV6_MTU: u32 = 1280;
+
+/// CNI's directories, and the parameters of the built-in network.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Directories with plugins.
+    /// Plugin directories.
     pub bin_dirs: Vec<PathBuf>,
-    /// Directory with configurations; the first by name counts.
+    /// The configuration directory.
     pub conf_dir: PathBuf,
-    /// Directory for results, which deletion needs.
+    /// The directory of cached results and IP allocations.
     pub cache_dir: PathBuf,
-    /// Name of the bridge in a configuration that we write.
+    /// The bridge of the built-in network.
     pub bridge: String,
-    /// Largest packet on the pod network; 0 leaves it to the plugin.
+    /// The MTU of Pods; 0 for the default.
     pub mtu: u32,
+}
+
+/// The transport of pod traffic between nodes, as far as the kubelet must know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Backend {
+    /// Leave room for VXLAN's headers.
+    Vxlan,
+    /// Leave room for WireGuard's headers.
+    Wireguard,
+    /// Direct routes, without overhead.
+    HostGw,
+    /// No built-in network: wait for a CNI configuration.
+    None,
 }
 
 /// The pod network.
 #[derive(Clone, Debug)]
 pub struct Network {
     settings: Settings,
+    backend: Backend,
+    proxy: Option<ProxyDirectory>,
 }
 
 impl Network {
-    /// The network with these settings.
+    /// A network with direct routes, which does not wait for kube-proxy.
     #[must_use]
     pub const fn new(settings: Settings) -> Self {
-        Self { settings }
+        Self { settings, backend: Backend::HostGw, proxy: None }
     }
 
-    /// The same network with the MTU of the node's interface, unless an MTU is configured.
+    /// Sets kube-proxy's backend, and the directory shared with it.
+    #[must_use]
+    pub fn with_proxy(self, backend: Backend, directory: Option<PathBuf>) -> Self {
+        Self { backend, proxy: directory.map(ProxyDirectory), ..self }
+    }
+
+    /// Derives the MTU from the node's interface and the backend, unless one is configured.
     #[must_use]
     pub fn with_uplink(&self, node_addresses: &[IpAddr]) -> Self {
-        let mut settings = self.settings.clone();
-        if settings.mtu == 0 {
-            settings.mtu =
-                node_addresses.iter().filter_map(|address| uplink::mtu(*address)).min().unwrap_or(0);
+        let mut network = self.clone();
+        if network.settings.mtu == 0 {
+            let ip_header = if node_addresses.first().is_some_and(IpAddr::is_ipv6) { 40 } else { 20 };
+            let overhead = match self.backend {
+                Backend::Vxlan => ip_header + 30,
+                Backend::Wireguard => ip_header + 40,
+                Backend::HostGw | Backend::None => 0,
+            };
+            let uplink =
+                node_addresses.iter().filter_map(|address| uplink::mtu(*address)).min().unwrap_or(1500);
+            let minimum = if node_addresses.iter().any(IpAddr::is_ipv6) { MIN_IPV6_MTU } else { 0 };
+            network.settings.mtu = uplink.saturating_sub(overhead).max(minimum);
         }
-        Self { settings }
+        network
     }
 
-    /// Checks that pods can be attached, and restores the sysctls of the built-in network.
+    /// Checks that Pods can be attached, and restores the bridge and sysctls of the built-in network.
     ///
     /// # Errors
-    /// What is wrong, with the remedy.
+    /// The fault, with its remedy.
     pub fn ensure_usable(&self) -> Result<(), String> {
         let network = self.configuration().map_err(|error| format!("{error}; correct or remove the file"))?;
         let Some(main) = network.plugins.first() else { return Ok(()) };
-        if let Some(bridge) = bridge::Bridge::of(&network, main) {
-            return bridge.prepare_kernel();
+        if let Some(bridge) = Bridge::of(&network, main) {
+            return bridge.ensure().map(drop).map_err(|error| error.to_string());
         }
         let (name, directories) = (main["type"].as_str().unwrap_or_default(), &self.settings.bin_dirs);
         if directories.iter().any(|directory| directory.join(name).is_file()) {
@@ -85,102 +122,140 @@ impl Network {
         Err(format!("CNI plugin {name} is not in {directories:?}; install it, or set --cni-bin-dir"))
     }
 
-    /// Releases the addresses of all sandboxes but the live ones. After a power cut the files that
-    /// tie an address to its sandbox may be empty.
-    pub(crate) fn release_stale_addresses(&self, live: &[&str]) -> std::io::Result<()> {
-        let leases = leases::Leases::new(&self.settings.cache_dir.join("networks").join(OWN_NAME));
-        leases.retain(|owner| owner.lines().next().is_some_and(|sandbox| live.contains(&sandbox)))
-    }
-
     /// The configuration in force.
     ///
     /// # Errors
-    /// When there is none, or the first one cannot be used.
+    /// There is none, or it is malformed.
     pub fn configuration(&self) -> Result<NetworkList, CniError> {
-        let mut files: Vec<PathBuf> = std::fs::read_dir(&self.settings.conf_dir)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path())
-            .filter(|path| {
-                let extension = path.extension().and_then(|extension| extension.to_str());
-                matches!(extension, Some("conflist" | "conf" | "json"))
-            })
-            .collect();
-        files.sort();
-        let path = files.first().ok_or_else(|| CniError::NoConfiguration(self.settings.conf_dir.clone()))?;
-        NetworkList::read(path)
+        let directory = &self.settings.conf_dir;
+        let own = || Some(directory.join(OWN_CONFIGURATION)).filter(|path| path.exists());
+        let path = conf_dir::foreign(directory).or_else(own);
+        NetworkList::read(&path.ok_or_else(|| CniError::NoConfiguration(directory.clone()))?)
     }
 
-    /// Writes our own configuration for the node's pod ranges, unless there is a
-    /// foreign one. Whether there is one now.
+    /// Writes our own configuration for the node's pod CIDRs, unless there is a foreign one.
+    /// Returns whether there is a configuration now.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// The file cannot be written, or the built-in network is off and there is no other.
     pub fn ensure_configuration(&self, ranges: &[IpNet]) -> Result<bool, CniError> {
-        let own = self.settings.conf_dir.join(OWN_CONFIGURATION);
-        let is_foreign = !own.exists() && self.configuration().is_ok();
-        if is_foreign || ranges.is_empty() {
-            return Ok(is_foreign || own.exists());
+        let directory = &self.settings.conf_dir;
+        let (own, foreign) = (directory.join(OWN_CONFIGURATION), conf_dir::foreign(directory));
+        // Chaining plugins take the first file by name. One that sorts before ours may delegate to it.
+        if own.exists() && (self.backend == Backend::None || foreign.as_ref().is_some_and(|path| *path > own))
+        {
+            std::fs::remove_file(&own).map_err(|source| CniError::Io { path: own.clone(), source })?;
+            tracing::info!(?foreign, "removed the CNI configuration of the built-in network");
         }
-        let text = format!("{:#}\n", own_configuration(&self.settings, ranges));
-        if std::fs::read_to_string(&own).is_ok_and(|old| old == text) {
-            return Ok(true);
+        match foreign {
+            Some(_) => Ok(true),
+            None if self.backend == Backend::None => Err(CniError::NoConfiguration(directory.clone())),
+            None if ranges.is_empty() => Ok(own.exists()),
+            None => conf_dir::write_own(&self.settings, ranges).map(|()| true),
         }
-        let write = |source| CniError::Io { path: own.clone(), source };
-        std::fs::create_dir_all(&self.settings.conf_dir).map_err(write)?;
-        container_runtime::fs::durable::write(&own, text.as_bytes()).map_err(write)?;
-        tracing::info!(file = %own.display(), "wrote the pod network's configuration");
-        Ok(true)
     }
 
-    /// Connects a sandbox; gives its addresses.
+    /// Connects a sandbox that has no cgroup or resolver, and returns its IPs.
     ///
     /// # Errors
-    /// When a plugin fails. What it did is undone by [`Network::detach`].
+    /// A plugin fails. [`Network::detach`] undoes what was done.
     pub async fn attach(&self, sandbox: &str, namespace: &Path, pod: &Pod) -> Result<Vec<IpAddr>, CniError> {
-        let ports = port_mappings(pod);
-        let mut configuration = self.configuration()?;
-        if ports.is_empty() {
-            // It would do nothing now, and call iptables a dozen times in the end.
-            configuration.plugins.retain(|plugin| plugin["type"] != "portmap");
-        }
-        let attachment = self.attachment(sandbox, namespace, &pod::id(pod), ports);
-        let result = cni::add(&configuration, &attachment).await?;
-        let addresses = cni::addresses(&result);
-        if addresses.is_empty() {
-            return Err(CniError::Result("the plugins gave no address".to_owned()));
-        }
-        Ok(addresses)
+        let connected =
+            self.connect(SandboxNetwork { sandbox, namespace, pod, cgroup: "", resolv_conf: "" }).await;
+        connected.map_err(|error| {
+            error.downcast().map_or_else(|other| CniError::Result(other.to_string()), |error| *error)
+        })
     }
 
     /// Disconnects a sandbox; harmless if it was not connected.
     ///
     /// # Errors
-    /// When a plugin fails.
+    /// A plugin fails.
     pub async fn detach(&self, sandbox: &str, namespace: &Path, id: &PodId) -> Result<(), CniError> {
-        cni::delete(&self.attachment(sandbox, namespace, id, Vec::new())).await
+        cni::delete(&self.attachment(sandbox, namespace, id)).await?;
+        if let Some(proxy) = &self.proxy {
+            proxy
+                .unregister(sandbox)
+                .await
+                .map_err(|source| CniError::Io { path: proxy.0.clone(), source })?;
+        }
+        named_namespace::remove(sandbox)
+            .map_err(|source| CniError::Io { path: named_namespace::path(sandbox), source })
     }
 
-    /// Whether a sandbox is still connected as it was.
+    /// Runs CNI's CHECK on a sandbox.
     ///
     /// # Errors
-    /// When a plugin says that it is not.
+    /// A plugin reports a fault.
     pub async fn check(&self, sandbox: &str, namespace: &Path, id: &PodId) -> Result<(), CniError> {
-        cni::check(&self.attachment(sandbox, namespace, id, Vec::new())).await
+        cni::check(&self.attachment(sandbox, namespace, id)).await
     }
 
-    /// Sandboxes that have a result in the cache.
+    /// Sandboxes that have a cached result.
     #[must_use]
     pub fn attached(&self) -> Vec<String> {
         cni::cached(&self.settings.cache_dir)
     }
 
-    fn attachment(&self, sandbox: &str, namespace: &Path, id: &PodId, ports: Vec<Value>) -> Attachment {
+    /// Brings the Node's network condition and annotations up to date.
+    pub(crate) async fn publish_status(&self, cluster: &dyn Cluster, node: &Node) {
+        let status = self.proxy.as_ref().and_then(ProxyDirectory::status);
+        let bridge =
+            self.configuration().ok().and_then(|network| Bridge::of(&network, network.plugins.first()?));
+        if let Err(error) = node_status::publish(cluster, node, status, bridge.map(|bridge| bridge.mtu)).await
+        {
+            tracing::warn!(%error, "cannot publish the state of the pod network");
+        }
+    }
+
+    /// Releases the addresses of all sandboxes but the live ones. After a power cut the files that
+    /// tie an address to its sandbox may be empty.
+    fn release_stale_addresses(&self, live: &[&str]) -> std::io::Result<()> {
+        let ipam = ipam::HostLocalIpam::new(&self.settings.cache_dir.join("networks").join(OWN_NAME));
+        ipam.retain(|owner| owner.lines().next().is_some_and(|sandbox| live.contains(&sandbox)))
+    }
+
+    async fn connect(&self, request: SandboxNetwork<'_>) -> Result<Vec<IpAddr>, NetworkError> {
+        let SandboxNetwork { sandbox, namespace, pod, .. } = request;
+        let (id, capabilities, mut network) =
+            (pod::id(pod), capabilities::of(request)?, self.configuration()?);
+        let bridge = network.plugins.first().and_then(|main| Bridge::of(&network, main));
+        let has_host_ports = capabilities.contains_key("portMappings");
+        // kube-proxy restores its rules after a flush; portmap does not.
+        let proxy_maps_ports = has_host_ports && bridge.is_some() && self.proxy.is_some();
+        network.plugins.retain(|plugin| match plugin["type"].as_str() {
+            Some("portmap") => has_host_ports && !proxy_maps_ports,
+            Some("bandwidth") => bridge.is_none() || capabilities.contains_key("bandwidth"),
+            _ => true,
+        });
+        if bridge.is_none() || !network.plugins.iter().all(conf_dir::is_own_plugin) {
+            let named = named_namespace::create(sandbox, namespace);
+            named.map_err(|source| CniError::Io { path: named_namespace::path(sandbox), source })?;
+        }
+        let attachment = Attachment { capabilities, ..self.attachment(sandbox, namespace, &id) };
+        let addresses = cni::addresses(&cni::add(&network, &attachment).await?);
+        if addresses.is_empty() {
+            return Err(CniError::Result(format!("no IP address for {}", cni::POD_INTERFACE)).into());
+        }
+        if let Some(proxy) = &self.proxy {
+            let registered = proxy.register(sandbox, pod, &addresses, proxy_maps_ports);
+            registered.map_err(|source| CniError::Io { path: proxy.0.clone(), source })?;
+            match proxy.sync(&id.namespace).await {
+                // Static Pods must run without the control plane, which kube-proxy needs to start.
+                Err(error) if pod::is_static(pod) => tracing::warn!(%error, "starting a static Pod anyway"),
+                synced => synced?,
+            }
+        }
+        bridge.iter().filter(|_| proxy_maps_ports).try_for_each(Bridge::route_loopback)?;
+        Ok(addresses)
+    }
+
+    fn attachment(&self, sandbox: &str, namespace: &Path, id: &PodId) -> Attachment {
+        let named = Some(named_namespace::path(sandbox)).filter(|path| path.exists());
         Attachment {
             container_id: sandbox.to_owned(),
-            namespace: namespace.to_owned(),
-            interface: "eth0".to_owned(),
+            namespace: named.unwrap_or_else(|| namespace.to_owned()),
+            interface: cni::POD_INTERFACE.to_owned(),
             arguments: [
                 ("IgnoreUnknown", "1"),
                 ("K8S_POD_NAMESPACE", &id.namespace),
@@ -190,7 +265,7 @@ impl Network {
             ]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into(),
-            capabilities: BTreeMap::from([("portMappings".to_owned(), Value::Array(ports))]),
+            capabilities: BTreeMap::new(),
             bin_dirs: self.settings.bin_dirs.clone(),
             cache_dir: self.settings.cache_dir.clone(),
         }
@@ -199,7 +274,7 @@ impl Network {
 
 impl PodNetwork for Network {
     fn set_up<'a>(&'a self, request: SandboxNetwork<'a>) -> BoxFuture<'a, Result<Vec<IpAddr>, NetworkError>> {
-        Box::pin(async move { Ok(self.attach(request.sandbox, request.namespace, request.pod).await?) })
+        Box::pin(self.connect(request))
     }
 
     fn tear_down<'a>(
@@ -212,124 +287,7 @@ impl PodNetwork for Network {
     }
 
     fn collect_garbage(&self, live: &[&str]) -> std::io::Result<()> {
+        self.proxy.iter().try_for_each(|proxy| proxy.retain(live))?;
         self.release_stale_addresses(live)
-    }
-}
-
-/// The pod's host ports, in the form that the portmap plugin takes.
-fn port_mappings(pod: &Pod) -> Vec<Value> {
-    let ports = pod::containers(pod).flat_map(|(_, container)| container.ports.iter().flatten());
-    ports
-        .filter_map(|port| {
-            let host_port = port.host_port.filter(|port| *port > 0)?;
-            Some(json!({
-                "hostPort": host_port,
-                "containerPort": port.container_port,
-                "protocol": port.protocol.as_deref().unwrap_or("TCP").to_lowercase(),
-                "hostIP": port.host_ip.clone().unwrap_or_default(),
-            }))
-        })
-        .collect()
-}
-
-/// Every address of a range's family.
-const fn everywhere(range: IpNet) -> &'static str {
-    match range {
-        IpNet::V4(_) => "0.0.0.0/0",
-        IpNet::V6(_) => "::/0",
-    }
-}
-
-fn own_configuration(settings: &Settings, ranges: &[IpNet]) -> Value {
-    let routes: Vec<Value> = ranges.iter().map(|range| json!({"dst": everywhere(*range)})).collect();
-    let mut bridge = json!({
-        "type": "bridge",
-        "bridge": settings.bridge,
-        "isGateway": true,
-        "ipMasq": false,
-        "hairpinMode": true,
-        "ipam": {
-            "type": "host-local",
-            "ranges": ranges.iter().map(|range| json!([{"subnet": range.to_string()}])).collect::<Vec<_>>(),
-            "routes": routes,
-            "dataDir": settings.cache_dir.join("networks"),
-        },
-    });
-    if settings.mtu > 0 {
-        bridge["mtu"] = settings.mtu.into();
-    }
-    json!({
-        "cniVersion": "1.0.0",
-        "name": OWN_NAME,
-        "plugins": [
-            bridge,
-            {"type": "portmap", "capabilities": {"portMappings": true}, "snat": true},
-        ],
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn network(dir: &Path) -> Network {
-        Network::new(Settings {
-            bin_dirs: vec!["/usr/lib/cni".into()],
-            conf_dir: dir.join("net.d"),
-            cache_dir: dir.join("cache"),
-            bridge: "cni0".to_owned(),
-            mtu: 0,
-        })
-    }
-
-    #[test]
-    fn a_configuration_is_written_only_where_there_is_none() {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let network = network(dir.path());
-        assert!(!network.ensure_configuration(&[]).expect("no range yet"));
-        assert!(matches!(network.configuration(), Err(CniError::NoConfiguration(_))));
-        let range: IpNet = "10.1.2.0/24".parse().expect("a range");
-        assert!(network.ensure_configuration(&[range]).expect("writes"));
-        assert_eq!(network.configuration().expect("reads").name, "corten");
-        let other: IpNet = "10.9.0.0/24".parse().expect("a range");
-        assert!(network.ensure_configuration(&[other]).expect("rewrites its own"));
-        let own = dir.path().join("net.d").join(OWN_CONFIGURATION);
-        assert!(std::fs::read_to_string(&own).expect("read").contains("10.9.0.0/24"));
-        std::fs::remove_file(own).expect("remove");
-        let foreign = r#"{"cniVersion":"0.3.1","name":"theirs","type":"ptp"}"#;
-        std::fs::write(dir.path().join("net.d/05-theirs.conf"), foreign).expect("write");
-        assert!(network.ensure_configuration(&[range]).expect("leaves it"));
-        assert_eq!(network.configuration().expect("reads").name, "theirs");
-    }
-
-    #[test]
-    fn host_ports() {
-        let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [{"name": "c", "ports": [
-            {"containerPort": 80, "hostPort": 8080}, {"containerPort": 81}
-        ]}]}}))
-        .expect("a pod");
-        let mappings = port_mappings(&pod);
-        assert_eq!(
-            mappings,
-            [json!({"hostPort": 8080, "containerPort": 80, "protocol": "tcp", "hostIP": ""})]
-        );
-    }
-
-    #[test]
-    fn torn_and_stale_leases_are_released() {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let leases = dir.path().join("cache/networks/corten");
-        std::fs::create_dir_all(&leases).expect("mkdir");
-        let files: [(&str, &[u8]); 4] = [
-            ("10.0.0.2", b"live\r\neth0"),
-            ("10.0.0.3", b"dead\r\neth0"),
-            ("10.0.0.4", b""),
-            ("10.0.0.5", b"\xff\0"),
-        ];
-        for (address, owner) in files {
-            std::fs::write(leases.join(address), owner).expect("write");
-        }
-        network(dir.path()).release_stale_addresses(&["live"]).expect("released");
-        assert_eq!(files.map(|(address, _)| leases.join(address).exists()), [true, false, false, false]);
     }
 }

@@ -1,6 +1,4 @@
-//! Who has which address of the pod network: a file an address, in the form of the
-//! plugin `host-local`, so that what the plugin gave is known here, and the other way
-//! round.
+//! IP address management: one file per allocated address, compatible with the `host-local` plugin.
 
 use std::collections::HashSet;
 use std::io;
@@ -10,9 +8,9 @@ use std::path::{Path, PathBuf};
 use ipnet::IpNet;
 use nix::fcntl::{Flock, FlockArg};
 
-/// Addresses that one network has given, in a directory.
+/// A network's allocations, in a directory.
 #[derive(Clone, Debug)]
-pub(super) struct Leases {
+pub(super) struct HostLocalIpam {
     directory: PathBuf,
 }
 
@@ -35,11 +33,10 @@ fn address(number: u128, like: IpAddr) -> IpAddr {
     }
 }
 
-/// The next free address after the last that was given, round and round: one that was
-/// given back is the last to be used again.
+/// The next free address in round-robin order, so that a released one is reused last.
 fn next_free(range: IpNet, last: Option<IpAddr>, taken: &HashSet<IpAddr>) -> Option<IpAddr> {
     let first = number(gateway(range)).saturating_add(1);
-    // The last address of an IPv4 range is for all.
+    // The last address of an IPv4 range is the broadcast address.
     let end = number(range.broadcast()).saturating_add(u128::from(!range.addr().is_ipv4()));
     let begin = last
         .filter(|last| range.contains(last))
@@ -49,39 +46,39 @@ fn next_free(range: IpNet, last: Option<IpAddr>, taken: &HashSet<IpAddr>) -> Opt
     free.find(|address| !taken.contains(address))
 }
 
-impl Leases {
+impl HostLocalIpam {
     pub(super) fn new(directory: &Path) -> Self {
         Self { directory: directory.to_owned() }
     }
 
-    /// Nobody else gives or takes addresses until it is dropped.
+    /// Takes the lock that the plugin uses too.
     fn lock(&self) -> io::Result<Flock<std::fs::File>> {
         std::fs::create_dir_all(&self.directory)?;
         let file = std::fs::File::create(self.directory.join("lock"))?;
         Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into())
     }
 
-    /// Every address that is given, with the file that says to whom.
-    fn given(&self) -> io::Result<Vec<(IpAddr, PathBuf)>> {
-        let mut given = Vec::new();
+    /// Every allocated address, with the file that names its owner.
+    fn allocated(&self) -> io::Result<Vec<(IpAddr, PathBuf)>> {
+        let mut allocated = Vec::new();
         for entry in std::fs::read_dir(&self.directory)? {
             let entry = entry?;
-            given.extend(
+            allocated.extend(
                 entry.file_name().to_str().and_then(|name| name.parse().ok()).map(|ip| (ip, entry.path())),
             );
         }
-        Ok(given)
+        Ok(allocated)
     }
 
-    /// Gives an owner an address of each range; the same ones if it has some.
+    /// Allocates one address from each CIDR.
     ///
     /// # Errors
-    /// When a range is used up, or files cannot be written. What was given by then is
-    /// given back by [`Leases::release`].
-    pub(super) fn obtain(&self, owner: &str, ranges: &[IpNet]) -> io::Result<Vec<IpNet>> {
+    /// When a range is used up, or files cannot be written. What was allocated by then is
+    /// given back by [`HostLocalIpam::release`].
+    pub(super) fn allocate(&self, owner: &str, ranges: &[IpNet]) -> io::Result<Vec<IpNet>> {
         let _locked = self.lock()?;
-        let given = self.given()?;
-        let taken: HashSet<IpAddr> = given.iter().map(|(address, _)| *address).collect();
+        let allocated = self.allocated()?;
+        let taken: HashSet<IpAddr> = allocated.iter().map(|(address, _)| *address).collect();
         let mut own = Vec::new();
         for (number, range) in ranges.iter().enumerate() {
             let last = self.directory.join(format!("last_reserved_ip.{number}"));
@@ -95,7 +92,7 @@ impl Leases {
         Ok(own)
     }
 
-    /// Takes back what an owner has.
+    /// Releases an owner's addresses.
     ///
     /// # Errors
     /// When files cannot be read or removed.
@@ -106,7 +103,7 @@ impl Leases {
     /// Releases every address whose owner is not to be kept. After a power cut the owner may be garbage.
     pub(super) fn retain(&self, keep: impl Fn(&str) -> bool) -> io::Result<()> {
         let _locked = self.lock()?;
-        for (_, path) in self.given()? {
+        for (_, path) in self.allocated()? {
             if !keep(String::from_utf8_lossy(&std::fs::read(&path)?).trim()) {
                 std::fs::remove_file(path)?;
             }
@@ -151,16 +148,16 @@ mod tests {
     #[test]
     fn an_owner_has_one_of_each_range() {
         let dir = tempfile::tempdir().expect("temp dir");
-        let leases = Leases::new(&dir.path().join("corten"));
+        let ipam = HostLocalIpam::new(&dir.path().join("corten"));
         let ranges = [range("10.1.0.0/29"), range("fd00::/64")];
-        let first = leases.obtain("a\r\neth0", &ranges).expect("first");
+        let first = ipam.allocate("a\r\neth0", &ranges).expect("first");
         assert_eq!(first, [range("10.1.0.2/29"), range("fd00::2/64")]);
-        let second = leases.obtain("b\r\neth0", &ranges).expect("second");
+        let second = ipam.allocate("b\r\neth0", &ranges).expect("second");
         assert_eq!(second, [range("10.1.0.3/29"), range("fd00::3/64")]);
-        leases.release("a\r\neth0").expect("release");
-        leases.release("a\r\neth0").expect("release again");
+        ipam.release("a\r\neth0").expect("release");
+        ipam.release("a\r\neth0").expect("release again");
         let left: Vec<IpAddr> =
-            leases.given().expect("list").into_iter().map(|(address, _)| address).collect();
+            ipam.allocated().expect("list").into_iter().map(|(address, _)| address).collect();
         assert_eq!(left.len(), 2, "{left:?}");
         assert!(left.contains(&ip("10.1.0.3")));
     }

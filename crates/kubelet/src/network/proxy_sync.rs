@@ -1,0 +1,122 @@
+//! The kubelet's side of `--pod-network-dir`, whose files kube-proxy's `kubelet_sync` module
+//! describes. A sandbox is registered there, and its containers start only after kube-proxy has
+//! programmed its NetworkPolicies and host ports.
+
+use std::net::IpAddr;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
+
+use api::metav1::ObjectMeta;
+use api::types::core::v1::{Container, ContainerPort, Pod, PodIP, PodSpec, PodStatus};
+use container_runtime::pod;
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+
+/// After this long the sandbox fails with an Event, and is retried.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "kube-proxy has not applied the Pod's NetworkPolicies within {SYNC_TIMEOUT:?}; check that it runs on this node"
+)]
+pub(super) struct SyncTimeout;
+
+/// The state of the pod network as kube-proxy sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "version", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(super) enum NetworkStatus {
+    V1 { problems: Vec<String>, wireguard_public_key: Option<String> },
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ProxyDirectory(pub(super) PathBuf);
+
+impl ProxyDirectory {
+    /// Records a sandbox. Its host ports are left out if a CNI plugin maps them.
+    pub(super) fn register(
+        &self,
+        sandbox: &str,
+        pod: &Pod,
+        addresses: &[IpAddr],
+        with_host_ports: bool,
+    ) -> io::Result<()> {
+        let ports = pod::containers(pod).flat_map(|(_, container)| container.ports.iter().flatten());
+        let ports = ports.map(|port| ContainerPort {
+            host_port: port.host_port.filter(|_| with_host_ports),
+            ..port.clone()
+        });
+        let containers = vec![Container { ports: Some(ports.collect()), ..Container::default() }];
+        let pod_ips = Some(addresses.iter().map(|address| PodIP { ip: address.to_string() }).collect());
+        let ObjectMeta { namespace, name, uid, labels, .. } = pod.metadata.clone();
+        let record = Pod {
+            metadata: ObjectMeta { namespace, name, uid, labels, ..ObjectMeta::default() },
+            spec: Some(PodSpec {
+                containers,
+                node_name: pod::spec(pod).node_name.clone(),
+                ..PodSpec::default()
+            }),
+            status: Some(PodStatus { pod_ips, ..PodStatus::default() }),
+        };
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(self.0.join("pods"))?;
+        let path = self.file(sandbox);
+        fs::write(path.with_extension("tmp"), serde_json::to_vec(&record)?)?;
+        fs::rename(path.with_extension("tmp"), path)
+    }
+
+    /// Waits until kube-proxy has programmed all registered sandboxes, with the current policies
+    /// of `namespace`.
+    pub(super) async fn sync(&self, namespace: &str) -> Result<(), SyncTimeout> {
+        let confirmed = async {
+            while !self.request(namespace).await.is_ok_and(|reply| reply == "ok\n") {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        };
+        tokio::time::timeout(SYNC_TIMEOUT, confirmed).await.map_err(|_| SyncTimeout)
+    }
+
+    /// Removes a sandbox's record, without waiting for kube-proxy.
+    pub(super) async fn unregister(&self, sandbox: &str) -> io::Result<()> {
+        if self.file(sandbox).exists() {
+            fs::remove_file(self.file(sandbox))?;
+            // A kube-proxy that is down reads the directory when it starts.
+            let _ = self.connect().await;
+        }
+        Ok(())
+    }
+
+    /// Removes the records of all sandboxes but the live ones.
+    pub(super) fn retain(&self, live: &[&str]) -> io::Result<()> {
+        let files =
+            fs::read_dir(self.0.join("pods")).into_iter().flatten().flatten().map(|entry| entry.path());
+        files
+            .filter(|path| !live.iter().any(|sandbox| path.file_stem() == Some(sandbox.as_ref())))
+            .try_for_each(fs::remove_file)
+    }
+
+    /// `None` if kube-proxy does not run the pod network.
+    pub(super) fn status(&self) -> Option<NetworkStatus> {
+        let json = fs::read(self.0.join("status.json")).ok()?;
+        Some(serde_json::from_slice(&json).unwrap_or_else(|error| NetworkStatus::V1 {
+            problems: vec![format!("cannot read kube-proxy's status: {error}")],
+            wireguard_public_key: None,
+        }))
+    }
+
+    fn file(&self, sandbox: &str) -> PathBuf {
+        self.0.join(format!("pods/{sandbox}.json"))
+    }
+
+    async fn connect(&self) -> io::Result<UnixStream> {
+        UnixStream::connect(self.0.join("sync.sock")).await
+    }
+
+    async fn request(&self, namespace: &str) -> io::Result<String> {
+        let (mut stream, mut reply) = (self.connect().await?, String::new());
+        stream.write_all(format!("{namespace}\n").as_bytes()).await?;
+        stream.read_to_string(&mut reply).await.map(|_| reply)
+    }
+}

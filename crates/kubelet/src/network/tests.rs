@@ -1,0 +1,134 @@
+//! Configuration selection, CNI calls and the handshake with kube-proxy.
+
+use serde_json::{Value, json};
+
+use super::capabilities::port_mappings;
+use super::*;
+
+fn network(dir: &Path) -> Network {
+    Network::new(Settings {
+        bin_dirs: vec!["/usr/lib/cni".into()],
+        conf_dir: dir.join("net.d"),
+        cache_dir: dir.join("cache"),
+        bridge: "cni0".to_owned(),
+        mtu: 0,
+    })
+}
+
+#[test]
+fn a_configuration_is_written_only_where_there_is_none() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let network = network(dir.path());
+    assert!(!network.ensure_configuration(&[]).expect("no range yet"));
+    assert!(matches!(network.configuration(), Err(CniError::NoConfiguration(_))));
+    let range: IpNet = "10.1.2.0/24".parse().expect("a range");
+    assert!(network.ensure_configuration(&[range]).expect("writes"));
+    assert_eq!(network.configuration().expect("reads").name, "corten");
+    let other: IpNet = "10.9.0.0/24".parse().expect("a range");
+    assert!(network.ensure_configuration(&[other]).expect("rewrites its own"));
+    let own = dir.path().join("net.d").join(OWN_CONFIGURATION);
+    assert!(std::fs::read_to_string(&own).expect("read").contains("10.9.0.0/24"));
+    std::fs::remove_file(own).expect("remove");
+    let foreign = r#"{"cniVersion":"0.3.1","name":"theirs","type":"ptp"}"#;
+    std::fs::write(dir.path().join("net.d/05-theirs.conf"), foreign).expect("write");
+    assert!(network.ensure_configuration(&[range]).expect("leaves it"));
+    assert_eq!(network.configuration().expect("reads").name, "theirs");
+}
+
+#[test]
+fn host_ports() {
+    let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [{"name": "c", "ports": [
+        {"containerPort": 80, "hostPort": 8080}, {"containerPort": 81}
+    ]}]}}))
+    .expect("a pod");
+    let mappings = port_mappings(&pod);
+    assert_eq!(mappings, [json!({"hostPort": 8080, "containerPort": 80, "protocol": "tcp", "hostIP": ""})]);
+}
+
+#[test]
+fn torn_and_stale_leases_are_released() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let leases = dir.path().join("cache/networks/corten");
+    std::fs::create_dir_all(&leases).expect("mkdir");
+    let files: [(&str, &[u8]); 4] = [
+        ("10.0.0.2", b"live\r\neth0"),
+        ("10.0.0.3", b"dead\r\neth0"),
+        ("10.0.0.4", b""),
+        ("10.0.0.5", b"\xff\0"),
+    ];
+    for (address, owner) in files {
+        std::fs::write(leases.join(address), owner).expect("write");
+    }
+    network(dir.path()).release_stale_addresses(&["live"]).expect("released");
+    assert_eq!(files.map(|(address, _)| leases.join(address).exists()), [true, false, false, false]);
+}
+
+#[test]
+fn a_foreign_pod_network_wins_whatever_its_name() {
+    for (file, plugin, expected) in [
+        ("00-multus.conf", "multus", "theirs"),
+        ("10-flannel.conflist", "flannel", "theirs"),
+        ("99-loopback.conf", "loopback", "corten"),
+        ("87-podman-bridge.conflist", "bridge", "corten"),
+        ("05-cilium.conflist.bak", "cilium", "corten"),
+    ] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (network, path) = (network(dir.path()), dir.path().join("net.d").join(file));
+        let in_force = || {
+            assert!(network.ensure_configuration(&["10.1.2.0/24".parse().expect("a CIDR")]).expect("writes"));
+            network.configuration().expect("reads").name
+        };
+        assert_eq!(in_force(), "corten");
+        std::fs::write(&path, format!("\u{feff}{}", json!({"name": "theirs", "type": plugin})))
+            .expect("write");
+        assert_eq!(in_force(), expected, "{file}");
+        std::fs::remove_file(path).expect("remove");
+        assert_eq!(in_force(), "corten");
+    }
+}
+
+#[tokio::test]
+async fn a_foreign_plugin_gets_every_capability_and_a_named_namespace() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (root, sandbox) = (dir.path(), &format!("test-{}", std::process::id()));
+    let script = format!(
+        r#"cat > {}/$CNI_COMMAND; [ "$CNI_NETNS" = /var/run/netns/cni-{sandbox} ] && echo '{{"ips":[{{"address":"10.0.0.5/24"}}]}}'"#,
+        root.display()
+    );
+    crate::testing::write_program(&root.join("recorder"), &script);
+    let annotations = json!({"kubernetes.io/ingress-bandwidth": "10M"});
+    let expected = json!({
+        "bandwidth": {"ingressRate": 10_000_000, "ingressBurst": 1_000_000}, "cgroupPath": "/kubepods/pod1",
+        "dns": {"servers": ["10.96.0.10"], "searches": ["a", "b"], "options": []},
+        "io.kubernetes.cri.pod-annotations": annotations,
+    });
+    let declared: BTreeMap<_, _> =
+        expected.as_object().expect("a map").keys().map(|name| (name, true)).collect();
+    let configuration = json!({"name": "theirs", "type": "recorder", "capabilities": declared});
+    std::fs::write(root.join("20-theirs.conf"), configuration.to_string()).expect("write");
+    let network = Network::new(Settings {
+        bin_dirs: vec![root.into()],
+        conf_dir: root.into(),
+        ..network(root).settings
+    });
+    let pod = &serde_json::from_value(json!({"metadata": {"annotations": annotations}, "spec": {}}))
+        .expect("a Pod");
+    // Any file can be bind-mounted.
+    let namespace = &root.join("recorder");
+    let request = SandboxNetwork {
+        sandbox,
+        namespace,
+        pod,
+        cgroup: "kubepods/pod1",
+        resolv_conf: "search a b\nnameserver 10.96.0.10\n",
+    };
+    let added = network.set_up(request).await;
+    network.detach(sandbox, namespace, &pod::id(pod)).await.expect("DEL");
+    added.expect("ADD");
+    for command in ["ADD", "DEL"] {
+        let input: Value =
+            serde_json::from_slice(&std::fs::read(root.join(command)).expect("called")).expect("JSON");
+        assert_eq!(input["runtimeConfig"], expected);
+    }
+    assert!(!named_namespace::path(sandbox).exists());
+}
