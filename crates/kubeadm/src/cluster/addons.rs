@@ -35,6 +35,16 @@ pub enum DnsServers {
 /// # Errors
 /// The server's refusal.
 pub async fn publish_dns(client: &Client, address: IpAddr, servers: DnsServers) -> anyhow::Result<()> {
+    publish_dns_on_port(client, address, servers, 53).await
+}
+
+/// [`publish_dns`] for servers that listen on another port.
+pub(crate) async fn publish_dns_on_port(
+    client: &Client,
+    address: IpAddr,
+    servers: DnsServers,
+    port: u16,
+) -> anyhow::Result<()> {
     let (endpoint, annotations) = match servers {
         DnsServers::One(endpoint) => (endpoint, json!({})),
         DnsServers::OnControlPlanes { first } => (first, json!({ON_CONTROL_PLANES: "true"})),
@@ -47,8 +57,8 @@ pub async fn publish_dns(client: &Client, address: IpAddr, servers: DnsServers) 
         "spec": {
             "clusterIP": address.to_string(),
             "ports": [
-                {"name": "dns", "protocol": "UDP", "port": 53, "targetPort": 53},
-                {"name": "dns-tcp", "protocol": "TCP", "port": 53, "targetPort": 53},
+                {"name": "dns", "protocol": "UDP", "port": 53, "targetPort": port},
+                {"name": "dns-tcp", "protocol": "TCP", "port": 53, "targetPort": port},
             ],
         },
     }))?;
@@ -57,14 +67,29 @@ pub async fn publish_dns(client: &Client, address: IpAddr, servers: DnsServers) 
         "addressType": if endpoint.is_ipv4() { "IPv4" } else { "IPv6" },
         "endpoints": [{"addresses": [endpoint.to_string()], "conditions": {"ready": true}}],
         "ports": [
-            {"name": "dns", "protocol": "UDP", "port": 53},
-            {"name": "dns-tcp", "protocol": "TCP", "port": 53},
+            {"name": "dns", "protocol": "UDP", "port": port},
+            {"name": "dns-tcp", "protocol": "TCP", "port": port},
         ],
     }))?;
     accept_existing(client.find::<Service>("kube-system", NAME).await?.is_none(), client.create(&service))
         .await?;
     accept_existing(client.find::<EndpointSlice>("kube-system", NAME).await?.is_none(), client.create(&slice))
         .await
+}
+
+/// Deletes the Service of the built-in DNS, unless an add-on has taken it over.
+pub(crate) async fn withdraw_dns(client: &Client) -> anyhow::Result<()> {
+    let Some(service) = client.find::<Service>("kube-system", NAME).await? else { return Ok(()) };
+    if service.spec.is_some_and(|spec| spec.selector.is_some()) {
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {ON_CONTROL_PLANES: null}}}));
+        client.patch::<Service>("kube-system", NAME, &patch).await?;
+    } else {
+        client.delete::<Service>("kube-system", NAME, &DeleteOptions::default()).await?;
+    }
+    match client.delete::<EndpointSlice>("kube-system", NAME, &DeleteOptions::default()).await {
+        Err(status) if status.reason != Reason::NotFound => Err(status.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Creates the StorageClass of local volumes unless it exists. It is the default unless another one is.

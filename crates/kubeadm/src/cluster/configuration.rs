@@ -96,6 +96,18 @@ impl Cluster {
     /// # Errors
     /// Settings that YAML cannot hold.
     pub fn to_config_map(&self) -> anyhow::Result<ConfigMap> {
+        self.to_dual_stack_config_map(None)
+    }
+
+    /// The ConfigMap, with the pod and Service CIDRs of a second family.
+    pub(crate) fn to_dual_stack_config_map(
+        &self,
+        secondary: Option<(IpNet, IpNet)>,
+    ) -> anyhow::Result<ConfigMap> {
+        let list = |first: IpNet, second: Option<IpNet>| {
+            second.map_or_else(|| first.to_string(), |second| format!("{first},{second}"))
+        };
+        let (pods, services) = secondary.unzip();
         let configuration = ClusterConfiguration {
             api_version: "kubeadm.k8s.io/v1beta4".to_owned(),
             kind: KEY.to_owned(),
@@ -104,8 +116,8 @@ impl Cluster {
             control_plane_endpoint: self.endpoint.clone(),
             networking: Networking {
                 dns_domain: self.dns_domain.clone(),
-                pod_subnet: self.pod_range.to_string(),
-                service_subnet: self.service_range.to_string(),
+                pod_subnet: list(self.pod_range, pods),
+                service_subnet: list(self.service_range, services),
             },
         };
         let value = serde_json::to_value(&configuration).context("cannot write the cluster's settings")?;
@@ -132,7 +144,13 @@ impl Cluster {
         let value = api::yaml::parse(text).context("cannot read the cluster's settings")?;
         let read: ClusterConfiguration =
             serde_json::from_value(value).context("cannot read the cluster's settings")?;
-        let range = |text: &str| text.parse().with_context(|| format!("invalid CIDR {text:?}"));
+        let range = |text: &str| {
+            text.split(',')
+                .next()
+                .unwrap_or_default()
+                .parse()
+                .with_context(|| format!("invalid CIDR {text:?}"))
+        };
         Ok(Self {
             endpoint: read.control_plane_endpoint,
             pod_range: range(&read.networking.pod_subnet)?,

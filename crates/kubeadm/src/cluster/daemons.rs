@@ -32,6 +32,12 @@ impl Daemon {
         self.flags.iter().find(|(flag, _)| flag == name).map(|(_, value)| value.as_str())
     }
 
+    /// Sets or replaces a flag.
+    pub(crate) fn set(&mut self, name: &str, value: impl ToString) {
+        self.flags.retain(|(flag, _)| flag != name);
+        self.flags.push((name.to_owned(), value.to_string()));
+    }
+
     /// The flags as arguments.
     pub fn arguments(&self) -> impl Iterator<Item = String> {
         self.flags.iter().map(|(flag, value)| format!("--{flag}={value}"))
@@ -107,7 +113,11 @@ impl ControlPlane {
         api_server.flags.extend(joins);
         let scheduler = Daemon::new(
             "kube-scheduler",
-            &[("kubeconfig", kubeconfig("scheduler.conf")), ("healthz-bind-address", health(10_259))],
+            &[
+                ("kubeconfig", kubeconfig("scheduler.conf")),
+                ("healthz-bind-address", health(10_259)),
+                ("secure-port", "10259".to_owned()),
+            ],
         );
         let controllers = Daemon::new(
             "kube-controller-manager",
@@ -120,6 +130,7 @@ impl ControlPlane {
                 ("cluster-cidr", self.pod_range.clone()),
                 ("service-cluster-ip-range", self.service_range.clone()),
                 ("healthz-bind-address", health(10_257)),
+                ("secure-port", "10257".to_owned()),
             ],
         );
         vec![api_server, scheduler, controllers]
@@ -199,6 +210,21 @@ pub struct Node {
 }
 
 impl Node {
+    /// kube-dns on a node without a control plane.
+    pub(crate) fn dns(&self, kubeconfig: &str) -> Daemon {
+        let mut dns = Daemon::new(
+            "kube-dns",
+            &[
+                ("kubeconfig", text(&self.kubeconfigs.join(kubeconfig))),
+                ("cluster-domain", self.domain.clone()),
+            ],
+        );
+        self.health_address
+            .iter()
+            .for_each(|address| dns.set("healthz-bind-address", format!("{address}:10254")));
+        dns
+    }
+
     /// The daemons in the order in which they start.
     #[must_use]
     pub fn daemons(&self) -> Vec<Daemon> {

@@ -23,7 +23,10 @@ pub const AUDIT_LOG_DIRECTORY: &str = "/var/log/kubernetes";
 pub const CONFIG_MAP_KEY: &str = "CortenFeatures";
 
 /// An optional part of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
 pub enum Feature {
     /// The default StorageClass, with volumes in a directory of the node.
     LocalStorage,
@@ -34,6 +37,15 @@ pub enum Feature {
     SecretsEncryption,
     /// The audit log in /var/log/kubernetes.
     AuditLog,
+    /// The pod network. Without it, Nodes are NotReady until a CNI plugin is installed.
+    PodNetwork,
+    /// The Service proxy. The kube-proxy daemon runs as long as pod-network is enabled.
+    KubeProxy,
+    /// Enforcement of NetworkPolicy, by the kube-proxy daemon.
+    NetworkPolicy,
+    /// Cluster DNS.
+    #[value(alias = "kube-dns", alias = "coredns")]
+    Dns,
 }
 
 /// The enabled features.
@@ -46,6 +58,11 @@ impl fmt::Display for Feature {
 }
 
 impl Feature {
+    /// Whether the feature runs on every node. The network settings record those.
+    pub(crate) const fn is_network(self) -> bool {
+        matches!(self, Self::PodNetwork | Self::KubeProxy | Self::NetworkPolicy | Self::Dns)
+    }
+
     /// The flags that the feature adds to a daemon.
     #[must_use]
     pub fn flags(self, daemon: &str, host: &Host) -> Vec<(String, String)> {
@@ -77,16 +94,20 @@ impl Feature {
         let (path, content) = match self {
             Self::SecretsEncryption => (host.pki.join(ENCRYPTION_FILE), encryption_configuration()),
             Self::AuditLog => (host.configuration.join(AUDIT_POLICY_FILE), DEFAULT_AUDIT_POLICY.to_owned()),
-            Self::LocalStorage | Self::ServiceLoadBalancer => return Ok(()),
+            _ => return Ok(()),
         };
         if path.exists() { Ok(()) } else { files::write(&path, content, 0o600) }
     }
 }
 
-/// Every feature but the disabled ones.
+/// Every control plane feature but the disabled ones.
 #[must_use]
 pub fn all_but(disabled: &[Feature]) -> Features {
-    Feature::value_variants().iter().copied().filter(|feature| !disabled.contains(feature)).collect()
+    Feature::value_variants()
+        .iter()
+        .copied()
+        .filter(|feature| !feature.is_network() && !disabled.contains(feature))
+        .collect()
 }
 
 /// The features whose flags installed daemons have.

@@ -14,7 +14,7 @@ use client::Kubeconfig;
 use jiff::Timestamp;
 
 use crate::commands::{join, token};
-use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host};
+use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, WORKER_DNS_KUBECONFIG};
 use crate::host::{node, proxy_identity, systemd};
 use crate::pki::certificate::{self, CertificateInfo};
 use crate::pki::csr::{self, CertificateRequest};
@@ -246,7 +246,13 @@ pub async fn renew(
         say(&format!("certificate of {} renewed", one.name));
         renewed.push(one.name);
     }
-    for (file, unit) in RESTARTED.iter().filter(|(file, _)| renewed.contains(file)) {
+    if renewed.contains(&"kube-proxy-client") && host.kubeconfig(WORKER_DNS_KUBECONFIG).exists() {
+        proxy_identity::share_with_dns(host)?;
+        renewed.push("kube-dns.conf");
+    }
+    for (file, unit) in
+        RESTARTED.iter().filter(|(file, unit)| renewed.contains(file) && host.units.join(unit).exists())
+    {
         systemd::systemctl(&["try-restart", unit])
             .with_context(|| format!("cannot restart {unit} with the new {file}"))?;
     }

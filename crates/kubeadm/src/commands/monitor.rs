@@ -89,7 +89,11 @@ async fn follow_address(
         say(&format!("the control plane's address changed from {old} to {current}"));
         address::move_control_plane(installation, current, clock.now()).await?;
         installation.write_units()?;
-        systemd::systemctl(&["try-restart", "--no-block", "kube-apiserver.service", "kube-dns.service"])?;
+        for daemon in
+            ["kube-apiserver", "kube-dns"].into_iter().filter(|name| installation.network.runs(name))
+        {
+            systemd::systemctl(&["try-restart", "--no-block", daemon])?;
+        }
         say(
             "copy admin.conf again; on workers that know no other control plane: kubeadm reconfigure --api-server=HOST:PORT",
         );

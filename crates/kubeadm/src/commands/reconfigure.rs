@@ -9,13 +9,16 @@ use client::{Client, Patch, Session};
 use daemon::Clock;
 use serde_json::json;
 
+use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::addons;
 use crate::cluster::configuration::CONFIG_MAP;
 use crate::cluster::features::{self, Feature, Features};
+use crate::cluster::network::{self, Backend, NetworkConfig};
 use crate::commands::init;
 use crate::host::installation::{self, Installation};
 use crate::host::{self, Host, NODE_KUBECONFIGS};
 use crate::host::{address, systemd};
+use crate::host::{preflight, program, proxy_identity};
 use crate::pki::kubeconfigs;
 
 /// The address of a host.
@@ -40,16 +43,43 @@ pub struct Changes {
     pub enable: Vec<Feature>,
     /// Features to switch off.
     pub disable: Vec<Feature>,
+    /// The transport of Pod traffic between nodes.
+    pub backend: Option<Backend>,
+    /// The address of the second family, on a dual-stack node.
+    pub secondary_address: Option<IpAddr>,
+    /// Daemon flags to set or remove.
+    pub extra_args: ExtraArgs,
 }
 
 impl Changes {
-    fn changes_features(&self) -> bool {
-        !self.enable.is_empty() || !self.disable.is_empty()
+    fn changes_control_plane_features(&self) -> bool {
+        self.enable.iter().chain(&self.disable).any(|feature| !feature.is_network())
     }
 
     fn apply_to(&self, features: &mut Features) {
-        features.extend(&self.enable);
+        features.extend(self.enable.iter().filter(|feature| !feature.is_network()));
         features.retain(|feature| !self.disable.contains(feature));
+    }
+
+    fn apply_to_network(&self, network: &mut NetworkConfig) -> anyhow::Result<()> {
+        network.backend = self.backend.unwrap_or(network.backend);
+        network.disabled.extend(self.disable.iter().filter(|feature| feature.is_network()));
+        network.disabled.retain(|feature| !self.enable.contains(feature));
+        if let Some(new) = self.secondary_address {
+            let old = network
+                .secondary_node_ip
+                .replace(new)
+                .context("--secondary-node-ip is only for dual-stack clusters")?;
+            ensure!(
+                old.is_ipv4() == new.is_ipv4() && host::has_address(new),
+                "{new} is not an address of this host in the IP family of {old}"
+            );
+        }
+        ensure!(
+            network.secondary_node_ip.is_none() || !matches!(self.address, Some(NodeAddress::Detected)),
+            "a dual-stack node needs a fixed --node-ip"
+        );
+        preflight::check_backend(network)
     }
 
     fn check(&self, installation: &Installation) -> anyhow::Result<()> {
@@ -61,8 +91,8 @@ impl Changes {
             ensure!(self.api_server.is_none(), "--api-server is for workers: a control plane uses its own");
         } else {
             ensure!(
-                self.extra_names.is_empty() && !self.changes_features(),
-                "--enable, --disable and --apiserver-cert-extra-sans are for control planes; this host is a worker"
+                self.extra_names.is_empty() && !self.changes_control_plane_features(),
+                "these features and --apiserver-cert-extra-sans are for control planes; this host is a worker"
             );
         }
         ensure!(
@@ -93,6 +123,9 @@ pub async fn reconfigure(
     let _lock = installation::lock(host)?;
     let mut installation = Installation::require(host)?;
     let before = installation.daemons();
+    changes.apply_to_network(&mut installation.network)?;
+installation.extra_args = installation.extra_args.merged(&changes.extra_args);
+installation.check(&changes.extra_args)?;
     if let Some(wanted) = changes.address {
         let address = match wanted {
             NodeAddress::Detected => {
@@ -121,7 +154,17 @@ pub async fn reconfigure(
         address::change_server_names(host, &[], &changes.extra_names, clock.now()).await?;
     }
     changes.apply_to(&mut installation.features);
+    if installation.control_plane.is_none() {
+        proxy_identity::share_with_dns(host)?;
+    }
     installation.write_units()?;
+    for daemon in before.iter().filter(|daemon| !installation.network.runs(daemon.name)) {
+        say(&format!("[reconfigure] Removing {}", daemon.name));
+        systemd::remove(&host.units, &[daemon.unit()])?;
+        if daemon.name == "kube-proxy" {
+            program::run(&installation.host.program(daemon.name)?.to_string_lossy(), &["--cleanup"])?;
+        }
+    }
     let kubeconfigs_changed = changes.address.is_some() || changes.api_server.is_some();
     for daemon in
         installation.daemons().iter().filter(|daemon| kubeconfigs_changed || !before.contains(daemon))
@@ -130,7 +173,22 @@ pub async fn reconfigure(
         systemd::restart(&daemon.unit(), systemd::START_TIMEOUT).await?;
     }
     address::certify_kubelet(&installation, clock.now()).await?;
-    if changes.changes_features() {
+    let changes_network = changes.backend.is_some()
+        || changes.enable.iter().chain(&changes.disable).any(|feature| feature.is_network());
+    if changes_network {
+        if installation.control_plane.is_some() {
+            publish_network(&init::admin(host)?, &installation, changes).await?;
+        }
+        say(
+            "[reconfigure] Make the same network change on every host; if it concerns the pod network, then recreate the Pods",
+        );
+    }
+    if installation.control_plane.is_some() && changes.extra_args != ExtraArgs::default() {
+        let patch = json!({"data": {extra_args::CONFIG_MAP_KEY: installation.extra_args.to_config_map_value()?}});
+        init::admin(host)?.patch::<ConfigMap>("kube-system", CONFIG_MAP, &Patch::Merge(patch)).await.context("cannot record the daemon flags")?;
+        say("[reconfigure] Hosts that join later get the cluster's daemon flags; on existing hosts, run the same command");
+    }
+    if changes.changes_control_plane_features() {
         publish_features(&init::admin(host)?, &installation.node.name, changes).await?;
         say("[reconfigure] If the cluster has other control planes, run the same command on each");
     }
@@ -146,6 +204,28 @@ async fn use_api_server(host: &Host, endpoint: &str) -> anyhow::Result<()> {
     NODE_KUBECONFIGS
         .iter()
         .try_for_each(|file| kubeconfigs::replace_server(&host.kubeconfig(file), None, endpoint))
+}
+
+/// Records the network settings for hosts that join later, and creates or deletes the DNS Service.
+async fn publish_network(
+    client: &Client,
+    installation: &Installation,
+    changes: &Changes,
+) -> anyhow::Result<()> {
+    let Installation { network, node, .. } = installation;
+    if changes.enable.contains(&Feature::Dns) {
+        let servers = addons::DnsServers::OnControlPlanes { first: node.address };
+        addons::publish_dns_on_port(client, node.dns, servers, network.dns_target_port()).await?;
+    }
+    if changes.disable.contains(&Feature::Dns) {
+        addons::withdraw_dns(client).await?;
+    }
+    let patch = Patch::Merge(json!({"data": {network::CONFIG_MAP_KEY: network.to_config_map_value()?}}));
+    client
+        .patch::<ConfigMap>("kube-system", CONFIG_MAP, &patch)
+        .await
+        .map(drop)
+        .context("cannot record the network settings")
 }
 
 async fn publish_features(client: &Client, node: &str, changes: &Changes) -> anyhow::Result<()> {

@@ -75,8 +75,8 @@ pub(super) fn control_loops(layout: &Layout, addons: &Addons) -> anyhow::Result<
     daemons.map(launch).collect()
 }
 
-/// containerd, the kubelet and kube-proxy of a node. Writes containerd's configuration.
-pub(super) fn node(layout: &Layout, node: &Node) -> anyhow::Result<Vec<Launch>> {
+/// containerd and the daemons of a node. Writes containerd's configuration.
+pub(super) fn node(layout: &Layout, node: &Node, addons: &Addons) -> anyhow::Result<Vec<Launch>> {
     let folder = node.containerd.parent().unwrap_or(Path::new("/"));
     // containerd would create it with mode 0700, which pods in user namespaces cannot enter.
     fs::create_dir_all(folder.join("containerd"))
@@ -98,7 +98,16 @@ pub(super) fn node(layout: &Layout, node: &Node) -> anyhow::Result<Vec<Launch>> 
         namespace: Some(namespace.clone()),
         ..Launch::default()
     }];
-    for daemon in node.daemons() {
+    let mut daemons = node.daemons();
+    if let Some(network) = &addons.network {
+        let mut dns = node.dns("kube-dns.conf");
+        // Only the control plane's namespace may have a way to the host's resolver.
+        dns.set("forward", layout.control_address());
+        dns.set("cache-dir", folder.join("kube-dns").display());
+        daemons.insert(0, dns);
+        daemons.iter_mut().for_each(|daemon| network.configure(daemon, node));
+    }
+    for daemon in daemons {
         launches.push(Launch::of(&daemon, &prefix, namespace.clone())?);
     }
     Ok(launches.into_iter().map(|launch| Launch { hostname: Some(node.name.clone()), ..launch }).collect())

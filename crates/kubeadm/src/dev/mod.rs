@@ -105,7 +105,7 @@ pub async fn up_with(
     for mut node in layout.nodes() {
         say(&format!("node {}", node.name));
         node.resolv_conf.clone_from(&resolv_conf);
-        launches.extend(launch::node(layout, &node)?);
+        launches.extend(launch::node(layout, &node, &enabled)?);
     }
     launches.iter().try_for_each(|launch| processes.start(launch))?;
     supervisor::start(&layout.state, launches, options)?;
@@ -136,6 +136,9 @@ pub fn down(layout: &Layout, say: &dyn Fn(&str)) -> anyhow::Result<()> {
     let mut processes = Processes::open(&layout.state)?;
     processes.end_all(layout)?;
     say("mounts and cgroups");
+    for node in fs::read_dir(&layout.state)?.flatten() {
+        cleanup::remove_cni_leftovers(&node.path().join("cni/cache"));
+    }
     cleanup::unmount_below(&layout.state)?;
     cleanup::remove_cgroups(&layout.cgroup_root());
     say("network namespaces");
@@ -238,7 +241,8 @@ fn make_credentials(layout: &Layout, clock: &dyn Clock) -> anyhow::Result<()> {
         let all = layout.api_servers(&node);
         let kubelet = Subject::client(format!("system:node:{}", node.name), &["system:nodes"]);
         let proxy = Subject::client("system:kube-proxy", &[]);
-        for (file, user) in [("kubelet.conf", kubelet), ("kube-proxy.conf", proxy)] {
+        let dns = Subject::client("system:kube-dns", &[]);
+        for (file, user) in [("kubelet.conf", kubelet), ("kube-dns.conf", dns), ("kube-proxy.conf", proxy)] {
             let server = Server { others: Some(&all), ..inside };
             kubeconfigs::ensure(&node.kubeconfigs.join(file), server, &authority, &user, now)?;
         }

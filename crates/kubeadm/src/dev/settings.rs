@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Layout;
+use crate::cluster::network::NetworkConfig;
 
 pub(super) const ADDONS_FILE: &str = "addons.json";
 
@@ -30,6 +31,9 @@ pub(super) struct Addons {
     pub(super) controller_flags: Vec<String>,
     /// Cleared once the StorageClass is created, so that a user can delete it for good.
     pub(super) needs_storage_class: bool,
+    /// Absent in older clusters, which keep direct routes and one DNS server.
+    #[serde(default)]
+    pub(super) network: Option<NetworkConfig>,
 }
 
 impl Addons {
@@ -42,7 +46,11 @@ impl Addons {
             vec![format!("--local-path-root={}", layout.state.join("volumes").display())];
         controller_flags
             .extend(options.service_load_balancer.then(|| "--service-load-balancer=nodes".to_owned()));
-        let addons = Self { controller_flags, needs_storage_class: options.local_storage };
+        let addons = Self {
+            controller_flags,
+            needs_storage_class: options.local_storage,
+            network: Some(NetworkConfig::default()),
+        };
         addons.save(layout).map(|()| addons)
     }
 

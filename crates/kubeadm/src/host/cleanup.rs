@@ -34,6 +34,27 @@ pub fn unmount_below(folder: &Path) -> anyhow::Result<()> {
     anyhow::bail!("something is still mounted below {prefix}; see: findmnt")
 }
 
+/// Removes what the sandboxes in a CNI cache hold outside the kubelet's directories: their names in
+/// `/var/run/netns`, and the devices of the bandwidth plugin.
+pub(crate) fn remove_cni_leftovers(cni_cache: &Path) {
+    for entry in fs::read_dir(cni_cache.join("results")).into_iter().flatten().flatten() {
+        // Most sandboxes have neither.
+        let name =
+            format!("/var/run/netns/cni-{}", entry.file_name().to_string_lossy().trim_end_matches("-eth0"));
+        let _ = nix::mount::umount2(name.as_str(), nix::mount::MntFlags::MNT_DETACH)
+            .map(|()| fs::remove_file(&name));
+        let cached: serde_json::Value =
+            serde_json::from_slice(&fs::read(entry.path()).unwrap_or_default()).unwrap_or_default();
+        let interfaces = cached["result"]["interfaces"].as_array().into_iter().flatten();
+        for device in interfaces
+            .filter_map(|interface| interface["name"].as_str())
+            .filter(|name| name.starts_with("bwp"))
+        {
+            let _ = super::program::run("ip", &["link", "delete", device]);
+        }
+    }
+}
+
 /// Removes the cgroups of a cluster from every hierarchy.
 pub fn remove_cgroups(root: &str) {
     let name = root.trim_start_matches('/');

@@ -28,9 +28,11 @@ pub const CONTROL_PLANE_KUBECONFIGS: [&str; 5] =
     ["admin.conf", "super-admin.conf", "controller-manager.conf", "scheduler.conf", "kube-dns.conf"];
 /// The kubeconfigs of a node.
 pub const NODE_KUBECONFIGS: [&str; 2] = ["kubelet.conf", "kube-proxy.conf"];
+/// The kubeconfig of kube-dns on a worker.
+pub(crate) const WORKER_DNS_KUBECONFIG: &str = "kube-dns-worker.conf";
 /// Where the .deb and the .rpm install the programs.
 pub const PACKAGE_DIRECTORY: &str = "/usr/lib/corten";
-/// The kubelet's `CacheDirectory=`. On a control plane it holds the list of API servers, because daemons
+/// The kubelet's `CacheDirectory=`. It holds the list of API servers, because daemons
 /// with users of their own cannot enter the kubelet's directory.
 pub const SHARED_CACHE: &str = "/var/cache/kubernetes";
 
@@ -202,15 +204,28 @@ pub fn node_name(given: Option<&str>) -> anyhow::Result<String> {
 /// # Errors
 /// There is none.
 pub fn own_address() -> anyhow::Result<IpAddr> {
-    let interfaces = nix::ifaddrs::getifaddrs().context("cannot list the network interfaces")?;
-    let configured = || {
-        let mut addresses =
-            interfaces.filter_map(|one| Some(IpAddr::V4(one.address?.as_sockaddr_in()?.ip())));
-        addresses.find(|address| !address.is_loopback())
+    address_of_family(false)
+        .or_else(|| address_of_family(true))
+        .context("cannot detect this host's address; set --apiserver-advertise-address")
+}
+
+/// This host's IPv4 or IPv6 address: the source of the default route, or else the first that is
+/// neither loopback nor link-local.
+#[must_use]
+pub fn address_of_family(is_ipv6: bool) -> Option<IpAddr> {
+    if !is_ipv6 {
+        return default_route_address()
+            .or_else(|| addresses().find(|address| address.is_ipv4() && !address.is_loopback()));
+    }
+    // The source of the default route may be a temporary address, which expires within days.
+    let ip =
+        |command: &str| program::run("ip", &Vec::from_iter(command.split_whitespace())).unwrap_or_default();
+    let after = |text: &str, word: &str| {
+        text.split_whitespace().skip_while(|other| *other != word).nth(1).map(str::to_owned)
     };
-    default_route_address()
-        .or_else(configured)
-        .context("this host has no routable address; set --apiserver-advertise-address")
+    let device = after(&ip("-6 route show default"), "dev").unwrap_or_default();
+    let stable = ip(&format!("-6 address show {device} scope global -temporary -deprecated"));
+    after(&stable, "inet6")?.split('/').next()?.parse().ok()
 }
 
 /// The source address of the IPv4 default route.
@@ -227,9 +242,13 @@ pub fn default_route_address() -> Option<IpAddr> {
 /// Whether an interface of this host has the address.
 #[must_use]
 pub fn has_address(address: IpAddr) -> bool {
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| interface.address).any(|own| {
-        own.as_sockaddr_in().is_some_and(|own| own.ip() == address)
-            || own.as_sockaddr_in6().is_some_and(|own| own.ip() == address)
+    addresses().any(|own| own == address)
+}
+
+fn addresses() -> impl Iterator<Item = IpAddr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| interface.address);
+    all.filter_map(|own| {
+        own.as_sockaddr_in().map(|own| own.ip().into()).or_else(|| Some(own.as_sockaddr_in6()?.ip().into()))
     })
 }
 

@@ -8,7 +8,9 @@ use api::types::core::v1::Node;
 use client::Client;
 
 use crate::cluster::daemons::Daemon;
+use crate::cluster::features::Feature;
 use crate::host::Host;
+use crate::host::installation::Installation;
 use crate::host::{files, installation, systemd, units};
 use crate::pki::kubeconfigs::{self, Server};
 use crate::pki::{Folder, Pair, write_secret};
@@ -90,7 +92,7 @@ pub async fn start(host: &Host, daemons: &[Daemon], say: &dyn Fn(&str)) -> anyho
 }
 
 /// Starts a node's daemons and the maintenance units, all of which are written already.
-pub(crate) async fn start_installed(daemons: &[Daemon], say: &dyn Fn(&str)) -> anyhow::Result<()> {
+async fn start_installed(daemons: &[Daemon], say: &dyn Fn(&str)) -> anyhow::Result<()> {
     for daemon in daemons {
         say(&format!("[kubelet-start] Starting {}", daemon.name));
         systemd::start(&daemon.unit(), PATIENCE).await?;
@@ -103,6 +105,37 @@ pub(crate) async fn start_installed(daemons: &[Daemon], say: &dyn Fn(&str)) -> a
 pub fn is_ready(node: &Node) -> bool {
     let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
     conditions.into_iter().flatten().any(|one| one.type_ == "Ready" && one.status == "True")
+}
+
+/// Waits until the Node exists: without the built-in pod network it cannot be Ready yet.
+async fn wait_until_registered(client: &Client, name: &str, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    say(&format!(
+        "[kubelet-check] Waiting until the node {name} is registered; it is Ready once a CNI plugin is installed"
+    ));
+    let registered = async {
+        while client.get::<Node>("", name).await.is_err() {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, registered)
+        .await
+        .with_context(|| format!("the node {name} has not registered; see journalctl -u kubelet"))
+}
+
+/// Starts the node's daemons from their written units, and waits for its Node.
+pub(crate) async fn start_and_wait(
+    installation: &Installation,
+    client: &Client,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let mut daemons = installation.daemons();
+    daemons.retain(|daemon| ["kube-dns", "kubelet", "kube-proxy"].contains(&daemon.name));
+    start_installed(&daemons, say).await?;
+    if installation.network.has(Feature::PodNetwork) {
+        wait_until_ready(client, &installation.node.name, say).await
+    } else {
+        wait_until_registered(client, &installation.node.name, say).await
+    }
 }
 
 /// Waits until the node is ready.

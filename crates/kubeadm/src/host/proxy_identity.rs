@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use client::{Client, Kubeconfig, Session};
 use jiff::Timestamp;
 
-use crate::host::Host;
+use crate::host::{Host, WORKER_DNS_KUBECONFIG};
 use crate::pki::csr;
 use crate::pki::{Folder, Pair, Subject, write_secret};
 
@@ -39,6 +40,27 @@ pub(crate) fn install(host: &Host, pair: &Pair) -> anyhow::Result<()> {
     let user = &mut config.users.first_mut().context("kube-proxy's kubeconfig has no user")?.user;
     (user.client_certificate, user.client_key) = (Some(file(host)), Some(file(host)));
     write_secret(&path, &api::yaml::format(&serde_json::to_value(&config)?)?)
+}
+
+/// Writes the kubeconfig of a worker's kube-dns, which reads nothing that kube-proxy may not. The
+/// credentials are embedded, because kube-dns cannot enter the kubelet's directory.
+pub(crate) fn share_with_dns(host: &Host) -> anyhow::Result<()> {
+    let mut config = Kubeconfig::load(&host.kubeconfig(KUBECONFIG))?;
+    let user = &mut config.users.first_mut().context("kube-proxy's kubeconfig has no user")?.user;
+    for (path, data) in [
+        (user.client_certificate.take(), &mut user.client_certificate_data),
+        (user.client_key.take(), &mut user.client_key_data),
+    ] {
+        let Some(path) = path else { continue };
+        *data = Some(
+            BASE64_STANDARD
+                .encode(std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?),
+        );
+    }
+    write_secret(
+        &host.kubeconfig(WORKER_DNS_KUBECONFIG),
+        &api::yaml::format(&serde_json::to_value(&config)?)?,
+    )
 }
 
 /// Gives its own certificate to a kube-proxy of release 0.1, which uses the kubelet's. Returns whether it did.

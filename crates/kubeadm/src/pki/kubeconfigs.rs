@@ -116,6 +116,16 @@ pub fn use_local_server(host: &Host, mut server: SocketAddr) -> anyhow::Result<(
     })
 }
 
+/// Moves a worker's list of API servers to where kube-dns can read it.
+pub(crate) fn share_server_list(host: &Host) -> anyhow::Result<()> {
+    let extension = failover_extension(&Path::new(SHARED_CACHE).join("api-servers"));
+    NODE_KUBECONFIGS.iter().try_for_each(|file| {
+        edit_clusters(&host.kubeconfig(file), &|cluster| {
+            _ = cluster.insert("extensions".to_owned(), extension.clone())
+        })
+    })
+}
+
 /// Replaces the server `HOST:PORT` in a kubeconfig; with `old`, only where it is that one.
 ///
 /// # Errors

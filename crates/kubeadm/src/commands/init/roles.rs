@@ -38,6 +38,7 @@ fn all() -> Vec<Value> {
     let approved = |what: &str| format!("system:certificates.k8s.io:certificatesigningrequests:{what}");
     let version = format!("{GROUP}/v1");
     let config = "kubeadm:nodes-kubeadm-config";
+    let dns = "kubeadm:kube-dns-config";
     let keys = "kubeadm:kubeadm-certs";
     vec![
         bind("kubeadm:cluster-admins", "cluster-admin", &["kubeadm:cluster-admins"]),
@@ -57,6 +58,18 @@ fn all() -> Vec<Value> {
             "apiVersion": version, "kind": "RoleBinding", "metadata": {"name": config, "namespace": "kube-system"},
             "roleRef": {"apiGroup": GROUP, "kind": "Role", "name": config},
             "subjects": subjects(&[NODE_GROUP, NODES]),
+        }),
+        json!({
+            "apiVersion": version, "kind": "Role", "metadata": {"name": dns, "namespace": "kube-system"},
+            "rules": [{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["kube-dns"]}],
+        }),
+        json!({
+            "apiVersion": version, "kind": "RoleBinding", "metadata": {"name": dns, "namespace": "kube-system"},
+            "roleRef": {"apiGroup": GROUP, "kind": "Role", "name": dns},
+            "subjects": [
+                {"kind": "User", "apiGroup": GROUP, "name": "system:kube-dns"},
+                {"kind": "Group", "apiGroup": GROUP, "name": "system:node-proxiers"},
+            ],
         }),
         // What is in it is encrypted.
         json!({

@@ -41,7 +41,9 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
 
 /// Deletes the cluster's state and credentials, and reports each step.
 pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
-    let directories = [&host.data, &host.kubelet, &host.kubelet_state, &host.pod_logs, &host.cni_cache];
+    let proxy_state = host.kubelet_state.with_file_name("kube-proxy");
+    let directories =
+        [&host.data, &proxy_state, &host.kubelet, &host.kubelet_state, &host.pod_logs, &host.cni_cache];
     for directory in directories.into_iter().filter(|directory| directory.exists()) {
         step(&format!("Deleting {}", directory.display()), clear_directory(directory));
     }
@@ -86,6 +88,10 @@ fn files(host: &Host) -> Vec<PathBuf> {
     let mut files: Vec<_> = pairs.into_iter().flat_map(pair).collect();
     files.extend(["sa.key", "sa.pub"].map(|name| host.pki.join(name)));
     files.extend(CONTROL_PLANE_KUBECONFIGS.iter().chain(&NODE_KUBECONFIGS).map(|name| host.kubeconfig(name)));
+    files.extend(
+        [crate::host::WORKER_DNS_KUBECONFIG, crate::cluster::network::FILE, crate::cluster::extra_args::FILE]
+            .map(|name| host.configuration.join(name)),
+    );
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
     let policy = host.configuration.join(AUDIT_POLICY_FILE);
     // An edited policy is the operator's work.

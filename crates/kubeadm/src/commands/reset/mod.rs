@@ -7,7 +7,7 @@ mod disk;
 use std::fs;
 
 use crate::cluster::features::AUDIT_LOG_DIRECTORY;
-use crate::host::cleanup::{remove_cgroups, remove_empty_filter_tables};
+use crate::host::cleanup::{remove_cgroups, remove_cni_leftovers, remove_empty_filter_tables};
 use crate::host::program;
 use crate::host::{Host, SHARED_CACHE};
 use crate::host::{installation, systemd, units};
@@ -40,6 +40,7 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     step("Stopping and removing the daemons' units", systemd::remove(&host.units, &units::all_names()));
     step("Removing containers", remove_containers(host));
     step("Removing rules, routes and links of the pod network", remove_network(host));
+    remove_cni_leftovers(&host.cni_cache);
     remove_empty_filter_tables();
     if systemd::is_active("kubepods.slice") {
         step("Stopping kubepods.slice", remove_slices());
@@ -49,6 +50,7 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     disk::clear(host, owns_encryption_keys, &mut step);
     // Each of these may be absent, and a directory that is not empty is meant to stay.
     let _ = fs::remove_file(format!("{SHARED_CACHE}/api-servers"));
+    let _ = [crate::cluster::network::DNS_CACHE, "/var/cache/private/kube-dns"].map(fs::remove_dir_all);
     let _ = [SHARED_CACHE, AUDIT_LOG_DIRECTORY].map(fs::remove_dir);
     troubles
 }
@@ -90,7 +92,7 @@ fn remove_network(host: &Host) -> anyhow::Result<()> {
     if program::run("ip", &["link", "show", BRIDGE]).ok().is_some() {
         program::run("ip", &["link", "delete", BRIDGE])?;
     }
-    // Its chains in the host's firewall.
+    // Its tunnels, and its chains in the host's firewall.
     host.program("kube-proxy")
         .map_or(Ok(()), |proxy| program::run(&proxy.to_string_lossy(), &["--cleanup"]).map(drop))
 }

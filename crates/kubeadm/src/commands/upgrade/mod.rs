@@ -139,6 +139,8 @@ impl Plan {
             backup::take_with_keys(host, &session, &path, None, &|_, _| {}, &|_| {}).await?;
             // Earlier releases work with this too, so a rollback leaves it.
             kubeconfigs::use_local_server(host, (plane.address, plane.port).into())?;
+        } else {
+            kubeconfigs::share_server_list(host)?;
         }
         let mut files = Transaction::default();
         let outcome = match self.replace(&mut files, say) {
@@ -170,6 +172,11 @@ impl Plan {
             say("[upgrade] Restarting kube-proxy with a certificate of its own");
             systemd::restart("kube-proxy.service", systemd::START_TIMEOUT).await?;
         }
+        if control_plane.is_none() && self.installation.network.runs("kube-dns") {
+            say("[upgrade] Restarting kube-dns");
+            proxy_identity::share_with_dns(host)?;
+            systemd::restart("kube-dns.service", systemd::START_TIMEOUT).await?;
+        }
         init::mark_upgraded(&self.client, &node.name).await?;
         if control_plane.is_some() {
             init::ensure_roles(&self.client).await?;
@@ -195,7 +202,11 @@ impl Plan {
     }
 
     async fn restart(&self, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-        for daemon in self.installation.daemons() {
+        // A worker's kube-dns needs kube-proxy's certificate, which comes with the RBAC update.
+        let is_worker = self.installation.control_plane.is_none();
+        for daemon in
+            self.installation.daemons().iter().filter(|daemon| !is_worker || daemon.name != "kube-dns")
+        {
             say(&format!("[upgrade] Restarting {}", daemon.name));
             systemd::restart(&daemon.unit(), systemd::START_TIMEOUT).await?;
         }

@@ -3,6 +3,9 @@
 mod kernel;
 mod network;
 
+pub(crate) use network::check_backend;
+pub use network::fit_network;
+
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
@@ -167,12 +170,12 @@ fn check_ports(role: &Role, findings: &mut Findings) {
                 .error(&format!("Port-{}", address.port()), format!("cannot listen on {address}: {error}"));
         }
     }
-    let name_server = SocketAddr::new(role.address, 53);
+    let name_server = SocketAddr::new(unspecified, crate::cluster::network::NODE_DNS_PORT);
     if role.serves_dns
         && let Err(error) = TcpListener::bind(name_server).and_then(|_| UdpSocket::bind(name_server))
     {
         let text = format!("cannot listen on {name_server} for cluster DNS: {error}");
-        findings.error("Port-53", text);
+        findings.error(&format!("Port-{}", name_server.port()), text);
     } else if let Err(error) = UdpSocket::bind(SocketAddr::new(role.address, 0)) {
         findings.error("Address", format!("{} is not an address of this host: {error}", role.address));
     }

@@ -1,17 +1,65 @@
 //! Preflight checks of the host's network: firewalls, and routes that overlap the cluster's CIDRs.
 
+use std::net::IpAddr;
+
+use anyhow::{Context as _, ensure};
 use ipnet::IpNet;
 
 use super::{Findings, Role, output};
 use crate::cluster::configuration::Cluster;
+use crate::cluster::features::Feature;
+use crate::cluster::network::{Backend, NetworkConfig};
+use crate::host;
 use crate::host::systemd;
+
+/// Checks that this host can join a cluster's network, and returns the settings with the host's
+/// address of the second family, which is detected unless given.
+///
+/// # Errors
+/// The host lacks an address of one of the cluster's families, or the backend's tools.
+pub fn fit_network(
+    mut network: NetworkConfig,
+    cluster: &Cluster,
+    primary: IpAddr,
+    secondary: Option<IpAddr>,
+) -> anyhow::Result<NetworkConfig> {
+    ensure!(
+        primary.is_ipv4() == cluster.service_range.addr().is_ipv4(),
+        "this host's address {primary} and the first Service CIDR {} are of different IP families",
+        cluster.service_range
+    );
+    check_backend(&network)?;
+    let Some((pod_range, service_range)) = network.secondary_cidrs() else {
+        ensure!(secondary.is_none(), "--secondary-node-ip is only for dual-stack clusters");
+        return Ok(network);
+    };
+    let family = if primary.is_ipv4() { "IPv6" } else { "IPv4" };
+    let secondary = secondary.or_else(|| host::address_of_family(primary.is_ipv4()))
+.with_context(|| format!("the cluster is dual-stack, but this host has no {family} address; add one, or set --secondary-node-ip"))?;
+    ensure!(
+        secondary.is_ipv4() != primary.is_ipv4() && host::has_address(secondary),
+        "{secondary} is not an {family} address of this host"
+    );
+    Cluster { pod_range, service_range, ..cluster.clone() }.check(secondary)?;
+    network.secondary_node_ip = Some(secondary);
+    Ok(network)
+}
+
+pub(crate) fn check_backend(network: &NetworkConfig) -> anyhow::Result<()> {
+    let needs_wg = network.backend == Backend::Wireguard && network.has(Feature::PodNetwork);
+    ensure!(
+        !needs_wg || super::is_installed("wg"),
+        "the wireguard backend needs wg; on Debian: apt-get install wireguard-tools"
+    );
+    Ok(())
+}
 
 pub(super) fn check_firewall(role: &Role, findings: &mut Findings) {
     let ports = role.ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let ufw = std::fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
     if ufw.lines().any(|line| line.trim() == "ENABLED=yes") {
         findings.warning("Firewall", format!(
-            "ufw is enabled and may block other hosts of the cluster (TCP {ports}, cluster DNS); for each of \
+            "ufw is enabled and may block other hosts of the cluster (TCP {ports}, the overlay, cluster DNS); for each of \
              them and for the pod CIDR: ufw allow from ADDRESS"
         ));
     }
