@@ -6,6 +6,8 @@ use crate::cluster::{Cluster, eventually};
 use crate::host::{MTU, REMOTE, REMOTE_IMAGE, shell};
 use crate::probe::{ask, inside};
 
+const VXLAN_OVERHEAD: u32 = 50;
+
 /// Sets Docker's FORWARD policy and turns bridge filtering off.
 pub(crate) fn misconfigure_nodes(cluster: &Cluster) {
     let script = "iptables -P FORWARD DROP; echo 0 > /proc/sys/net/bridge/bridge-nf-call-iptables";
@@ -28,8 +30,9 @@ pub(crate) fn pods_pull_images_and_reach_the_outside(cluster: &Cluster) {
     kubectl.run(&["wait", "--for=condition=Ready", "pod/client", "--timeout=60s"]);
     let near = kubectl.run(&["get", "service", "near", "-o", "jsonpath={.spec.clusterIP}"]);
     let get = |target: String| format!(r"printf 'GET / HTTP/1.0\r\n\r\n' | nc -w 3 {target}");
+    let mtu = (MTU.parse::<u32>().expect("a number") - VXLAN_OVERHEAD).to_string();
     for (script, expected) in [
-        ("cat /sys/class/net/eth0/mtu".to_owned(), MTU),
+        ("cat /sys/class/net/eth0/mtu".to_owned(), mtu.as_str()),
         (get(format!("{REMOTE} 5000")), "200 OK"),
         (get(format!("{near} 8080")), "hello from Corten"),
         ("nslookup -type=a registry.test.".to_owned(), &REMOTE.to_string()),

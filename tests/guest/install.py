@@ -5,6 +5,8 @@ import json
 from commands import wait
 from lan import MTU
 
+VXLAN_OVERHEAD = 50
+
 
 def install_package(guest):
     guest.mount_media()
@@ -33,7 +35,7 @@ def application(cluster):
 def host_settings(cluster):
     host = cluster.first
     seen = cluster.in_web("cat /sys/class/net/eth0/mtu /proc/1/attr/current").splitlines()
-    assert seen == [str(MTU), "corten-default (enforce)"], seen
+    assert seen == [str(MTU - VXLAN_OVERHEAD), "corten-default (enforce)"], seen
     sysctls = host.run("sysctl -n vm.overcommit_memory kernel.panic net.netfilter.nf_conntrack_max").split()
     assert sysctls == ["1", "10", "131072"], sysctls
     users = host.run("ps -o uid= -C kube-dns,kube-scheduler,kube-controller").split()

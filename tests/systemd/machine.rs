@@ -14,14 +14,15 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use crate::fabric::{BRIDGE, Fabric, GATEWAY};
+use crate::fabric::{Fabric, GATEWAY};
 use crate::{now, wait};
 
 /// How long a host may take to end.
 const GRACE: Duration = Duration::from_secs(20);
 /// How full this machine's disk is says nothing about a cluster on it.
 const KUBELET_DEFAULTS: &str =
-    "KUBELET_EXTRA_ARGS=\"--eviction-hard=nodefs.available<1%,imagefs.available<1%\"\n";
+    "KUBELET_EXTRA_ARGS=\"--eviction-hard=nodefs.available<1%,imagefs.available<1% \
+     --image-gc-high-threshold=100\"\n";
 /// Inside such a container the first version's controllers are mounted read-only.
 const WRITABLE_CGROUPS: &str = "\
 [Unit]
@@ -64,9 +65,11 @@ impl Machine {
         );
         mount(Some("overlay"), &root, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
             .context("mount a host's overlay")?;
-        let prepared = configure(&root, &name, number).and_then(|()| make_cgroups(&unique));
+        let (bridge, network) = fabric.link(number);
+        let prepared = configure(&root, &name, network).and_then(|()| make_cgroups(&unique));
         let started = prepared.and_then(|cgroups| {
             let mut command = nspawn(&root, &unique, fabric, folder.path(), binds, &cgroups);
+            command.arg(format!("--network-bridge={bridge}"));
             let log = fs::File::create(folder.path().join("log")).context("make a host's log")?;
             let process = command.stderr(log).spawn().context("start systemd-nspawn")?;
             Ok((command, process, cgroups))
@@ -222,7 +225,7 @@ impl Drop for Machine {
     }
 }
 
-fn configure(root: &Path, name: &str, number: u8) -> anyhow::Result<()> {
+fn configure(root: &Path, name: &str, network: String) -> anyhow::Result<()> {
     let units = root.join("etc/systemd/system");
     let wanted = units.join("multi-user.target.wants");
     let networks = root.join("etc/systemd/network");
@@ -230,10 +233,6 @@ fn configure(root: &Path, name: &str, number: u8) -> anyhow::Result<()> {
     for folder in [&wanted, &networks, &settings] {
         fs::create_dir_all(folder)?;
     }
-    let network = format!(
-        "[Match]\nName=host0\n[Network]\nAddress=10.211.0.{number}/24\nGateway={GATEWAY}\n\
-         LinkLocalAddressing=no\nIPv6AcceptRA=no\n"
-    );
     for (path, text) in [
         (root.join("etc/hostname"), format!("{name}\n")),
         (root.join("etc/hosts"), format!("127.0.0.1 localhost {name}\n")),
@@ -314,7 +313,6 @@ fn nspawn(
     command.arg("--kill-signal=SIGRTMIN+3");
     command.arg(format!("--directory={}", root.display()));
     command.arg(format!("--machine={unique}"));
-    command.arg(format!("--network-bridge={BRIDGE}"));
     command.arg(format!("--bind={}:/var/lib/containerd", folder.join("containerd").display()));
     for (from, to) in binds {
         command.arg(format!("--bind-ro={}:{to}", from.display()));

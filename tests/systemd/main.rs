@@ -13,6 +13,7 @@ mod machine;
 mod planes;
 mod reconfigure;
 mod recovery;
+mod routed;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,7 +25,7 @@ use kubeadm::commands::upgrade::PROGRAMS;
 use machine::Machine;
 
 const CONTROL_PLANE: [&str; 4] = ["kube-apiserver", "kube-scheduler", "kube-controller-manager", "kube-dns"];
-const NODE: [&str; 2] = ["kubelet", "kube-proxy"];
+const NODE: [&str; 3] = ["kubelet", "kube-proxy", "kube-dns"];
 const IMAGES: &str = "/srv/archives";
 const APPLICATION: &str = include_str!("application.yaml");
 
@@ -73,7 +74,8 @@ fn running(machine: &Machine, daemon: &str) -> anyhow::Result<String> {
 /// Everything that a cluster leaves on a host, as text.
 fn traces(machine: &Machine) -> anyhow::Result<String> {
     machine.run(
-        "for path in /etc/kubernetes /var/lib/kubelet /var/lib/corten /var/lib/cni /run/kubelet /var/log/pods; do \
+        "for path in /etc/kubernetes /var/lib/kubelet /var/lib/corten /var/lib/cni /run/kubelet /var/log/pods \
+           /run/kube-proxy /var/cache/kube-dns /var/cache/private/kube-dns; do \
            [ ! -e $path ] || echo file $path; done; \
          ls /etc/systemd/system /etc/cni/net.d 2>/dev/null | sed 's/^/unit /'; \
          find /etc/systemd/system/*.wants -name 'kube*' | sed 's/^/enabled /'; \
@@ -122,11 +124,11 @@ impl Cluster {
         let digest = &digest[..64];
         let other = command.replace(digest, &digest.chars().rev().collect::<String>());
         let error = second.refused(&other)?;
-        ensure!(error.contains("no authority with a digest that was given"), "another cluster: {error}");
+        ensure!(error.contains("CA does not match"), "another cluster: {error}");
         let (_, token) = command.split_once("--token ").context("a token")?;
         let other = command.replace(&token[..23], "abcdef.0123456789abcdef");
         let error = second.refused(&other)?;
-        ensure!(error.contains("does not know the token"), "another token: {error}");
+        ensure!(error.contains("token is unknown"), "another token: {error}");
         second
             .run("test ! -e /etc/kubernetes && test ! -e /var/lib/kubelet")
             .context("a join that failed left files")?;
@@ -239,7 +241,7 @@ impl Cluster {
             ensure!(said.contains("certificate of kubelet-serving renewed"), "{}: {said}", host.name());
             ensure!(before != host.run(digest)?, "{} has the same certificates", host.name());
             let none = host.run("kubeadm certs renew all --if-expires-within=720h")?;
-            ensure!(none.contains("no certificate is due"), "{}: {none}", host.name());
+            ensure!(none.contains("no certificate needs renewal"), "{}: {none}", host.name());
             // What systemd runs each day is what was just run.
             host.run("systemctl start kubeadm-certs-renew.service")?;
             host.run("systemctl is-active kubeadm-certs-renew.timer")?;
@@ -280,7 +282,8 @@ fn difference(before: &str, after: &str) -> String {
 
 fn programs() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe().context("find this test's own path")?;
-    let folder = own.ancestors().nth(2).context("the folder of the programs")?.to_owned();
+    let built = own.ancestors().nth(2).context("the folder of the programs")?;
+    let folder = std::env::var_os("CORTEN_PROGRAMS").map_or_else(|| built.to_owned(), PathBuf::from);
     for name in PROGRAMS {
         ensure!(
             folder.join(name).exists(),
