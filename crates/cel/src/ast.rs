@@ -99,3 +99,20 @@ pub(super) struct Comprehension {
     /// What is asked of, or made of, each element.
     pub(super) body: Node,
 }
+
+impl Node {
+    /// The direct subexpressions.
+    pub(super) fn children(&self) -> Vec<&Self> {
+        match &self.expr {
+            Expr::Literal(_) | Expr::Ident(_) => Vec::new(),
+            Expr::Select { of, .. } | Expr::Has { of, .. } | Expr::Made { of, .. } => vec![of],
+            Expr::Index { of, index, .. } => vec![of, index],
+            Expr::Junction { all, .. } | Expr::Call { args: all, .. } => all.iter().collect(),
+            Expr::Conditional(all) => all.iter().collect(),
+            Expr::List(items) => items.iter().map(|(_, item)| item).collect(),
+            Expr::Map(entries) => entries.iter().flat_map(|(_, key, value)| [key, value]).collect(),
+            Expr::Comprehension(of) => [&of.range, &of.body].into_iter().chain(&of.condition).collect(),
+            Expr::Bind { value: of, body, .. } | Expr::OptMap { of, body, .. } => vec![of, body],
+        }
+    }
+}

@@ -11,7 +11,10 @@ use super::types::Type;
 use super::value::Value;
 
 /// Names of types that are values themselves.
-pub(super) const TYPES: [&str; 12] = [
+pub(super) const TYPES: [&str; 15] = [
+    "optional_type",
+    "net.IP",
+    "net.CIDR",
     "bool",
     "int",
     "uint",
@@ -33,7 +36,7 @@ pub(super) struct Checker<'c> {
     pub(super) bound: Vec<(String, Type)>,
     pub(super) faults: Vec<Fault>,
     /// What each expression's type is, where somebody wants to know.
-    pub(super) types: Option<Types>,
+    pub(super) types: Types,
 }
 
 /// How many faults are told.
@@ -62,9 +65,7 @@ impl Checker<'_> {
     /// The type of an expression.
     pub(super) fn infer(&mut self, node: &Node) -> Type {
         let found = self.find(node);
-        if let Some(types) = &mut self.types {
-            types.insert(std::ptr::from_ref(node), found.clone());
-        }
+        self.types.insert(std::ptr::from_ref(node), found.clone());
         found
     }
 

@@ -95,7 +95,7 @@ impl Run<'_> {
 
     fn select(&self, of: &Node, field: &str, is_optional: bool, scope: Scope<'_>) -> Outcome {
         if let Some(found) = self.qualified(of, field, scope) {
-            return found;
+            return found.map(|value| if is_optional { Value::optional(Some(value)) } else { value });
         }
         let of = self.value(of, scope)?;
         at_index(&of, &Value::text(field), is_optional)
@@ -113,7 +113,8 @@ impl Run<'_> {
         };
         match of {
             Value::Map(map) => Ok(Value::Bool(map.contains_key(&Key::Text(field.into())))),
-            _ => no_overload(),
+            Value::List(_) | Value::Foreign(_) => no_overload(),
+            _ => Ok(Value::Bool(false)),
         }
     }
 
@@ -133,6 +134,14 @@ impl Run<'_> {
     }
 
     fn call(&self, name: &str, is_method: bool, args: &[Node], scope: Scope<'_>) -> Outcome {
+        if let ("or" | "orValue", [first, fallback]) = (name, args) {
+            // The fallback is evaluated only if needed, and a plain value stands for itself.
+            return match self.value(first, scope)? {
+                Value::Optional(None) => self.value(fallback, scope),
+                Value::Optional(Some(value)) if name == "orValue" => Ok((*value).clone()),
+                other => Ok(other),
+            };
+        }
         let args = args.iter().map(|node| self.value(node, scope)).collect::<Result<Vec<_>, _>>()?;
         if let (true, Some((Value::Foreign(of), rest))) = (is_method, args.split_first()) {
             self.charge(100)?;
@@ -167,9 +176,6 @@ impl Run<'_> {
                 (_, true) => return no_overload(),
                 (value, false) => value,
             };
-            if made.contains_key(&key) {
-                return failed(format!("Failed with repeated key: {key}"));
-            }
             made.insert(key, value);
         }
         Ok(Value::Map(Arc::new(made)))
@@ -335,7 +341,7 @@ fn at_index(of: &Value, index: &Value, is_optional: bool) -> Outcome {
             let Some(key) = Key::of(index) else { return no_overload() };
             map.get(&key).ok_or_else(|| format!("no such key: {key}"))
         }
-        _ => return no_overload(),
+        _ => Err(format!("no such key: {}", Key::of(index).map_or_else(no_overload, Ok)?)),
     };
     match (found, is_optional) {
         (found, true) => Ok(Value::optional(found.ok().cloned())),

@@ -8,6 +8,13 @@
 //!
 //! Start reading in [`Program`], then [`eval`]; the functions are in [`library`]
 //! and their types in [`signatures`].
+//!
+//! ```
+//! use cel::{Budget, Program, Type, Value};
+//!
+//! let program = Program::compile("replicas <= 5", &|_| Some(Type::Int)).unwrap();
+//! assert_eq!(program.evaluate(&[("replicas", Value::Int(3))], &Budget::default()), Ok(Value::Bool(true)));
+//! ```
 
 pub mod admission;
 mod ast;
@@ -17,6 +24,7 @@ mod eval;
 mod lexer;
 mod library;
 mod parser;
+mod portability;
 mod run;
 mod schema;
 mod signatures;
@@ -166,6 +174,7 @@ pub struct Program {
     node: Node,
     result: Type,
     names: BTreeSet<String>,
+    unportable: Option<String>,
 }
 
 impl Program {
@@ -185,20 +194,26 @@ impl Program {
         bounds: Option<Bounds<'_>>,
     ) -> Result<(Self, u64), String> {
         let node = parser::parse(source).map_err(|fault| fault.show(source))?;
-        let types = bounds.map(|_| cost::Types::new());
+        let types = cost::Types::new();
         let mut checker = check::Checker { known, bound: Vec::new(), faults: Vec::new(), types };
         let result = checker.infer(&node);
         if !checker.faults.is_empty() {
             let shown: Vec<String> = checker.faults.iter().map(|fault| fault.show(source)).collect();
             return Err(shown.join("\n"));
         }
-        let most = match (bounds, &checker.types) {
-            (Some(bounds), Some(types)) => cost::estimate(&node, types, bounds),
-            _ => 0,
-        };
+        let most = bounds.map_or(0, |bounds| cost::estimate(&node, &checker.types, bounds));
+        let unportable = portability::check(&node, &checker.types).err().map(|fault| fault.show(source));
         let mut names = BTreeSet::new();
         collect_names(&node, &mut names);
-        Ok((Self { node, result, names }, most))
+        Ok((Self { node, result, names, unportable }, most))
+    }
+
+    /// Applies the stricter rules for new expressions.
+    ///
+    /// # Errors
+    /// The compilation error that upstream would give.
+    pub fn portable(mut self) -> Result<Self, String> {
+        self.unportable.take().map_or(Ok(self), Err)
     }
 
     /// The type of its value.
@@ -237,38 +252,10 @@ pub fn is_reserved(name: &str) -> bool {
 }
 
 fn collect_names(node: &Node, names: &mut BTreeSet<String>) {
-    let mut each = |node: &Node| collect_names(node, names);
-    match &node.expr {
-        Expr::Literal(_) => {}
-        Expr::Ident(name) => drop(names.insert(name.clone())),
-        Expr::Select { of, .. } | Expr::Has { of, .. } | Expr::Made { of, .. } => each(of),
-        Expr::Index { of, index, .. } => {
-            each(of);
-            each(index);
-        }
-        Expr::Junction { all, .. } | Expr::Call { args: all, .. } => all.iter().for_each(each),
-        Expr::Conditional(all) => all.iter().for_each(each),
-        Expr::List(all) => all.iter().for_each(|(_, node)| each(node)),
-        Expr::Map(all) => {
-            for (_, key, value) in all {
-                each(key);
-                each(value);
-            }
-        }
-        Expr::Comprehension(of) => {
-            each(&of.range);
-            of.condition.iter().for_each(&mut each);
-            each(&of.body);
-        }
-        Expr::Bind { value, body, .. } => {
-            each(value);
-            each(body);
-        }
-        Expr::OptMap { of, body, .. } => {
-            each(of);
-            each(body);
-        }
+    if let Expr::Ident(name) = &node.expr {
+        names.insert(name.clone());
     }
+    node.children().into_iter().for_each(|child| collect_names(child, names));
 }
 
 #[cfg(test)]

@@ -389,13 +389,14 @@ impl Parser {
 
 /// A type whose name has dots.
 fn type_name(node: &Node, last: &str) -> Option<&'static str> {
-    const SPACE: &str = "google.protobuf";
-    let known = match last {
-        "Timestamp" => "google.protobuf.Timestamp",
-        "Duration" => "google.protobuf.Duration",
+    let (namespace, known) = match last {
+        "Timestamp" => ("google.protobuf", "google.protobuf.Timestamp"),
+        "Duration" => ("google.protobuf", "google.protobuf.Duration"),
+        "IP" => ("net", "net.IP"),
+        "CIDR" => ("net", "net.CIDR"),
         _ => return None,
     };
-    (path_of(node)? == SPACE).then_some(known)
+    (path_of(node)? == namespace).then_some(known)
 }
 
 /// The name that an expression such as `a.b` is.

@@ -114,7 +114,7 @@ isQuantity (string):bool
 isInteger quantity.():bool
 asInteger quantity.():int
 asApproximateFloat quantity.():double
-sign quantity.():int
+sign (quantity):int | quantity.():int
 add quantity.(quantity):quantity | quantity.(int):quantity
 sub quantity.(quantity):quantity | quantity.(int):quantity
 isGreaterThan quantity.(quantity):bool | semver.(semver):bool
@@ -143,6 +143,10 @@ format.datetime ():format
 optional.of (A):optional<A>
 optional.ofNonZeroValue (A):optional<A>
 optional.none ():optional<A>
+optional.unwrap (list<optional<A>>):list<A>
+unwrapOpt list<optional<A>>.():list<A>
+first list<A>.():optional<A>
+last list<A>.():optional<A>
 hasValue optional<A>.():bool
 value optional<A>.():A
 or optional<A>.(optional<A>):optional<A>

@@ -2,6 +2,20 @@
 
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+const ESCAPED_IN_PATH: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
+
 /// The parts of a URL, as Go's `url.ParseRequestURI` divides it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
@@ -34,7 +48,7 @@ impl Url {
             None => ("", rest),
         };
         let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-        if host.contains([' ', '<', '>', '"']) {
+        if host.contains([' ', '<', '>', '"', '#']) {
             return Err(bad("invalid character in host name"));
         }
         let after_brackets = host.rsplit_once(']').map_or(host, |(_, rest)| rest);
@@ -42,11 +56,19 @@ impl Url {
         if !port.chars().all(|c| c.is_ascii_digit()) {
             return Err(bad(&format!("invalid port \":{port}\" after host")));
         }
+        let is_escape = |rest: &&str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+        if let Some(rest) = path.split('%').skip(1).find(|rest| !is_escape(rest)) {
+            return Err(bad(&format!("invalid URL escape \"%{rest:.2}\"")));
+        }
+        let (path, query) = match path.split_once('#') {
+            Some((path, _fragment)) => (path, ""),
+            None => (path, query.split('#').next().unwrap_or_default()),
+        };
         Ok(Self {
             text: text.into(),
             scheme,
             host: host.to_owned(),
-            path: path.to_owned(),
+            path: utf8_percent_encode(path, ESCAPED_IN_PATH).to_string(),
             query: query.to_owned(),
         })
     }

@@ -3,6 +3,9 @@
 use api::json::Fields;
 use serde_json::{Map, Value};
 
+/// Fields whose empty value means the opposite of their absence.
+const LABEL_SELECTORS: [&str; 2] = ["labelSelector", "namespaceSelector"];
+
 /// Whether a value is absent, or what Go leaves out: equal as upstream's
 /// semantic comparison sees it.
 pub(crate) fn is_empty(value: &Value) -> bool {
@@ -18,7 +21,8 @@ pub(crate) fn is_empty(value: &Value) -> bool {
 pub(crate) fn same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Object(one), Value::Object(other)) => {
-            one.iter().all(|(key, value)| same(value, other.field(key)))
+            LABEL_SELECTORS.iter().all(|key| one.has(key) == other.has(key))
+                && one.iter().all(|(key, value)| same(value, other.field(key)))
                 && other.iter().all(|(key, value)| one.contains_key(key) || is_empty(value))
         }
         (Value::Array(one), Value::Array(other)) => {
@@ -76,5 +80,21 @@ pub(crate) fn default_text(map: &mut Map<String, Value>, name: &str, value: &str
 pub(crate) fn default_number(map: &mut Map<String, Value>, name: &str, value: i64) {
     if map.int(name).unwrap_or_default() == 0 {
         map.insert(name.to_owned(), value.into());
+    }
+}
+
+/// Equality of decoded values, in which an empty struct differs from an absent one: `selector: {}`
+/// selects everything, and no selector selects nothing. An empty list still equals an absent one.
+pub(crate) fn identical(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Object(left), Value::Object(right)) => {
+            let only_right = right.keys().filter(|key| !left.contains_key(*key));
+            left.keys().chain(only_right).all(|key| identical(left.field(key), right.field(key)))
+        }
+        (Value::Array(left), Value::Array(right)) => {
+            left.len() == right.len() && left.iter().zip(right).all(|(left, right)| identical(left, right))
+        }
+        (Value::Null, Value::Array(items)) | (Value::Array(items), Value::Null) => items.is_empty(),
+        _ => left == right,
     }
 }

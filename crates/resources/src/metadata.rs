@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::Descriptor;
 pub use crate::age::age;
 pub(crate) use crate::age::since;
-use crate::fields::same;
+use crate::fields::{identical, same};
 pub use crate::strategy::keep_other_parts;
 use api::json::Fields;
 use api::names;
@@ -255,7 +255,7 @@ pub(crate) fn raise_generation(new: &mut Object, old: &Object) {
     let generation = old.generation();
     let is_desired = |name: &str| !matches!(name, "apiVersion" | "kind" | "metadata" | "status");
     let mut names = new.as_map().keys().chain(old.as_map().keys()).filter(|name| is_desired(name));
-    let changed = names.any(|name| !same(new.field(name), old.field(name)));
+    let changed = names.any(|name| !identical(new.field(name), old.field(name)));
     let raised = generation.saturating_add(changed.into());
     if raised > 0 {
         new.set_at(&["metadata", "generation"], raised);

@@ -1,20 +1,25 @@
-//! Validation of updates, with ratcheting: an IP address or CIDR that was stored before validation
-//! became strict may stay, so that its object can still be changed and finalized.
+//! Validation of updates, with ratcheting: an IP address, regular expression or CEL expression that was
+//! stored before validation became strict may stay, so that its object can still be changed and
+//! finalized.
 
 use api::{ErrorList, FieldError, Object};
 
 use crate::{Part, Strategy};
 use api::names;
 
-/// The errors of an update, without those about addresses that `old` already has.
+/// The errors of an update, without those about values that `old` already has.
 #[must_use]
 pub fn validate_update(strategy: &dyn Strategy, part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
     let validate = |object: &Object| {
-        let mut errors = if part == Part::Main { strategy.validate(object) } else { ErrorList::new() };
+        let mut errors =
+            if part == Part::Main { strategy.validate_changes(object, old) } else { ErrorList::new() };
         errors.extend(strategy.validate_update(part, object, old));
         errors
     };
-    let is_strict = |error: &FieldError| names::is_strict_address_rule(&error.detail);
+    let is_strict = |error: &FieldError| {
+        names::is_strict_address_rule(&error.detail)
+            || ["error parsing regexp", "compilation failed"].iter().any(|rule| error.detail.contains(rule))
+    };
     let mut errors = validate(new);
     if errors.iter().any(is_strict) {
         let stored: Vec<_> = validate(old).into_iter().filter(is_strict).map(|error| error.value).collect();

@@ -63,6 +63,11 @@ pub trait Strategy: Send + Sync + 'static {
         ErrorList::new()
     }
 
+    /// [`Self::validate`] for an update. A kind with ratcheting skips the values that did not change.
+    fn validate_changes(&self, new: &Object, _old: &Object) -> ErrorList {
+        self.validate(new)
+    }
+
     /// Rules for a new object, beside those of [`Self::validate`], that an update asks
     /// as part of [`Self::validate_update`].
     fn validate_create(&self, _object: &Object) -> ErrorList {

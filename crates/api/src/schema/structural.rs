@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use crate::regexp;
 use crate::schema::{ListType, MapType};
 use regex::Regex;
 use serde_json::Value;
@@ -94,7 +95,8 @@ pub struct Rules {
     pub items: (Option<u64>, Option<u64>),
     pub properties: (Option<u64>, Option<u64>),
     pub unique: bool,
-    pub pattern: Option<Regex>,
+    /// As written, and compiled.
+    pub pattern: Option<(String, Regex)>,
     pub required: Vec<String>,
     pub all_of: Vec<Structural>,
     pub any_of: Vec<Structural>,
@@ -197,9 +199,9 @@ impl Rules {
             items: (number("minItems"), number("maxItems")),
             properties: (number("minProperties"), number("maxProperties")),
             unique: schema.flag("uniqueItems"),
-            pattern: Some(schema.text("pattern"))
-                .filter(|text| !text.is_empty())
-                .and_then(|text| crate::regexp::compile_stored(text, crate::regexp::SIZE_LIMIT).ok()),
+            pattern: Some(schema.text("pattern")).filter(|text| !text.is_empty()).and_then(|text| {
+                Some((text.to_owned(), regexp::compile_stored(text, regexp::SIZE_LIMIT).ok()?))
+            }),
             required: schema.list("required").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             all_of: several("allOf"),
             any_of: several("anyOf"),

@@ -122,24 +122,50 @@ fn show(value: &Value, to: &mut String) -> Result<(), Error> {
             to.push('[');
             for (at, item) in items.iter().enumerate() {
                 to.push_str(if at > 0 { ", " } else { "" });
-                show(item, to)?;
+                show_element(item, to)?;
             }
             to.push(']');
             return Ok(());
         }
         Value::Map(map) => {
-            to.push('{');
-            for (at, (key, value)) in map.iter().enumerate() {
-                to.push_str(if at > 0 { ", " } else { "" });
-                to.push_str(&key.to_string());
-                to.push_str(": ");
-                show(value, to)?;
+            let mut entries = Vec::new();
+            for (key, value) in map.iter() {
+                let mut entry = [String::new(), String::new()];
+                show_element(&key.value(), &mut entry[0])?;
+                show_element(value, &mut entry[1])?;
+                entries.push(entry);
             }
-            to.push('}');
-            return Ok(());
+            entries.sort();
+            format!("{{{}}}", entries.iter().map(|entry| entry.join(":")).collect::<Vec<_>>().join(", "))
         }
         other => return failed(format!("no text of {}", other.type_name())),
     };
     to.push_str(&text);
     Ok(())
+}
+
+/// An element of a list or map, as a CEL literal.
+fn show_element(value: &Value, to: &mut String) -> Result<(), Error> {
+    *to += &match value {
+        Value::Text(text) => quote(text),
+        Value::Bytes(bytes) => format!("b{}", quote(&String::from_utf8_lossy(bytes))),
+        Value::Double(number) if number.is_finite() => format!("{number:.6}"),
+        Value::Double(number) => quote(&convert::double_text(*number)),
+        Value::Timestamp(time) => format!("timestamp(\"{time}\")"),
+        Value::Duration(duration) => format!("duration(\"{}\")", time::seconds(*duration)),
+        other => return show(other, to),
+    };
+    Ok(())
+}
+
+/// A string literal, as `strings.quote` writes it.
+pub(super) fn quote(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for character in text.chars() {
+        match "\x07\x08\t\n\x0b\x0c\r\"\\".find(character) {
+            Some(index) => quoted.extend(['\\', char::from(b"abtnvfr\"\\"[index])]),
+            None => quoted.push(character),
+        }
+    }
+    quoted + "\""
 }

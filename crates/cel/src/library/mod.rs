@@ -30,7 +30,7 @@ pub(super) fn call(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome>
         .or_else(|| net::call(name, args))
         .or_else(|| versions::call(name, args))
         .or_else(|| named_formats::call(run, name, args))
-        .or_else(|| optionals(name, args))
+        .or_else(|| optionals(run, name, args))
 }
 
 /// The bytes that a function goes through for an argument, whatever it asks of them.
@@ -70,7 +70,7 @@ fn operators(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
     }
 }
 
-fn optionals(name: &str, args: &[Value]) -> Option<Outcome> {
+fn optionals(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
     let found = match (name, args) {
         ("optional.none", []) => Value::Optional(None),
         ("optional.of", [of]) => Value::optional(Some(of.clone())),
@@ -78,15 +78,15 @@ fn optionals(name: &str, args: &[Value]) -> Option<Outcome> {
         ("hasValue", [Value::Optional(of)]) => Value::Bool(of.is_some()),
         ("value", [Value::Optional(Some(of))]) => (**of).clone(),
         ("value", [Value::Optional(None)]) => return Some(failed("optional.none() dereference")),
-        ("orValue", [Value::Optional(of), other]) => {
-            of.as_ref().map_or_else(|| other.clone(), |of| (**of).clone())
-        }
-        ("or", [of @ Value::Optional(one), other @ Value::Optional(_)]) => {
-            if one.is_some() {
-                of.clone()
-            } else {
-                other.clone()
+        ("first", [Value::List(items)]) => Value::optional(items.first().cloned()),
+        ("last", [Value::List(items)]) => Value::optional(items.last().cloned()),
+        ("optional.unwrap" | "unwrapOpt", [Value::List(items)]) => {
+            let mut present = Vec::new();
+            for item in items.iter() {
+                let Value::Optional(value) = item else { return None };
+                present.extend(value.as_deref().cloned());
             }
+            return Some(run.charge(items.len() as u64).map(|()| Value::list(present)));
         }
         _ => return None,
     };

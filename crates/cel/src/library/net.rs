@@ -19,11 +19,8 @@ fn parse_ip(text: &str) -> Option<IpAddr> {
 }
 
 fn parse_cidr(text: &str) -> Option<IpNet> {
-    let net: IpNet = text.parse().ok()?;
-    let is_mapped = matches!(net.addr(), IpAddr::V6(ip) if ip.to_ipv4_mapped().is_some());
-    let has_leading_zero =
-        text.rsplit_once('/').is_some_and(|(_, bits)| bits.len() > 1 && bits.starts_with('0'));
-    (!is_mapped && !has_leading_zero).then_some(net)
+    let (address, length) = text.split_once('/')?;
+    IpNet::new(parse_ip(address)?, length.parse().ok().filter(|bits: &u8| bits.to_string() == length)?).ok()
 }
 
 fn bad_ip(text: &str) -> Outcome {

@@ -37,7 +37,7 @@ fn ask(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
         ("jsonpatch.escapeKey", [Value::Text(text)]) => {
             Value::text(&text.replace('~', "~0").replace('/', "~1"))
         }
-        ("strings.quote", [Value::Text(text)]) => Value::text(&format!("{text:?}")),
+        ("strings.quote", [Value::Text(text)]) => Value::text(&super::format::quote(text)),
         _ => return None,
     }))
 }
@@ -109,6 +109,11 @@ fn find(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
         ("indexOf" | "lastIndexOf", [Value::Text(text), Value::Text(part)]) => {
             let found = if name == "indexOf" { text.find(&**part) } else { text.rfind(&**part) };
             Ok(found.map_or(Value::Int(-1), |at| count(text[..at].chars().count())))
+        }
+        ("indexOf" | "lastIndexOf", [Value::Text(text), Value::Text(_), Value::Int(from)])
+            if *from > 0 && byte_at(text, *from).is_err() =>
+        {
+            Ok(Value::Int(-1))
         }
         ("indexOf", [Value::Text(text), Value::Text(part), Value::Int(from)]) => {
             byte_at(text, *from).map(|from| {

@@ -4,6 +4,7 @@
 //! Start reading in [`descriptors`], then [`api::schema::structural`] for what a schema is.
 
 mod columns;
+mod correlate;
 mod default;
 mod ownership;
 mod paths;

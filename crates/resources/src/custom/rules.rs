@@ -8,12 +8,11 @@
 use std::collections::BTreeMap;
 
 use api::field::ErrorKind;
-use api::schema::ListType;
 use api::{ErrorList, FieldError, Object, Path};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::correlate::{key_of, olds_by_key};
 use super::paths::field_path;
-use crate::fields::same;
 use crate::report::Report;
 use api::json::Fields;
 use api::schema::structural::Structural;
@@ -133,12 +132,16 @@ fn compile(rule: &Value, own: &Type, bounds: Option<Bounds<'_>>) -> Result<Compi
         "oldSelf" => Some(own.clone()),
         _ => None,
     };
+    // Bounds are given only when a CRD is validated; a stored rule need not be portable.
+    let build = |source: &str| {
+        let (program, cost) = Program::compile_bounded(source, &known, bounds)?;
+        Ok::<_, String>((if bounds.is_some() { program.portable()? } else { program }, cost))
+    };
     let source = rule.text("rule");
     if source.trim().is_empty() {
         return Err(Unfit::Rule(String::new()));
     }
-    let program = Program::compile_bounded(source, &known, bounds)
-        .map_err(|why| Unfit::Rule(format!("compilation failed: {why}")))?;
+    let program = build(source).map_err(|why| Unfit::Rule(format!("compilation failed: {why}")))?;
     if *program.0.result() != Type::Bool {
         return Err(Unfit::Rule("cel expression must evaluate to a bool".to_owned()));
     }
@@ -147,7 +150,7 @@ fn compile(rule: &Value, own: &Type, bounds: Option<Bounds<'_>>) -> Result<Compi
     if source.is_empty() {
         return Ok(compiled);
     }
-    match Program::compile_bounded(source, &known, bounds) {
+    match build(source) {
         Ok(message) if *message.0.result() == Type::Text => {
             compiled.message = Some(message);
             Ok(compiled)
@@ -259,7 +262,7 @@ impl Walk {
         if value.is_null() || self.is_over {
             return;
         }
-        let is_unchanged = here.old.map_or(here.is_unchanged, |old| same(value, old));
+        let is_unchanged = here.old.map_or(here.is_unchanged, |old| value == old);
         if !checks.rules.is_empty() {
             self.rules(&checks.rules, value, here, is_unchanged);
         }
@@ -397,22 +400,6 @@ impl Walk {
             }
         });
     }
-}
-
-/// What tells an element of a list of maps from the others.
-fn key_of(list: &Structural, item: &Value) -> Option<String> {
-    let ListType::Map(keys) = &list.list_type else { return None };
-    let items = list.items.as_ref()?;
-    let of = |key: &String| {
-        let default = || items.properties.get(key).and_then(|of| of.default.clone());
-        item.get(key).cloned().or_else(default).unwrap_or_default()
-    };
-    Some(json!(keys.iter().map(of).collect::<Vec<Value>>()).to_string())
-}
-
-fn olds_by_key<'o>(list: &Structural, old: Option<&'o Value>) -> BTreeMap<String, &'o Value> {
-    let items = old.and_then(Value::as_array).into_iter().flatten();
-    items.filter_map(|item| Some((key_of(list, item)?, item))).collect()
 }
 
 #[cfg(test)]

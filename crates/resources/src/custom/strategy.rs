@@ -13,7 +13,6 @@ use super::columns::Printed;
 use super::prune::{self, Pruned};
 use super::rules::Checks;
 use super::{default, rules, validate};
-use crate::fields::same;
 use crate::{Part, Strategy, metadata};
 use api::schema::structural::Structural;
 
@@ -62,7 +61,10 @@ impl Custom {
     /// What the schema's expressions say, if the object is sound enough to ask them.
     fn expressions(&self, new: &Object, old: Option<&Object>) -> ErrorList {
         let Some(rules) = &self.schema.rules else { return ErrorList::new() };
-        if self.validate(new).iter().any(rules::hides_the_rest) {
+        if validate::validate_changes(new.as_map(), old.map(Object::as_map), &self.schema.structural)
+            .iter()
+            .any(rules::hides_the_rest)
+        {
             let why = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
             return vec![FieldError::invalid(&Path::ROOT, Value::Null, why)];
         }
@@ -74,10 +76,7 @@ impl Custom {
     fn differs(&self, new: &Object, old: &Object) -> bool {
         let counts = |name: &&String| *name != "metadata" && !(self.has_status && *name == "status");
         let keys = new.as_map().keys().chain(old.as_map().keys());
-        keys.filter(counts).any(|name| {
-            let null = Value::Null;
-            !same(new.get(name).unwrap_or(&null), old.get(name).unwrap_or(&null))
-        })
+        keys.filter(counts).any(|name| new.get(name) != old.get(name))
     }
 }
 
@@ -110,6 +109,7 @@ impl Strategy for Custom {
     fn prepare_create(&self, object: &mut Object) {
         if self.has_status {
             object.remove("status");
+            self.default(object);
         }
         metadata::first_generation(object);
     }
@@ -142,6 +142,10 @@ impl Strategy for Custom {
         validate::validate(object.as_map(), &self.schema.structural)
     }
 
+    fn validate_changes(&self, new: &Object, old: &Object) -> ErrorList {
+        validate::validate_changes(new.as_map(), Some(old.as_map()), &self.schema.structural)
+    }
+
     fn validate_create(&self, object: &Object) -> ErrorList {
         self.expressions(object, None)
     }
@@ -150,7 +154,7 @@ impl Strategy for Custom {
         let mut errors = match part {
             // Asked separately.
             Part::Main => ErrorList::new(),
-            Part::Status | Part::Other(_) => self.validate(new),
+            Part::Status | Part::Other(_) => self.validate_changes(new, old),
         };
         errors.extend(self.expressions(new, Some(old)));
         errors

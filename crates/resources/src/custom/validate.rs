@@ -6,6 +6,7 @@ use api::schema::ListType;
 use api::{ErrorList, FieldError, Path};
 use serde_json::{Map, Value};
 
+use super::correlate::{key_of, olds_by_key};
 use crate::report::Report;
 use api::schema::format;
 use api::schema::structural::{JsonType, Structural};
@@ -26,8 +27,18 @@ impl At {
 
 /// Checks an object against the schema of its kind.
 pub(super) fn validate(map: &Map<String, Value>, of: &Structural) -> ErrorList {
+    validate_changes(map, None, of)
+}
+
+/// Validation with ratcheting: a value that equals its counterpart in `old` is not checked, so that a
+/// stricter schema does not block updates of other fields.
+pub(super) fn validate_changes(
+    map: &Map<String, Value>,
+    old: Option<&Map<String, Value>>,
+    of: &Structural,
+) -> ErrorList {
     let mut errors = ErrorList::new();
-    object(map, of, true, &At(String::new()), &mut errors);
+    object(map, old, of, true, &At(String::new()), &mut errors);
     let at = At(String::new());
     combinations(&Value::Object(map.clone()), of, &at, &mut errors);
     errors
@@ -53,7 +64,10 @@ fn invalid(errors: &mut ErrorList, at: &At, value: &Value, what: &str) {
     report(errors, at, |path| FieldError::invalid(path, shown.clone(), format!("{} in body {what}", at.0)));
 }
 
-fn value_at(value: &Value, of: &Structural, at: &At, errors: &mut ErrorList) {
+fn value_at(value: &Value, old: Option<&Value>, of: &Structural, at: &At, errors: &mut ErrorList) {
+    if old == Some(value) {
+        return;
+    }
     if value.is_null() {
         if !of.is_nullable && (of.kind.is_some() || of.is_int_or_string) {
             wrong_type(value, of, at, errors);
@@ -70,8 +84,8 @@ fn value_at(value: &Value, of: &Structural, at: &At, errors: &mut ErrorList) {
         return wrong_type(value, of, at, errors);
     }
     match value {
-        Value::Object(map) => object(map, of, of.is_embedded, at, errors),
-        Value::Array(items) => list(items, of, at, errors),
+        Value::Object(map) => object(map, old.and_then(Value::as_object), of, of.is_embedded, at, errors),
+        Value::Array(items) => list(items, old, of, at, errors),
         Value::String(text) => string(text, value, of, at, errors),
         Value::Number(_) => number(value, of, at, errors),
         _ => {}
@@ -111,7 +125,14 @@ fn wrong_type(value: &Value, of: &Structural, at: &At, errors: &mut ErrorList) {
     });
 }
 
-fn object(map: &Map<String, Value>, of: &Structural, is_resource: bool, at: &At, errors: &mut ErrorList) {
+fn object(
+    map: &Map<String, Value>,
+    old: Option<&Map<String, Value>>,
+    of: &Structural,
+    is_resource: bool,
+    at: &At,
+    errors: &mut ErrorList,
+) {
     for name in &of.rules.required {
         if !map.contains_key(name) {
             report(errors, &at.field(name), |path| FieldError::required(path, ""));
@@ -135,7 +156,7 @@ fn object(map: &Map<String, Value>, of: &Structural, is_resource: bool, at: &At,
         if is_resource && is_meta(key) && key != "metadata" {
             continue;
         }
-        value_at(value, schema, &at.field(key), errors);
+        value_at(value, old.and_then(|old| old.get(key)), schema, &at.field(key), errors);
     }
     if is_resource && !at.0.is_empty() {
         for name in ["apiVersion", "kind"] {
@@ -150,7 +171,7 @@ fn is_meta(key: &str) -> bool {
     matches!(key, "apiVersion" | "kind" | "metadata")
 }
 
-fn list(items: &[Value], of: &Structural, at: &At, errors: &mut ErrorList) {
+fn list(items: &[Value], old: Option<&Value>, of: &Structural, at: &At, errors: &mut ErrorList) {
     let (least, most) = of.rules.items;
     let count = items.len();
     if let Some(most) = most.and_then(|most| usize::try_from(most).ok()).filter(|most| count > *most) {
@@ -160,8 +181,10 @@ fn list(items: &[Value], of: &Structural, at: &At, errors: &mut ErrorList) {
         invalid(errors, at, &Value::from(count), &format!("should have at least {least} items"));
     }
     if let Some(schema) = &of.items {
+        let old_items = olds_by_key(of, old);
         for (index, item) in items.iter().enumerate() {
-            value_at(item, schema, &at.index(index), errors);
+            let old = key_of(of, item).and_then(|key| old_items.get(&key).copied());
+            value_at(item, old, schema, &at.index(index), errors);
         }
     }
     let key = |item: &Value| -> Option<String> {
@@ -202,7 +225,7 @@ fn string(text: &str, value: &Value, of: &Structural, at: &At, errors: &mut Erro
         let most = usize::try_from(most).unwrap_or(usize::MAX);
         report(errors, at, |path| FieldError::too_long(path, most));
     }
-    if let Some(pattern) = of.rules.pattern.as_ref().filter(|pattern| !pattern.is_match(text)) {
+    if let Some((pattern, _)) = of.rules.pattern.as_ref().filter(|(_, regex)| !regex.is_match(text)) {
         invalid(errors, at, value, &format!("should match '{pattern}'"));
     }
     if !of.rules.format.is_empty() && !format::fits(&of.rules.format, text) {
@@ -247,13 +270,13 @@ fn number(value: &Value, of: &Structural, at: &At, errors: &mut ErrorList) {
 fn combinations(value: &Value, of: &Structural, at: &At, errors: &mut ErrorList) {
     let fits = |schema: &Structural| {
         let mut found = ErrorList::new();
-        value_at(value, schema, at, &mut found);
+        value_at(value, None, schema, at, &mut found);
         found.is_empty()
     };
     // Evaluated once: each level evaluated twice would cost twice as much as the one below.
     let before = errors.len();
     for schema in &of.rules.all_of {
-        value_at(value, schema, at, errors);
+        value_at(value, None, schema, at, errors);
     }
     if errors.len() > before {
         invalid(errors, at, value, "must validate all the schemas (allOf)");

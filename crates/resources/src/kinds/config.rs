@@ -89,6 +89,10 @@ impl Strategy for ConfigMap {
 }
 
 impl Strategy for Secret {
+    fn warnings(&self, new: &Object, _old: Option<&Object>) -> Vec<String> {
+        warnings::on_secret(new)
+    }
+
     fn default(&self, object: &mut Object) {
         default_text(object.as_map_mut(), "type", "Opaque");
         // `stringData` is write-only: it lands in `data`.

@@ -39,7 +39,8 @@ pub(super) fn autoscaler(new: &Object, old: Option<&Object>) -> ErrorList {
     }
     // What was wrong before may stay.
     let was_wrong = before.is_some_and(|spec| wrong_version(spec.field("scaleTargetRef"), true).is_some());
-    let needs_group = if was_wrong { None } else { Some(true) };
+    let needs_group =
+        (!was_wrong).then(|| spec.field("scaleTargetRef").text("kind") != "ReplicationController");
     reference(spec.field("scaleTargetRef"), needs_group, &path.child("scaleTargetRef"), &mut errors);
     let (metrics, at) = (spec.list("metrics"), path.child("metrics"));
     for (index, one) in metrics.iter().enumerate() {

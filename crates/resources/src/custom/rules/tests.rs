@@ -1,5 +1,7 @@
 //! Rules of schemas, and what they say.
 
+use serde_json::json;
+
 use super::*;
 
 fn definition(spec: Value) -> Structural {

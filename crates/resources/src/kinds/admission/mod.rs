@@ -251,7 +251,8 @@ fn expression(
         errors.required(&at, &format!("{field} is not specified"));
         return None;
     }
-    compile(source.trim()).map_err(|why| errors.invalid(&at, source, why)).ok()
+    let portable = |program: Program| program.portable().map_err(|why| format!("compilation failed: {why}"));
+    compile(source.trim()).and_then(portable).map_err(|why| errors.invalid(&at, source, why)).ok()
 }
 
 #[cfg(test)]

@@ -24,6 +24,18 @@ pub(crate) fn pod(object: &mut Object) {
             requests_from_limits(container);
         }
     }
+    if spec.flag("hostNetwork") {
+        for list in ["containers", "initContainers"] {
+            for container in objects_in(spec, list) {
+                for port in objects_in(container, "ports") {
+                    let number = port.int("containerPort").unwrap_or_default();
+                    if number != 0 {
+                        default_number(port, "hostPort", number);
+                    }
+                }
+            }
+        }
+    }
     pod_requests(spec);
     default_to(spec, "enableServiceLinks", true);
     if spec.int("terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
@@ -51,18 +63,6 @@ fn spec(spec: &mut Json) {
     for list in ["containers", "initContainers", "ephemeralContainers"] {
         for container in objects_in(spec, list) {
             self::container(container);
-        }
-    }
-    if spec.flag("hostNetwork") {
-        for list in ["containers", "initContainers"] {
-            for container in objects_in(spec, list) {
-                for port in objects_in(container, "ports") {
-                    let number = port.int("containerPort").unwrap_or_default();
-                    if number != 0 {
-                        default_number(port, "hostPort", number);
-                    }
-                }
-            }
         }
     }
     if let Some(overhead) = object_in(spec, "overhead") {

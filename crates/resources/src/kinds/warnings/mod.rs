@@ -51,6 +51,7 @@ pub(super) fn of(group: &str, resource: &str) -> Option<Advice> {
         ("", "replicationcontrollers") => on_workload,
         ("apps", "statefulsets") => on_stateful_set,
         ("batch", "cronjobs") => on_cron_job,
+        ("networking.k8s.io", "ingresses") => on_ingress,
         ("networking.k8s.io", "networkpolicies") => |policy, _| on_network_policy(policy),
         ("node.k8s.io", "runtimeclasses") => |class, _| {
             labels::on_selector(class.below(&["scheduling", "nodeSelector"]), |_| {
@@ -321,6 +322,30 @@ pub(super) fn on_changed_template(workload: &Object, old: Option<&Object>) -> Ve
         return Vec::new();
     }
     on_template(workload.below(&["spec", "template"]), "spec.template")
+}
+
+fn on_ingress(ingress: &Object, old: Option<&Object>) -> Vec<String> {
+    const CLASS: &str = "kubernetes.io/ingress.class";
+    let is_legacy = old.is_none()
+        && ingress.annotation(CLASS).is_some()
+        && !ingress.field("spec").has("ingressClassName");
+    Vec::from_iter(
+        is_legacy.then(|| {
+            format!("annotation {CLASS:?} is deprecated, please use 'spec.ingressClassName' instead")
+        }),
+    )
+}
+
+pub(super) fn on_secret(secret: &Object) -> Vec<String> {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    let lacks_pem = |(key, _): &(&str, &str)| {
+        let data = BASE64_STANDARD.decode(secret.field("data").text(key)).unwrap_or_default();
+        !String::from_utf8_lossy(&data).contains("-----BEGIN ")
+    };
+    let inputs = (*secret.field("type") == "kubernetes.io/tls")
+        .then_some([("tls.crt", "certificate"), ("tls.key", "key")]);
+    let missing = inputs.into_iter().flatten().find(lacks_pem);
+    Vec::from_iter(missing.map(|(_, input)| format!("tls: failed to find any PEM data in {input} input")))
 }
 
 #[cfg(test)]

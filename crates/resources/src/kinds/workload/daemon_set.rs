@@ -4,7 +4,7 @@ use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::fields::{default_text, default_to, object_at, same};
+use crate::fields::{default_text, default_to, identical, object_at};
 use crate::kinds::{cells, pod};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
@@ -54,7 +54,7 @@ impl Strategy for DaemonSet {
         metadata::raise_generation(new, old);
         let before: i64 = old.annotation(TEMPLATE_GENERATION).and_then(|one| one.parse().ok()).unwrap_or(1);
         let template = |of: &Object| of.field("spec").field("template").clone();
-        let now = i64::from(!same(&template(new), &template(old))).saturating_add(before);
+        let now = i64::from(!identical(&template(new), &template(old))).saturating_add(before);
         new.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], now.to_string());
     }
 
