@@ -14,6 +14,7 @@ const TABLE: &[(&str, &str)] = &[
     ("kubelet-logger", ""),
     ("api", "yaml"),
     ("daemon", "yaml"),
+    ("upstream-config", "yaml"),
     ("cel", "api"),
     ("component-rules", "api"),
     ("kustomize", "api"),
@@ -23,17 +24,21 @@ const TABLE: &[(&str, &str)] = &[
     ("client", "api wire"),
     ("reconcile", "client api wire daemon"),
     ("container-runtime", "api client component-rules daemon kubelet-logger wire"),
-    ("apiserver", "resources cel store streaming client wire daemon api"),
-    ("scheduler", "client api daemon wire cel component-rules"),
-    ("controller-manager", "reconcile client api daemon wire resources cel component-rules"),
-    ("kube-proxy", "client api daemon"),
-    ("kube-dns", "client api daemon"),
-    ("kubelet", "client api daemon wire resources component-rules container-runtime kubelet-logger"),
+    ("apiserver", "resources cel store streaming client wire daemon api upstream-config"),
+    ("scheduler", "client api daemon wire cel component-rules upstream-config"),
+    ("controller-manager", "reconcile client api daemon wire resources cel component-rules upstream-config"),
+    ("kube-proxy", "client api daemon upstream-config"),
+    ("kube-dns", "client api daemon upstream-config"),
+    (
+        "kubelet",
+        "client api daemon wire resources component-rules container-runtime kubelet-logger upstream-config",
+    ),
     ("kubectl", "client api wire component-rules kustomize streaming"),
-    ("kubeadm", "client api daemon"),
+    ("kubeadm", "client api daemon upstream-config"),
     ("bench", "store wire daemon client api kubeadm"),
     ("testkit", "api apiserver client daemon kubeadm resources wire"),
     ("system-tests", ""),
+    ("released-api", ""),
 ];
 
 fn metadata() -> Value {
@@ -73,8 +78,8 @@ fn every_dependency_is_used() {
     for package in metadata()["packages"].as_array().expect("packages") {
         let name = package["name"].as_str().expect("name");
         let folder = match name {
-            // Its dependencies are used by generated code.
-            "wire" => continue,
+            // Their dependencies are used by generated code and by macros.
+            "wire" | "released-api" => continue,
             "system-tests" => "tests".to_owned(),
             _ => format!("crates/{name}"),
         };

@@ -22,6 +22,7 @@ use crate::extensions::crd;
 use crate::extensions::resource_metrics::ResourceMetrics;
 use crate::filters::audit::Audit;
 use crate::filters::authn::legacy_token_tracking;
+use crate::filters::authn::token_file::TokenFile;
 use crate::filters::authn::{Authenticator, BootstrapTokens, Issuing, Tokens};
 use crate::filters::flow_control::{self, FlowControl, InFlight};
 use crate::filters::limits::{Limit, RequestFilters};
@@ -74,6 +75,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         .await
         .context("cannot fill the watch cache")?;
     let kinds = Arc::new(Kinds::new(&Catalogue::built_in()));
+    crate::storage::metrics::register(&shell.health, &cache, &kinds);
     let addresses = service_addresses(flags, &cache, shell);
     let own_service = addresses.first().context("--service-cluster-ip-range has no usable address")?;
     let planners: Vec<Box<dyn Planner>> = vec![Box::new(addresses)];
@@ -101,10 +103,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         .with_maker(Box::new(resource_metrics_api))
         .with_maker(Box::new(statuses));
 
-    let tokens = Arc::new(tokens(flags, &cache, shell)?);
-    let external = flags.authentication.open(&flags.service_account_issuer, &shell.clock)?;
-    let bootstrap = flags.enable_bootstrap_token_auth.then(|| BootstrapTokens::new(Arc::clone(&cache)));
-    let authenticator = Authenticator::new(tokens, bootstrap, external, Arc::clone(&shell.clock));
+    let authenticator = authenticator(flags, &cache, shell)?;
     let flow = flow_control(flags, &cache, shell)?;
     let audit = flags.audit.open(&shell.clock, |register| shell.health.metrics(register))?;
     let filters = RequestFilters {
@@ -139,12 +138,15 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
 
 /// Loads the serving certificate and the client CAs, and reloads them when they change.
 fn server_tls(flags: &Flags, shell: &Shell) -> anyhow::Result<Arc<ServerTls>> {
-    let tls = ServerTls::load(ServerFiles {
-        certificate: flags.tls_cert_file.clone(),
-        key: flags.tls_private_key_file.clone(),
-        client_ca: Some(flags.client_ca_file.clone()),
-        front_proxy_ca: flags.authentication.front_proxies.requestheader_client_ca_file.clone(),
-    })?;
+    let tls = ServerTls::load_with(
+        ServerFiles {
+            certificate: flags.tls_cert_file.clone(),
+            key: flags.tls_private_key_file.clone(),
+            client_ca: Some(flags.client_ca_file.clone()),
+            front_proxy_ca: flags.authentication.front_proxies.requestheader_client_ca_file.clone(),
+        },
+        &flags.tls,
+    )?;
     tls.watch(shell.shutdown.clone());
     Ok(tls)
 }
@@ -300,4 +302,17 @@ fn kubelet_files(flags: &Flags) -> ClientFiles {
         identity: Some((file(&flags.kubelet_client_certificate), file(&flags.kubelet_client_key))),
         server_name: None,
     }
+}
+
+fn authenticator(
+    flags: &Flags,
+    cache: &Arc<watch_cache::WatchCache>,
+    shell: &Shell,
+) -> anyhow::Result<Authenticator> {
+    let tokens = Arc::new(tokens(flags, cache, shell)?);
+    let external = flags.authentication.open(&flags.service_account_issuer, &shell.clock)?;
+    let bootstrap = flags.enable_bootstrap_token_auth.then(|| BootstrapTokens::new(Arc::clone(cache)));
+    let authenticator = Authenticator::new(tokens, bootstrap, external, Arc::clone(&shell.clock));
+    let token_file = flags.authentication.token_auth_file.as_deref().map(TokenFile::load).transpose()?;
+    Ok(authenticator.with_token_file(token_file))
 }

@@ -58,6 +58,9 @@ pub struct Flags {
     /// Key of the serving certificate, PEM.
     #[arg(long, value_name = "FILE", help_heading = "Serving")]
     pub tls_private_key_file: PathBuf,
+    /// TLS versions and cipher suites.
+    #[command(flatten)]
+    pub tls: daemon::tls::TlsPolicy,
     /// CA bundle (PEM) for client certificate authentication.
     #[arg(long, value_name = "FILE", help_heading = "Authentication")]
     pub client_ca_file: PathBuf,

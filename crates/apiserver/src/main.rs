@@ -11,7 +11,7 @@ fn main() -> anyhow::Result<()> {
     if let Some(restore) = RestoreFlags::from_arguments() {
         return restore.run();
     }
-    let flags: Flags = daemon::config::parse()?;
+    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
     let common = flags.common.clone();
     daemon::run(&common, |shell| async move {
         let running = apiserver::assemble(&flags, &shell).await?;

@@ -36,7 +36,7 @@ fn write(plane: &ControlPlane, file: &str, content: impl AsRef<[u8]>) {
 }
 
 async fn wait_for(rest: &Rest, path: &str, text: &str) {
-    let shows = || async { Ok(rest.get(path).await?.json().to_string().contains(text)) };
+    let shows = || async { rest.get(path).await.is_ok_and(|found| found.json().to_string().contains(text)) };
     eventually(&format!("{text} in {path}"), shows).await.expect("in time");
 }
 

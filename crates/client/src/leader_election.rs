@@ -117,7 +117,8 @@ impl LeaderElection {
         if changed {
             *seen = Some((lease.spec.clone(), Instant::now()));
         }
-        let expired = seen.as_ref().is_some_and(|(_, at)| at.elapsed() >= self.lease);
+        let duration = api::time::seconds(spec.lease_duration_seconds.unwrap_or_default()).max(self.lease);
+        let expired = seen.as_ref().is_some_and(|(_, at)| at.elapsed() >= duration);
         if !holder.is_empty() && holder != self.identity && !expired {
             return Ok(false);
         }

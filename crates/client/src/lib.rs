@@ -5,6 +5,7 @@
 //! [`verbs`] for single requests, and in [`informer`] for what control loops use.
 
 pub mod decode;
+mod delegated_auth;
 pub mod events;
 pub mod failover;
 pub mod informer;
@@ -12,6 +13,7 @@ pub mod kubeconfig;
 pub mod leader_election;
 mod material;
 pub mod members;
+mod metrics;
 pub mod proxy;
 pub mod reflector;
 mod released;
@@ -28,6 +30,7 @@ pub use informer::{Change, Informer, Scope};
 pub use kubeconfig::{Kubeconfig, Session};
 pub use material::Material;
 pub use members::{Member, MemberStatus};
+pub use metrics::observe_requests;
 pub use proxy::Route;
 #[doc(hidden)]
 pub use released::*;

@@ -17,6 +17,7 @@ use wire::objects::{self as pb, Target};
 use wire::verdicts::verdicts_client::VerdictsClient;
 
 use crate::material::Material;
+use crate::metrics::observed;
 use crate::session::Session;
 pub use crate::status::{of_grpc, to_grpc};
 
@@ -30,6 +31,7 @@ const MAX_MESSAGE: usize = 64 << 20;
 /// A client of one API server as one user. Clones share the connection.
 #[derive(Clone)]
 pub struct Client {
+    host: Arc<str>,
     objects: ObjectsClient<InterceptedService<Channel, Credentials>>,
     node: NodeClient<InterceptedService<Channel, Credentials>>,
     service: InterceptedService<Channel, Credentials>,
@@ -186,11 +188,11 @@ impl Client {
             impersonation.push((key, value.parse().map_err(|_| no_header())?));
         }
         let credentials = Credentials { token: session.token.clone(), impersonation: impersonation.into() };
-        Ok(Self::over(channel, credentials, manager))
+        Ok(Self::over(session.server.trim_start_matches("https://").into(), channel, credentials, manager))
     }
 
     /// A client over a channel that is there already.
-    fn over(channel: Channel, credentials: Credentials, manager: &str) -> Self {
+    fn over(host: Arc<str>, channel: Channel, credentials: Credentials, manager: &str) -> Self {
         let objects = ObjectsClient::with_interceptor(channel.clone(), credentials.clone())
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE);
@@ -198,7 +200,16 @@ impl Client {
             .max_decoding_message_size(MAX_MESSAGE);
         let token = credentials.token.clone();
         let service = InterceptedService::new(channel.clone(), credentials);
-        Self { objects, node, service, manager: manager.into(), channel, token, relists: Relists::new(1) }
+        Self {
+            host,
+            objects,
+            node,
+            service,
+            manager: manager.into(),
+            channel,
+            token,
+            relists: Relists::new(1),
+        }
     }
 
     /// A client on the same connection that impersonates `user`.
@@ -211,7 +222,7 @@ impl Client {
         let credentials = Credentials { token: self.token.clone(), impersonation };
         Ok(Self {
             relists: self.relists.clone(),
-            ..Self::over(self.channel.clone(), credentials, &self.manager)
+            ..Self::over(self.host.clone(), self.channel.clone(), credentials, &self.manager)
         })
     }
 
@@ -394,7 +405,7 @@ impl Client {
     /// The server's status.
     pub async fn get_json(&self, target: Target) -> Result<pb::Object, Status> {
         let request = pb::GetRequest { target: Some(target), ..Default::default() };
-        self.objects().get(request).await.map(tonic::Response::into_inner).map_err(failed)
+        observed(&self.host, "GET", self.objects().get(request)).await
     }
 
     /// Reads the JSON of objects.
@@ -415,7 +426,7 @@ impl Client {
             continue_token: options.continue_token.clone(),
             ..Default::default()
         };
-        let mut pages = self.objects().list(request).await.map_err(failed)?.into_inner();
+        let mut pages = observed(&self.host, "GET", self.objects().list(request)).await?;
         let mut list = List { items: Vec::new(), revision: 0, continue_token: String::new() };
         while let Some(page) = pages.message().await.map_err(failed)? {
             list.items.extend(page.items);
@@ -444,7 +455,7 @@ impl Client {
             field_manager: self.manager.to_string(),
             field_validation: validation(options),
         };
-        self.objects().create(request).await.map(tonic::Response::into_inner).map_err(failed)
+        observed(&self.host, "POST", self.objects().create(request)).await
     }
 
     /// Replaces with JSON.
@@ -464,7 +475,7 @@ impl Client {
             field_manager: self.manager.to_string(),
             field_validation: validation(options),
         };
-        self.objects().update(request).await.map(tonic::Response::into_inner).map_err(failed)
+        observed(&self.host, "PUT", self.objects().update(request)).await
     }
 
     /// Changes an object by a patch.
@@ -493,7 +504,7 @@ impl Client {
             field_validation: validation(options),
             force: options.force,
         };
-        self.objects().patch(request).await.map(tonic::Response::into_inner).map_err(failed)
+        observed(&self.host, "PATCH", self.objects().patch(request)).await
     }
 
     /// Deletes an object; the answer is the object as it is now, or a status.
@@ -502,7 +513,7 @@ impl Client {
     /// The server's status.
     pub async fn delete_json(&self, target: Target, options: &DeleteOptions) -> Result<pb::Object, Status> {
         let request = pb::DeleteRequest { target: Some(target), options: encode(options)? };
-        self.objects().delete(request).await.map(tonic::Response::into_inner).map_err(failed)
+        observed(&self.host, "DELETE", self.objects().delete(request)).await
     }
 
     /// Deletes the objects that match.
@@ -522,7 +533,7 @@ impl Client {
             field_selector: fields.to_owned(),
             options: encode(options)?,
         };
-        self.objects().delete_collection(request).await.map(tonic::Response::into_inner).map_err(failed)
+        observed(&self.host, "DELETE", self.objects().delete_collection(request)).await
     }
 
     /// The groups, versions and resources that the server has.

@@ -20,6 +20,9 @@ use crate::informers::shared::SharedInformers;
 pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let session: Session = Kubeconfig::load(&flags.kubeconfig)?.session(None)?;
     let client = Client::new(&session, "kube-controller-manager")?;
+    let reviewer = client.clone();
+    let review = move |token, path| reviewer.clone().review_bearer(token, path);
+    flags.serving.serve(&flags.common, &shell, review).await?;
     let root_ca = match &flags.root_ca_file {
         Some(path) => {
             std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?
@@ -53,6 +56,7 @@ async fn campaign(election: &Election, client: &Client, runtime: &Runtime, conte
             () = shell.shutdown.begun() => return,
             leadership = election.clone().lead(client, move || clock.now()) => leadership,
         };
+        crate::metrics::subscribe(&context.caches);
         let term = async {
             // The caches must show all that the previous leader wrote.
             tokio::select! {
@@ -83,6 +87,7 @@ pub async fn control(
     stop: impl Future<Output = ()>,
 ) {
     let (runtime, context) = prepare(flags, root_ca, client, shell, metrics);
+    crate::metrics::subscribe(&context.caches);
     runtime.run(build(&context), stop).await;
 }
 

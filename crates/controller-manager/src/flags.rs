@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use api::duration::parse_lenient_flag;
 use clap::Parser;
+use daemon::secure_serving::SecureServingFlags;
+use daemon::shell::CommonFlags;
 use ipnet::IpNet;
 
 use crate::controllers::aliases::canonical;
@@ -102,7 +104,10 @@ const EXAMPLES: &str = r"Examples:
 pub struct Flags {
     /// Flags of every daemon.
     #[command(flatten)]
-    pub common: daemon::shell::CommonFlags,
+    pub common: CommonFlags,
+    /// The HTTPS port.
+    #[command(flatten)]
+    pub serving: SecureServingFlags,
     /// Kubeconfig file.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: PathBuf,
@@ -178,7 +183,7 @@ pub struct Flags {
     /// Do not force-detach volumes from an unreachable Node unless it has the out-of-service taint.
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set, help_heading = "Volumes")]
     pub disable_force_detach_on_timeout: bool,
-    /// Seconds without a heartbeat after which a Node is marked unreachable.
+    /// Time without a heartbeat after which a Node is marked unreachable.
     #[arg(long, value_name = "DURATION", default_value = "50s", value_parser = parse_lenient_flag, help_heading = "Node lifecycle")]
     pub node_monitor_grace_period: std::time::Duration,
     /// Failed Nodes per second whose Pods are evicted, in a healthy zone.

@@ -12,6 +12,7 @@ mod fault_simulation;
 pub mod flags;
 pub mod informers;
 pub mod lifecycle;
+mod metrics;
 pub mod network;
 pub mod nodes;
 pub mod objects;

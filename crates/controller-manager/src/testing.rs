@@ -59,7 +59,7 @@ impl Clock for SetClock {
 pub(crate) fn told_status(plan: &Plan) -> Value {
     let status = |action: &Action| match action {
         Action::Patch { target, patch: client::Patch::Merge(patch) } if target.subresource == "status" => {
-            Some(patch["status"].clone())
+            patch.get("status").cloned()
         }
         _ => None,
     };

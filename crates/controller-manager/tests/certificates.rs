@@ -68,15 +68,15 @@ async fn strangers(plane: &ControlPlane, client: &Client, token: &Token) -> anyh
     let other = kubeadm::pki::Authority::generate("kubernetes", SystemClock.now())?.0;
     let digests = vec![Digest::of_pem(other.pem())?];
     let refused = why(join::introduce(&Options { digests, ..good.clone() }, &|_| {}).await);
-    assert!(refused.contains("no authority with a digest that was given"), "{refused}");
+    assert!(refused.contains("CA does not match"), "{refused}");
     let unknown = Options { token: Token::generate(), ..good.clone() };
     let refused = why(join::introduce(&unknown, &|_| {}).await);
-    assert!(refused.contains("does not know the token"), "{refused}");
+    assert!(refused.contains("token is unknown"), "{refused}");
     let old = Token::generate();
     let past = SystemClock.now() - Duration::from_secs(1);
     client.create(&bootstrap_token::secret(&old, &terms(Some(past)))).await?;
     let refused = why(join::introduce(&Options { token: old.clone(), ..good }, &|_| {}).await);
-    assert!(refused.contains("does not know the token"), "{refused}");
+    assert!(refused.contains("token is unknown"), "{refused}");
     eventually("the expired token is deleted", || async {
         matches!(
             client.find::<Secret>(bootstrap_token::NAMESPACE, &bootstrap_token::secret_name(old.id())).await,

@@ -105,7 +105,7 @@ mod tests {
         #[arg(long)]
         b: Vec<String>,
         #[arg(long)]
-        on: bool,
+        fast: bool,
     }
 
     fn with_file(text: &str, more: &[&str]) -> Flags {
@@ -118,8 +118,8 @@ mod tests {
 
     #[test]
     fn a_flag_wins_over_the_file_and_the_file_over_the_default() {
-        let flags = with_file("a: file\nb: [x, z]\non: true\n", &[]);
-        assert_eq!((flags.a.as_str(), flags.b.len(), flags.on), ("file", 2, true));
+        let flags = with_file("a: file\nb: [x, z]\nfast: true\n", &[]);
+        assert_eq!((flags.a.as_str(), flags.b.len(), flags.fast), ("file", 2, true));
         assert_eq!(with_file("a: file", &["--a=flag"]).a, "flag");
         assert_eq!(with_file("", &[]).a, "default");
         assert!(flags.config.is_some());

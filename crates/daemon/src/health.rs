@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
+use prometheus_client::encoding::text::{encode, encode_registry};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 /// A check: `Err` says why it fails.
@@ -21,7 +25,12 @@ struct Inner {
     ready: RwLock<BTreeMap<String, Check>>,
     metrics: Mutex<Registry>,
     pages: RwLock<BTreeMap<String, Page>>,
+    refreshers: Mutex<Vec<Box<dyn Fn() + Send>>>,
+    check_results: Family<Labels, Gauge>,
+    check_counts: Family<Labels, Counter>,
 }
+
+type Labels = Vec<(&'static str, String)>;
 
 /// The outcome of all checks of one endpoint.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,6 +51,9 @@ impl Default for Health {
             ready: RwLock::new(BTreeMap::new()),
             metrics: Mutex::new(metrics),
             pages: RwLock::new(BTreeMap::new()),
+            refreshers: Mutex::default(),
+            check_results: Family::default(),
+            check_counts: Family::default(),
         }))
     }
 }
@@ -85,7 +97,9 @@ impl Health {
             let line = if excluded.contains(&name.as_str()) {
                 format!("[+]{name} excluded: ok")
             } else {
-                match check() {
+                let result = check();
+                self.count_check(endpoint, &name, result.is_ok());
+                match result {
                     Ok(()) => format!("[+]{name} ok"),
                     Err(why) => {
                         report.ok = false;
@@ -101,6 +115,32 @@ impl Health {
         report
     }
 
+    fn count_check(&self, endpoint: &str, name: &str, has_passed: bool) {
+        let mut labels = vec![("name", name.to_owned()), ("type", endpoint.to_owned())];
+        self.0.check_results.get_or_create(&labels).set(has_passed.into());
+        labels.push(("status", if has_passed { "success" } else { "error" }.to_owned()));
+        self.0.check_counts.get_or_create(&labels).inc();
+    }
+
+    /// `/metrics/slis`: runs the checks, and returns their results as metrics.
+    #[must_use]
+    pub fn slis_text(&self) -> String {
+        drop(["livez", "readyz"].map(|endpoint| self.report(endpoint, &[])));
+        let (mut registry, mut text) = (Registry::default(), String::new());
+        registry.register(
+            "kubernetes_healthcheck",
+            "Whether a health check passes",
+            self.0.check_results.clone(),
+        );
+        registry.register("kubernetes_healthchecks", "Health check results", self.0.check_counts.clone());
+        encode(&mut text, &registry).map(|()| text).unwrap_or_default()
+    }
+
+    /// Runs `refresh` before each scrape, for gauges that are cheaper to compute than to maintain.
+    pub fn before_scrape(&self, refresh: impl Fn() + Send + 'static) {
+        self.0.refreshers.lock().push(Box::new(refresh));
+    }
+
     /// Whether every check passes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
@@ -111,7 +151,9 @@ impl Health {
     #[must_use]
     pub fn metrics_text(&self) -> String {
         let mut text = String::new();
-        match prometheus_client::encoding::text::encode(&mut text, &self.0.metrics.lock()) {
+        self.0.refreshers.lock().iter().for_each(|refresh| refresh());
+        let global = encode_registry(&mut text, &crate::metrics::GLOBAL.lock());
+        match global.and_then(|()| encode(&mut text, &self.0.metrics.lock())) {
             Ok(()) => text,
             Err(error) => format!("# cannot encode: {error}\n"),
         }

@@ -31,7 +31,7 @@ pub struct Shell {
 /// The flags that every daemon has.
 #[derive(Clone, Debug, Args)]
 pub struct CommonFlags {
-    /// YAML configuration file whose keys are flag names. The command line takes precedence.
+    /// YAML file whose keys are flag names, or upstream's configuration kind for this daemon. The command line takes precedence.
     #[arg(long, value_name = "FILE", help_heading = "Common options")]
     pub config: Option<std::path::PathBuf>,
     /// Address of the plain HTTP port with /livez, /readyz and /metrics; keep it on loopback.
@@ -86,6 +86,7 @@ where
             clock: SystemClock::shared(),
         };
         shell.begins();
+        crate::metrics::record_start(shell.clock.now());
         tasks::spawn("start-job", systemd::limit_start_job());
         if let Some(address) = flags.healthz_bind_address {
             let listener =
@@ -136,7 +137,11 @@ pub fn serve_health(listener: TcpListener, health: Health, shutdown: Shutdown) {
     });
 }
 
-fn answer_health(health: &Health, path: &str, query: Option<&str>) -> Response<Full<bytes::Bytes>> {
+pub(crate) fn answer_health(
+    health: &Health,
+    path: &str,
+    query: Option<&str>,
+) -> Response<Full<bytes::Bytes>> {
     let status_of = |is_well| if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let (status, text) = match path {
         _ if let Some(page) = health.page_at(path) => {
@@ -144,6 +149,7 @@ fn answer_health(health: &Health, path: &str, query: Option<&str>) -> Response<F
             (status_of(is_well), text)
         }
         "/metrics" => (StatusCode::OK, health.metrics_text()),
+        "/metrics/slis" => (StatusCode::OK, health.slis_text()),
         "/livez" | "/readyz" | "/healthz" => {
             let report = health.report(if path == "/readyz" { "readyz" } else { "livez" }, &[]);
             let status = if report.ok { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
@@ -155,6 +161,10 @@ fn answer_health(health: &Health, path: &str, query: Option<&str>) -> Response<F
     };
     let mut response = Response::new(Full::from(text));
     *response.status_mut() = status;
+    // Prometheus 3 rejects a scrape without it.
+    response
+        .headers_mut()
+        .insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("text/plain; charset=utf-8"));
     response
 }
 

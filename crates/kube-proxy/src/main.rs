@@ -3,7 +3,8 @@
 use kube_proxy::flags::Flags;
 
 fn main() -> anyhow::Result<()> {
-    let flags: Flags = daemon::config::parse()?;
+    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
+    client::observe_requests(daemon::metrics::api_request);
     let common = flags.common.clone();
     daemon::run(&common, |shell| async move { kube_proxy::app::assemble(&flags, &shell).await })
 }

@@ -1,5 +1,5 @@
-//! Entry point of the kubelet and of two internal commands: `hold-namespaces` creates user namespaces,
-//! and `import-images SOCKET ARCHIVE` serves `kubeadm dev load`.
+//! Entry point of the kubelet, of `import-images SOCKET ARCHIVE`, and of the internal command
+//! `hold-namespaces`, which creates user namespaces.
 
 #[cfg(target_env = "gnu")]
 mod heap;
@@ -9,6 +9,7 @@ use std::path::Path;
 use container_runtime::containerd::Containerd;
 use container_runtime::images::archive;
 use container_runtime::images::store::ImageStore;
+use container_runtime::runtime::handlers::Handlers;
 use container_runtime::runtime::namespaces;
 use kubelet::flags::Flags;
 
@@ -21,7 +22,7 @@ fn main() -> anyhow::Result<()> {
         ["import-images", socket, archive] => return import_images(socket.as_ref(), archive.as_ref()),
         _ => {}
     }
-    let flags: Flags = daemon::config::parse()?;
+    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
     client::observe_requests(daemon::metrics::api_request);
     let common = flags.common.clone();
     #[cfg(target_env = "gnu")]
@@ -32,7 +33,9 @@ fn main() -> anyhow::Result<()> {
 #[expect(clippy::print_stdout, reason = "the names of the images are its output")]
 #[tokio::main(flavor = "current_thread")]
 async fn import_images(socket: &Path, path: &Path) -> anyhow::Result<()> {
-    let store = ImageStore::new(Containerd::connect(socket, "k8s.io").await?);
+    let handlers = Handlers::read(kubelet::flags::CONTAINERD_CONFIG.as_ref(), "")?;
+    let containerd = Containerd::connect(socket, "k8s.io").await?;
+    let store = ImageStore::new(containerd.with_snapshotter(handlers.config().snapshotter()));
     let images = archive::import_pinned(&store, path).await?;
     anyhow::ensure!(!images.is_empty(), "{} holds no tagged image", path.display());
     images.iter().for_each(|image| println!("{}", image.name));

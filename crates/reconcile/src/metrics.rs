@@ -1,11 +1,19 @@
-//! What operators see of the loops, under upstream's metric names.
+//! Work queue metrics, under upstream's names.
 
+use daemon::metrics::{Counters, Histograms};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+
+static ADDS: Counters<1> = Counters::new("workqueue_adds", "Keys added to the work queue", ["name"]);
+static WAIT: Histograms<1> = Histograms::seconds(
+    "workqueue_queue_duration_seconds",
+    "Time that keys wait in the work queue",
+    ["name"],
+);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Name {
@@ -25,6 +33,8 @@ pub struct Metrics {
 /// The metrics of one loop.
 #[derive(Clone, Debug)]
 pub(crate) struct LoopMetrics {
+    pub(crate) adds: Counter,
+    pub(crate) wait: Histogram,
     pub(crate) depth: Gauge,
     pub(crate) runs: Counter,
     pub(crate) retries: Counter,
@@ -65,6 +75,8 @@ impl Metrics {
     pub(crate) fn of(&self, name: &'static str) -> LoopMetrics {
         let label = Name { name };
         LoopMetrics {
+            adds: ADDS.with([name]),
+            wait: WAIT.with([name]),
             depth: self.depth.get_or_create(&label).clone(),
             runs: self.runs.get_or_create(&label).clone(),
             retries: self.retries.get_or_create(&label).clone(),

@@ -18,7 +18,14 @@ pub const LONGEST_BACKOFF: Duration = Duration::from_secs(1000);
 pub struct Queue {
     ready: VecDeque<ObjectKey>,
     /// Wants a run: in `ready`, or running and to be run again.
-    wanted: HashSet<ObjectKey>,
+    /// With the time at which it was added.
+    wanted: HashMap<ObjectKey, Duration>,
+    /// The latest time that the queue was told.
+    pub(crate) now: Duration,
+    /// Keys added since the runtime last counted them.
+    pub(crate) adds: u64,
+    /// How long the key taken last had waited.
+    pub(crate) last_wait: Duration,
     running: HashSet<ObjectKey>,
     wakes: HashMap<ObjectKey, Duration>,
     by_time: BTreeSet<(Duration, ObjectKey)>,
@@ -28,9 +35,11 @@ pub struct Queue {
 impl Queue {
     /// Wants a run of the key; whether that is news.
     pub fn add(&mut self, key: ObjectKey) -> bool {
-        if !self.wanted.insert(key.clone()) {
+        if self.wanted.contains_key(&key) {
             return false;
         }
+        self.wanted.insert(key.clone(), self.now);
+        self.adds += 1;
         if !self.running.contains(&key) {
             self.ready.push_back(key);
         }
@@ -73,12 +82,14 @@ impl Queue {
     }
 
     fn start(&mut self, key: &ObjectKey) {
-        self.wanted.remove(key);
+        self.last_wait =
+            self.wanted.remove(key).map_or(Duration::ZERO, |added| self.now.saturating_sub(added));
         self.running.insert(key.clone());
     }
 
     /// Moves what is due by now to the ready keys.
     pub fn take_due(&mut self, now: Duration) {
+        self.now = now;
         while let Some((at, key)) = self.by_time.first().cloned() {
             if at > now {
                 return;
@@ -91,7 +102,7 @@ impl Queue {
     /// The key's run has ended; a run wanted meanwhile becomes ready.
     pub fn done(&mut self, key: &ObjectKey) {
         self.running.remove(key);
-        if self.wanted.contains(key) {
+        if self.wanted.contains_key(key) {
             self.ready.push_back(key.clone());
         }
     }

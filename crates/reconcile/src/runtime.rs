@@ -136,11 +136,16 @@ impl Active {
     }
 
     async fn next_key(&self) -> ObjectKey {
+        self.control.shared.started.get_or_init(|| self.started);
         loop {
             let (key, next) = {
                 let mut queue = self.control.shared.queue.lock();
                 let key = queue.pop(self.started.elapsed());
                 self.metrics.depth.set(i64::try_from(queue.len()).unwrap_or(i64::MAX));
+                self.metrics.adds.inc_by(std::mem::take(&mut queue.adds));
+                if key.is_some() {
+                    self.metrics.wait.observe(queue.last_wait.as_secs_f64());
+                }
                 (key, queue.next_wake())
             };
             if let Some(key) = key {

@@ -49,6 +49,8 @@ impl<K: Cached> Followed for Cache<K> {
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) queue: Mutex<Queue>,
+    /// The origin of the queue's times; unset in simulations.
+    pub(crate) started: std::sync::OnceLock<tokio::time::Instant>,
     pub(crate) news: Notify,
 }
 
@@ -59,7 +61,11 @@ pub struct Waker(pub(crate) Arc<Shared>);
 impl Waker {
     /// Wants a run of the key.
     pub fn wake(&self, key: ObjectKey) {
-        if self.0.queue.lock().add(key) {
+        let mut queue = self.0.queue.lock();
+        if let Some(started) = self.0.started.get() {
+            queue.now = started.elapsed();
+        }
+        if queue.add(key) {
             self.0.news.notify_one();
         }
     }

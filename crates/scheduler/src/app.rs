@@ -35,6 +35,9 @@ pub struct Running {
 pub async fn assemble(settings: &Settings, shell: &Shell) -> anyhow::Result<Running> {
     let session = Session::from_file(settings.kubeconfig()?)?;
     let client = Client::new(&session, "kube-scheduler").context("cannot connect to the API server")?;
+    let reviewer = client.clone();
+    let review = move |token, path| reviewer.clone().review_bearer(token, path);
+    settings.flags.serving.serve(&settings.flags.common, shell, review).await?;
     let audience = ApiServers { servers: client::servers::follow(&client), session };
     start(client, audience, settings.election(), &settings.file, shell)
 }

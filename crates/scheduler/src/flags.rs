@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use daemon::secure_serving::SecureServingFlags;
 use daemon::shell::CommonFlags;
 
 const EXAMPLES: &str = r"Examples:
@@ -19,6 +20,9 @@ pub struct Flags {
     /// Flags common to all daemons.
     #[command(flatten)]
     pub common: CommonFlags,
+    /// The HTTPS port.
+    #[command(flatten)]
+    pub serving: SecureServingFlags,
     /// Kubeconfig file. Overrides clientConnection.kubeconfig of a KubeSchedulerConfiguration.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,

@@ -4,7 +4,8 @@ use scheduler::config::Settings;
 
 fn main() -> anyhow::Result<()> {
     let settings = Settings::parse()?;
-    let common = settings.flags.common.clone();
+    client::observe_requests(daemon::metrics::api_request);
+    let common = settings.flags.serving.shell_flags(&settings.flags.common);
     daemon::run(
         &common,
         |shell| async move { scheduler::assemble(&settings, &shell).await?.finished().await },

@@ -1,5 +1,8 @@
-//! What the scheduler counts, with upstream's names.
+//! Metrics of the scheduler, under upstream's names.
 
+use std::time::Instant;
+
+use daemon::metrics::Histograms;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -7,7 +10,33 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::queue::Depths;
+use crate::queue::{Attempts, Depths};
+
+static ATTEMPT: Histograms<2> = Histograms::seconds(
+    "scheduler_scheduling_attempt_duration_seconds",
+    "Latency of a scheduling attempt, including binding",
+    ["result", "profile"],
+);
+static POD_LATENCY: Histograms<1> = Histograms::custom(
+    "scheduler_pod_scheduling_sli_duration_seconds",
+    "Time from a Pod's first attempt to its binding",
+    ["attempts"],
+    || Histogram::new(exponential_buckets(0.01, 2.0, 20)),
+);
+static POD_ATTEMPTS: Histograms<0> =
+    Histograms::custom("scheduler_pod_scheduling_attempts", "Attempts until a Pod was scheduled", [], || {
+        Histogram::new(exponential_buckets(1.0, 2.0, 5))
+    });
+
+/// Records the latency of a Pod's latest attempt.
+pub(crate) fn attempt_ended(result: &str, profile: &str, attempts: Attempts, now: Instant) {
+    ATTEMPT.with([result, profile]).observe((now - attempts.latest).as_secs_f64());
+    if result == "scheduled" {
+        let count = if attempts.count < 15 { attempts.count.to_string() } else { "15+".to_owned() };
+        POD_LATENCY.with([&count]).observe((now - attempts.first).as_secs_f64());
+        POD_ATTEMPTS.with([]).observe(attempts.count.into());
+    }
+}
 
 /// The outcome of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -1,4 +1,4 @@
-//! What the store tells about itself.
+//! Metrics of the store, also under etcd's names where the meaning is the same.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -20,6 +20,7 @@ pub(crate) struct Metrics {
     pub(crate) checkpoint_seconds: Histogram,
     /// 1 on the member that leads.
     pub(crate) is_leader: Gauge,
+    pub(crate) has_leader: Gauge,
     pub(crate) committed: Gauge,
     pub(crate) applied: Gauge,
     /// Bytes of the state on disk.
@@ -40,6 +41,7 @@ impl Metrics {
             flush_seconds: latency(),
             checkpoint_seconds: latency(),
             is_leader: Gauge::default(),
+            has_leader: Gauge::default(),
             committed: Gauge::default(),
             applied: Gauge::default(),
             size: Gauge::default(),
@@ -48,6 +50,7 @@ impl Metrics {
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
+        self.register_standard_names(registry);
         let registry = registry.sub_registry_with_prefix("store");
         registry.register("proposals", "Changes submitted", self.proposals.clone());
         registry.register(
@@ -88,6 +91,39 @@ impl Metrics {
             "member_lag",
             "Replication lag of a member in Raft entries, reported by the leader",
             self.lag.clone(),
+        );
+    }
+
+    fn register_standard_names(&self, registry: &mut Registry) {
+        for (name, help, gauge) in [
+            ("etcd_server_has_leader", "Whether this member knows a leader", &self.has_leader),
+            ("etcd_server_is_leader", "Same as store_is_leader", &self.is_leader),
+            ("etcd_server_proposals_committed_total", "Same as store_committed_index", &self.committed),
+            ("etcd_server_proposals_applied_total", "Same as store_applied_index", &self.applied),
+            ("etcd_mvcc_db_total_size_in_bytes", "Same as store_size_bytes", &self.size),
+            ("apiserver_storage_size_bytes", "Same as store_size_bytes", &self.size),
+        ] {
+            registry.register(name, help, gauge.clone());
+        }
+        registry.register(
+            "etcd_server_leader_changes_seen",
+            "Same as store_leader_changes_total",
+            self.leader_changes.clone(),
+        );
+        registry.register(
+            "etcd_server_proposals_failed",
+            "Same as store_proposals_failed_total",
+            self.proposals_failed.clone(),
+        );
+        registry.register(
+            "etcd_disk_wal_fsync_duration_seconds",
+            "Same as store_log_flush_duration_seconds",
+            self.flush_seconds.clone(),
+        );
+        registry.register(
+            "etcd_disk_backend_commit_duration_seconds",
+            "Same as store_checkpoint_duration_seconds",
+            self.checkpoint_seconds.clone(),
         );
     }
 }

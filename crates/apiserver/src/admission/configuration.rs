@@ -128,7 +128,7 @@ mod tests {
             ("- {name: Priority, configuration: {}}", "plugin \"Priority\": takes no configuration"),
             (
                 "- {name: PodNodeSelector, path: other.yaml, configuration: {}}",
-                "has a path and a configuration",
+                "path and configuration are mutually exclusive",
             ),
             ("- {name: PodNodeSelector, path: absent.yaml}", "absent.yaml"),
             ("- {name: PodSecurity, configuration: {kind: Other}}", "PodSecurityConfiguration"),

@@ -161,7 +161,7 @@ pub(super) fn attributes(of: &Request<'_>) -> Value {
         "operation": verb(of.operation), "userInfo": info, "dryRun": of.dry_run, "options": null,
     });
     if !options.is_empty() {
-        asked["options"] = json!({"kind": options, "apiVersion": "meta.k8s.io/v1"});
+        asked["options"] = crate::request::options::to_json(options, of.dry_run);
     }
     for (name, value) in [
         ("subResource", of.subresource),

@@ -21,6 +21,7 @@ mod image_policy;
 mod limit_ranger;
 mod lookup;
 mod matching;
+mod metrics;
 mod namespace_auto_provision;
 mod namespace_exists;
 mod namespace_lifecycle;
@@ -49,7 +50,9 @@ use api::{Object, Status};
 use futures::future::BoxFuture;
 use resources::Descriptor;
 
+use crate::filters::metrics as request_metrics;
 use crate::request::Caller;
+use metrics::{PluginMetrics, Step, Timer};
 
 pub use configuration::Configuration;
 pub use namespace_auto_provision::Registrar;
@@ -142,7 +145,7 @@ pub trait Plugin: Send + Sync + 'static {
 
 /// The plugins, in order.
 pub struct Chain {
-    plugins: Vec<Box<dyn Plugin>>,
+    plugins: Vec<(Box<dyn Plugin>, PluginMetrics)>,
     charges: bool,
 }
 
@@ -163,15 +166,12 @@ impl Chain {
     /// # Errors
     /// The first refusal.
     pub async fn mutate(&self, request: &mut Request<'_>) -> Result<(), Status> {
-        for plugin in &self.plugins {
-            plugin.mutate(request).await?;
-        }
+        request_metrics::update(|sample| sample.is_dry_run = request.dry_run);
+        self.run(Step::Mutate, request, false).await?;
         if std::mem::take(&mut request.late.is_changed) {
             request.late.is_again = true;
             // A container that a webhook added needs its token too.
-            for plugin in self.plugins.iter().filter(|plugin| !plugin.is_last_word()) {
-                plugin.mutate(request).await?;
-            }
+            self.run(Step::Mutate, request, true).await?;
         }
         Ok(())
     }
@@ -181,9 +181,24 @@ impl Chain {
     /// # Errors
     /// The first refusal.
     pub async fn validate(&self, request: &mut Request<'_>) -> Result<(), Status> {
-        for plugin in &self.plugins {
-            plugin.validate(request).await?;
+        self.run(Step::Validate, request, false).await
+    }
+
+    async fn run(&self, step: Step, request: &mut Request<'_>, is_reinvocation: bool) -> Result<(), Status> {
+        let step_timer = Timer::start(step, request.operation);
+        let mut result = Ok(());
+        for (plugin, metrics) in
+            self.plugins.iter().filter(|(plugin, _)| !(is_reinvocation && plugin.is_last_word()))
+        {
+            let timer = Timer::start(step, request.operation);
+            result =
+                if step == Step::Mutate { plugin.mutate(request) } else { plugin.validate(request) }.await;
+            timer.record_plugin(metrics, result.is_err());
+            if result.is_err() {
+                break;
+            }
         }
-        Ok(())
+        step_timer.record_step(result.is_err());
+        result
     }
 }

@@ -23,6 +23,7 @@ use super::event_rate_limit::EventRateLimit;
 use super::extended_tolerations::ExtendedResourceToleration;
 use super::image_policy::ImagePolicyWebhook;
 use super::limit_ranger::LimitRanger;
+use super::metrics::PluginMetrics;
 use super::namespace_auto_provision::NamespaceAutoProvision;
 use super::namespace_exists::NamespaceExists;
 use super::namespace_lifecycle::NamespaceLifecycle;
@@ -220,15 +221,19 @@ impl Choice {
     }
 
     /// The plugins, in their order.
-    pub(super) fn make(&self, parts: &Parts) -> Vec<Box<dyn Plugin>> {
+    pub(super) fn make(&self, parts: &Parts) -> Vec<(Box<dyn Plugin>, PluginMetrics)> {
         let chosen = ALL.iter().filter(|(name, _, _)| self.0.contains(name));
-        let made = chosen.filter_map(|(_, _, behind)| match behind {
-            Behind::Plugin(make) => Some(make(parts)),
+        let made = chosen.filter_map(|(name, _, behind)| match behind {
+            Behind::Plugin(make) => Some((make(parts), PluginMetrics::new(name))),
             Registry | Gated => None,
         });
         let always: [Box<dyn Plugin>; 2] =
             [Box::new(Requester), Box::new(DeviceAdminAccess::new(parts.cache()))];
-        always.into_iter().chain(made).collect()
+        always
+            .into_iter()
+            .zip(["CertificateRequester", "DeviceAdminAccess"].map(PluginMetrics::new))
+            .chain(made)
+            .collect()
     }
 }
 

@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use serde_json::{Value, json};
 
 use super::{create, name_of};
-use crate::registry::UpdateOptions;
+use crate::registry::{DeleteOptions, UpdateOptions};
 use crate::request::{Address, Caller};
 use crate::service::ApiService;
 
@@ -40,7 +40,35 @@ pub(super) async fn ensure(api_service: &ApiService) -> anyhow::Result<()> {
         // Concurrent writes share one disk sync.
         try_join_all(objects.iter().map(|object| ensure_one(api_service, object, retired(object)))).await?;
     }
-    Ok(())
+    release_metrics_reader(api_service).await
+}
+
+/// Release 0.1.0 used the name of metrics-server's ClusterRole, which kept its chart from installing.
+/// The role stays if somebody has bound or adopted it.
+async fn release_metrics_reader(api_service: &ApiService) -> anyhow::Result<()> {
+    const NAME: &str = "system:aggregated-metrics-reader";
+    let registry = api_service.registry();
+    let role =
+        registry.cache().resource(RBAC, "clusterroles").get("", NAME).and_then(|stored| stored.object().ok());
+    let is_ours = |role: Object| {
+        role.annotation(AUTOUPDATE) == Some("true") && role.labels().is_some_and(|labels| labels.len() == 2)
+    };
+    let bindings = ["rolebindings", "clusterrolebindings"]
+        .into_iter()
+        .flat_map(|resource| registry.cache().resource(RBAC, resource).all());
+    if !role.is_some_and(is_ours)
+        || bindings
+            .filter_map(|stored| stored.object().ok())
+            .any(|binding| binding.text(&["roleRef", "name"]) == NAME)
+    {
+        return Ok(());
+    }
+    let kind = registry.kinds().find(RBAC, "v1", "clusterroles").context("ClusterRoles are not served")?;
+    let address = Address { kind, namespace: String::new(), name: NAME.to_owned() };
+    match registry.delete(&Caller::server(), &address, &DeleteOptions::default()).await {
+        Err(status) if status.reason != Reason::NotFound => Err(status.into()),
+        _ => Ok(()),
+    }
 }
 
 /// The entries of both files, by role name.

@@ -100,6 +100,8 @@ system:kube-scheduler:
   retired:
     - {verbs: [get, list, watch, update, patch], groups: [resource.k8s.io], resources: [resourceclaims/status, resourceslices, deviceclasses]}
   rules:
+    - {verbs: [create], groups: [authentication.k8s.io], resources: [tokenreviews]}
+    - {verbs: [create], groups: [authorization.k8s.io], resources: [subjectaccessreviews]}
     - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
     - {verbs: [create, get, list, update, watch], groups: [coordination.k8s.io], resources: [leases]}
     - {verbs: [get, list, watch], groups: [""], resources: [nodes, namespaces, services, replicationcontrollers]}
@@ -124,6 +126,8 @@ system:kube-scheduler:
 system:kube-controller-manager:
   subjects: ["user:system:kube-controller-manager"]
   rules:
+    - {verbs: [create], groups: [authentication.k8s.io], resources: [tokenreviews]}
+    - {verbs: [create], groups: [authorization.k8s.io], resources: [subjectaccessreviews]}
     - {verbs: [list, watch], groups: ["*"], resources: ["*"]}
     - {verbs: [get], groups: ["*"], resources: ["*/scale"]}
     - {verbs: [get], groups: [metrics.k8s.io, custom.metrics.k8s.io, external.metrics.k8s.io], resources: ["*"]}
@@ -203,7 +207,44 @@ system:aggregate-to-view:
     - {verbs: [get, list, watch], groups: [networking.k8s.io], resources: [ingresses, ingresses/status, networkpolicies]}
     - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status, resourceclaimtemplates]}
 # Who may look at pods may see what they use.
-system:aggregated-metrics-reader:
+corten:metrics-reader:
   for: [view]
   rules:
     - {verbs: [get, list, watch], groups: [metrics.k8s.io], resources: [pods, nodes]}
+# Roles that third-party manifests bind.
+system:volume-scheduler:
+  subjects: ["user:system:kube-scheduler"]
+  rules:
+    - {verbs: [get, list, watch, patch, update], groups: [""], resources: [persistentvolumes, persistentvolumeclaims]}
+    - {verbs: [get, list, watch], groups: [storage.k8s.io], resources: [storageclasses]}
+system:persistent-volume-provisioner:
+  rules:
+    - {verbs: [get, list, watch, create, delete], groups: [""], resources: [persistentvolumes]}
+    - {verbs: [get, list, watch, update], groups: [""], resources: [persistentvolumeclaims]}
+    - {verbs: [get, list, watch], groups: [storage.k8s.io], resources: [storageclasses]}
+    - {verbs: [watch], groups: [""], resources: [events]}
+    - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+system:node-problem-detector:
+  rules:
+    - {verbs: [get], groups: [""], resources: [nodes]}
+    - {verbs: [patch], groups: [""], resources: [nodes/status]}
+    - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+system:kube-aggregator:
+  rules:
+    - {verbs: [get, list, watch], groups: [""], resources: [endpoints, services]}
+system:heapster:
+  rules:
+    - {verbs: [get, list, watch], groups: [""], resources: [events, namespaces, nodes, pods]}
+    - {verbs: [get, list, watch], groups: [extensions], resources: [deployments]}
+# For a cloud controller manager with --use-service-account-credentials.
+system:controller:route-controller:
+  subjects: ["serviceaccount:kube-system:route-controller"]
+  rules:
+    - {verbs: [list, watch], groups: [""], resources: [nodes]}
+    - {verbs: [patch], groups: [""], resources: [nodes/status]}
+    - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+system:controller:cloud-provider:
+  namespace: kube-system
+  subjects: ["serviceaccount:kube-system:cloud-provider"]
+  rules:
+    - {verbs: [get, list, watch, create], groups: [""], resources: [configmaps]}

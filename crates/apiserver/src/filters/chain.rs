@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::Status;
 use http::HeaderMap;
 
+use super::metrics;
 use crate::filters::audit;
 use crate::filters::authn::User;
 use crate::filters::flow_control::{Busy, Flow, InFlightPermit, Reading, Seat};
@@ -25,7 +26,7 @@ pub struct RequestOrigin {
 pub struct RequestGuard {
     /// On whose behalf.
     pub user: Arc<User>,
-    room: Capacity,
+    capacity: Capacity,
 }
 
 enum Capacity {
@@ -38,7 +39,7 @@ impl RequestGuard {
     /// The flow that the request belongs to, where it is counted by flows.
     #[must_use]
     pub fn flow(&self) -> Option<Flow> {
-        match &self.room {
+        match &self.capacity {
             Capacity::Seat(seat) => Some(seat.flow()),
             Capacity::InFlightPermit(_) | Capacity::NotCounted => None,
         }
@@ -90,22 +91,32 @@ impl ApiService {
         ask: &RequestAttributes,
         reading: Reading,
     ) -> Result<RequestGuard, RejectedRequest> {
+        metrics::describe(
+            ask,
+            self.registry().kinds().find(&ask.group, &ask.version, &ask.resource).as_deref(),
+        );
         audit::begin(&sender.user, ask).await?;
         let user = match &sender.wanted {
             None => Arc::clone(&sender.user),
             Some(wanted) => self.become_wanted(&sender.user, wanted, ask).await?,
         };
-        let room = match &self.doors().limit {
+        let queued = tokio::time::Instant::now();
+        let throttled = |busy| {
+            metrics::update(|sample| sample.is_throttled = true);
+            RejectedRequest::Busy(busy)
+        };
+        let capacity = match &self.doors().limit {
             Limit::Fair(flow) => {
-                let seat = flow.enter(&user, ask, reading).await.map_err(RejectedRequest::Busy)?;
+                let seat = flow.enter(&user, ask, reading).await.map_err(throttled)?;
                 seat.map_or(Capacity::NotCounted, Capacity::Seat)
             }
             Limit::Plain(limits) => match limits.enter(&user, ask) {
                 Ok(place) => place.map_or(Capacity::NotCounted, Capacity::InFlightPermit),
-                Err(()) => return Err(RejectedRequest::Busy(Busy { flow: Flow::default(), retry_after: 1 })),
+                Err(()) => return Err(throttled(Busy { flow: Flow::default(), retry_after: 1 })),
             },
         };
-        Ok(RequestGuard { user, room })
+        metrics::exclude_from_sli(queued);
+        Ok(RequestGuard { user, capacity })
     }
 
     async fn become_wanted(

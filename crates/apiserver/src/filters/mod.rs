@@ -8,4 +8,5 @@ pub mod chain;
 pub mod flow_control;
 pub(crate) mod impersonation;
 pub mod limits;
+pub(crate) mod metrics;
 pub mod timeout;

@@ -136,6 +136,9 @@ impl Registry {
             return Err(unmet);
         }
         let old = self.decode_stored(kind, current).await?;
+        for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
+            crate::request::options::set(name, value.clone());
+        }
         let mut request = Request {
             kind,
             requested: None,

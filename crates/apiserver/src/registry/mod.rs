@@ -10,6 +10,7 @@ mod create;
 mod decode;
 mod delete;
 mod field_manager;
+mod import;
 pub mod kinds;
 mod limits;
 mod paced;

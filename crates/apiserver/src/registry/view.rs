@@ -49,6 +49,24 @@ impl View {
         Tables { kind: &self.kind, now: registry.clock().now(), include, version }
     }
 
+    /// A subresource that was built for the request. Of these, only Scale has a Table.
+    pub(crate) fn subresource(&self, json: Bytes) -> Bytes {
+        let Shape::Table(_, version) = self.shape else { return json };
+        let scale = serde_json::from_slice::<Value>(&json).unwrap_or_default();
+        if scale["kind"] != "Scale" {
+            return json;
+        }
+        let columns = [("Name", "string", "name"), ("Desired", "integer", ""), ("Available", "integer", "")]
+            .map(|(name, of, format)| json!({"name": name, "type": of, "format": format, "description": "", "priority": 0}));
+        let replicas = |part: &str| scale[part]["replicas"].as_i64().unwrap_or_default();
+        let row = json!({"cells": [scale["metadata"]["name"], replicas("spec"), replicas("status")], "object": scale});
+        let table = json!({
+            "kind": "Table", "apiVersion": version.api_version(), "metadata": {},
+            "columnDefinitions": columns, "rows": [row],
+        });
+        table.to_string().into()
+    }
+
     /// A stored object.
     ///
     /// # Errors

@@ -145,17 +145,19 @@ fn guarded(
     handler: impl Future<Output = Response<HttpResponse>>,
     is_grpc: bool,
 ) -> impl Future<Output = Response<HttpResponse>> {
-    authz::request::scope(contain_future("request", handler)).map(move |outcome| {
-        let is_error = |response: &Response<HttpResponse>| {
-            response.status().as_u16() >= 400 || grpc_error(response.headers()).is_some()
-        };
-        let status = match outcome {
-            (Ok(response), is_authorized) if is_authorized || is_error(&response) => return response,
-            (Ok(_), _) => Status::internal("the route did not authorize this request"),
-            (Err(_), _) => Status::internal("the request caused a panic; see the API server's log"),
-        };
-        if is_grpc { refused(&status) } else { failure(&status) }
-    })
+    let response = authz::request::scope(contain_future("request", crate::request::options::scope(handler)))
+        .map(move |outcome| {
+            let is_error = |response: &Response<HttpResponse>| {
+                response.status().as_u16() >= 400 || grpc_error(response.headers()).is_some()
+            };
+            let status = match outcome {
+                (Ok(response), is_authorized) if is_authorized || is_error(&response) => return response,
+                (Ok(_), _) => Status::internal("the route did not authorize this request"),
+                (Err(_), _) => Status::internal("the request caused a panic; see the API server's log"),
+            };
+            if is_grpc { refused(&status) } else { failure(&status) }
+        });
+    crate::filters::metrics::measure(response)
 }
 
 fn grpc_error(headers: &HeaderMap) -> Option<tonic::Status> {

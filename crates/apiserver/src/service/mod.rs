@@ -294,6 +294,9 @@ impl ApiService {
         body: Body<'_>,
         dry_run: bool,
     ) -> Result<Written, Status> {
+        if target.subresource == "import" {
+            return Box::pin(self.import(caller, target, body, dry_run)).await;
+        }
         let allowed = self.allow(&caller.user, "create", target).await?;
         let body_kind = allowed.body_kind();
         let decoded = decode(&allowed.address.kind, &body_kind, body.media, body.bytes, body.validation)?;

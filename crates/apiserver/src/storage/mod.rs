@@ -2,5 +2,6 @@
 
 pub mod backend;
 pub(crate) mod encryption;
+pub(crate) mod metrics;
 pub mod stored;
 pub mod watch_cache;

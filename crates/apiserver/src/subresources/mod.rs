@@ -3,5 +3,6 @@
 pub(crate) mod binding;
 pub mod connect;
 pub(crate) mod eviction;
+mod import;
 pub(crate) mod scale;
 pub(crate) mod verdicts;

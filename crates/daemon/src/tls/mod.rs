@@ -5,6 +5,7 @@
 //! no reason can be given: the connection's [`crate::server::Peer`] says why it
 //! was refused, and its requests are answered with that.
 
+mod policy;
 mod x509_v1;
 
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConf
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
+pub use self::policy::TlsPolicy;
 use self::x509_v1::V1Certificate;
 use crate::Shutdown;
 
@@ -43,6 +45,7 @@ pub struct ServerFiles {
 /// A server's TLS configuration, as the files are now.
 pub struct ServerTls {
     files: ServerFiles,
+    policy: TlsPolicy,
     current: ArcSwap<Loaded>,
 }
 
@@ -106,8 +109,16 @@ impl ServerTls {
     /// # Errors
     /// A file that cannot be read, or does not hold what it should.
     pub fn load(files: ServerFiles) -> anyhow::Result<Arc<Self>> {
-        let loaded = load(&files)?;
-        Ok(Arc::new(Self { files, current: ArcSwap::from_pointee(loaded) }))
+        Self::load_with(files, &TlsPolicy::default())
+    }
+
+    /// Like [`Self::load`], with fewer TLS versions or cipher suites.
+    ///
+    /// # Errors
+    /// Also a policy that leaves no cipher suite.
+    pub fn load_with(files: ServerFiles, policy: &TlsPolicy) -> anyhow::Result<Arc<Self>> {
+        let loaded = load(&files, policy)?;
+        Ok(Arc::new(Self { files, policy: policy.clone(), current: ArcSwap::from_pointee(loaded) }))
     }
 
     /// What the next connection is accepted with.
@@ -135,7 +146,7 @@ impl ServerTls {
     pub fn reload(&self) {
         match read(&self.files) {
             Ok(material) if material == self.current.load().material => {}
-            Ok(_) => match load(&self.files) {
+            Ok(_) => match load(&self.files, &self.policy) {
                 Ok(loaded) => {
                     tracing::info!(certificate = %self.files.certificate.display(), "reloaded TLS files");
                     self.current.store(Arc::new(loaded));
@@ -156,15 +167,13 @@ fn read(files: &ServerFiles) -> anyhow::Result<Vec<Vec<u8>>> {
         .collect()
 }
 
-fn load(files: &ServerFiles) -> anyhow::Result<Loaded> {
+fn load(files: &ServerFiles, policy: &TlsPolicy) -> anyhow::Result<Loaded> {
     let material = read(files)?;
     let chain = certificates(&material[0], &files.certificate)?;
     let key = PrivateKeyDer::from_pem_slice(&material[1])
         .with_context(|| format!("no private key in {}", files.key.display()))?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
-        .context("choose TLS versions")?;
+    let builder = policy.builder()?;
+    let provider = Arc::clone(builder.crypto_provider());
     let mut bundles = material[2..].iter();
     let mut verifier = |path: &Option<PathBuf>| -> anyhow::Result<_> {
         let Some(path) = path else { return Ok(None) };

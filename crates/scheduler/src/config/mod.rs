@@ -37,9 +37,10 @@ impl Settings {
         let arguments: Vec<String> = std::env::args().collect();
         let path = config_path(&arguments);
         let file = path.map(|path| Configuration::read(Path::new(path))).transpose()?.flatten();
+        let translated = upstream_config::arguments::<Flags>()?;
         let flags = match file {
-            Some(_) => Flags::parse(),
-            None => daemon::config::parse()?,
+            Some(_) => Flags::parse_from(translated),
+            None => daemon::config::parse_from(translated)?,
         };
         Ok(Self { flags, file: file.unwrap_or_default() })
     }

@@ -89,7 +89,9 @@ fn several_schedulers_by_name() {
     );
     let names: Vec<_> = profiles.iter().map(|one| (one.name.as_str(), one.percentage)).collect();
     assert_eq!(names, [("one", 30), ("two", 70)]);
-    assert!(complaint("profiles: [{schedulerName: a}, {schedulerName: a}]").contains("a is there twice"));
+    assert!(
+        complaint("profiles: [{schedulerName: a}, {schedulerName: a}]").contains("duplicate schedulerName a")
+    );
     assert!(complaint("profiles: [{schedulerName: a}, {}]").contains("schedulerName is missing"));
 }
 
@@ -147,28 +149,28 @@ fn what_cannot_be_done_is_refused_with_what_to_do() {
     for (text, words) in [
         ("odd: 1".to_owned(), "unknown field `odd`"),
         ("parallelism: 0".to_owned(), "greater than zero"),
-        ("percentageOfNodesToScore: 101".to_owned(), "not in 0 to 100"),
+        ("percentageOfNodesToScore: 101".to_owned(), "between 0 and 100"),
         ("podInitialBackoffSeconds: 20".to_owned(), "podMaxBackoffSeconds"),
         ("podInitialBackoffSeconds: 0".to_owned(), "greater than zero"),
-        ("leaderElection: {resourceLock: endpoints}".to_owned(), "write leases"),
+        ("leaderElection: {resourceLock: endpoints}".to_owned(), "use leases"),
         ("leaderElection: {leaseDuration: 15}".to_owned(), "invalid type"),
-        ("leaderElection: {leaseDuration: soon}".to_owned(), "write 15s"),
-        (plugins("{score: {enabled: [{name: Odd}]}}"), "there is no plugin \"Odd\""),
+        ("leaderElection: {leaseDuration: soon}".to_owned(), "such as 10s"),
+        (plugins("{score: {enabled: [{name: Odd}]}}"), "unknown plugin \"Odd\""),
         (plugins("{filter: {disabled: [{name: Odd}]}}"), "to disable"),
-        (plugins("{filter: {enabled: [{name: ImageLocality}]}}"), "does nothing here"),
+        (plugins("{filter: {enabled: [{name: ImageLocality}]}}"), "does not implement"),
         (plugins("{score: {enabled: [{name: ImageLocality}, {name: ImageLocality}]}}"), "enabled twice"),
         (plugins("{score: {enabled: [{name: ImageLocality, weight: -1}]}}"), "positive"),
         (plugins("{queueSort: {disabled: [{name: '*'}]}}"), "enable PrioritySort"),
         (plugins("{bind: {disabled: [{name: DefaultBinder}]}}"), "enable DefaultBinder"),
         (plugins("{preFilter: {disabled: [{name: NodePorts}]}}"), "disable NodePorts at filter too"),
         (plugins("{odd: {}}"), "unknown field `odd`"),
-        (args("Odd", "{}"), "there is no plugin \"Odd\""),
+        (args("Odd", "{}"), "unknown plugin \"Odd\""),
         (args("NodePorts", "{odd: 1}"), "unknown field `odd`"),
         (args("NodePorts", "{kind: OddArgs}"), "write NodePortsArgs"),
-        (args("DefaultPreemption", "{minCandidateNodesPercentage: 101}"), "not in 0 to 100"),
+        (args("DefaultPreemption", "{minCandidateNodesPercentage: 101}"), "between 0 and 100"),
         (
             args("DefaultPreemption", "{minCandidateNodesPercentage: 0, minCandidateNodesAbsolute: 0}"),
-            "one of them",
+            "must not both be zero",
         ),
     ] {
         assert!(complaint(&text).contains(words), "{text}: {}", complaint(&text));

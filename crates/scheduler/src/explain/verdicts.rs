@@ -147,7 +147,7 @@ mod tests {
         let refusal = |node: &str| {
             serde_json::json!({
                 "node": node, "plugin": "NodeResourcesFit", "canBeEvictedAway": true,
-                "remedy": format!("free 4 of cpu on {node}, or let the pod ask for at most 1 of cpu"),
+                "remedy": format!("free 4 of cpu on {node}, or lower the pod's requests to 1 of cpu"),
                 "reasons": [{"text": "Insufficient cpu", "shortage": {"of": "cpu", "asked": 5000, "left": 1000}}],
             })
         };

@@ -189,17 +189,20 @@ fn what_cannot_be_done_is_refused_with_what_to_do() {
     for (given, words) in [
         (json!([{}]), "urlPrefix is missing"),
         (json!([{"urlPrefix": "http://x", "prioritizeVerb": "p"}]), "positive weight"),
-        (json!([{"urlPrefix": "http://x", "managedResources": [{"name": "cpu"}]}]), "no extended resource"),
+        (
+            json!([{"urlPrefix": "http://x", "managedResources": [{"name": "cpu"}]}]),
+            "not an extended resource",
+        ),
         (
             json!([{"urlPrefix": "http://x", "bindVerb": "b"}, {"urlPrefix": "http://y", "bindVerb": "b"}]),
             "only one",
         ),
         (
             json!([{"urlPrefix": "https://x", "tlsConfig": {"insecure": true, "caFile": "c"}}]),
-            "not allowed beside",
+            "mutually exclusive",
         ),
         (json!([{"urlPrefix": "https://x", "tlsConfig": {"certFile": "c"}}]), "or neither"),
-        (json!([{"urlPrefix": "http://x", "httpTimeout": "soon"}]), "write 15s"),
+        (json!([{"urlPrefix": "http://x", "httpTimeout": "soon"}]), "such as 10s"),
     ] {
         let error = made(given.clone()).err().map(|error| format!("{error:#}")).unwrap_or_default();
         assert!(error.contains(words), "{given}: {error}");

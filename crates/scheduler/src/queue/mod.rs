@@ -51,8 +51,17 @@ struct Refused {
     heeds: Kinds,
 }
 
+/// The number and start times of a Pod's scheduling attempts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempts {
+    pub(crate) count: u32,
+    pub(crate) first: Instant,
+    pub(crate) latest: Instant,
+}
+
 #[derive(Debug)]
 struct Waiting {
+    attempts: Option<Attempts>,
     pod: Arc<PodInfo>,
     /// The place of its profile.
     profile: usize,
@@ -285,9 +294,20 @@ impl Queue {
         }
     }
 
+    pub(crate) fn begin_attempt(&mut self, uid: &str, now: Instant) {
+        let Some(waiting) = self.pods.get_mut(uid) else { return };
+        let (count, first) = waiting.attempts.map_or((0, now), |earlier| (earlier.count, earlier.first));
+        waiting.attempts = Some(Attempts { count: count.saturating_add(1), first, latest: now });
+    }
+
+    pub(crate) fn attempts(&self, uid: &str) -> Option<Attempts> {
+        self.pods.get(uid)?.attempts
+    }
+
     fn arrive(&mut self, pod: &Arc<PodInfo>, profile: usize, is_gated: bool, now: Instant) {
         self.arrivals += 1;
         let waiting = Waiting {
+            attempts: None,
             pod: Arc::clone(pod),
             profile,
             rank: (Reverse(pod.priority), now, self.arrivals),

@@ -91,10 +91,14 @@ impl Loop {
         if !binding.volumes.is_empty() {
             self.preparing.insert(binding.pod.uid.clone(), Arc::clone(&binding.preparation));
         }
+        let (attempts, clock) = (self.queue.attempts(&binding.pod.uid), Arc::clone(&self.parts.clock));
         let tell = self.tell.clone();
         self.spawn("bind", async move {
             let (written, outcome) = binding.carry_out().await;
             let Binding { pod, node, volumes, devices, .. } = binding;
+            if let (Ok(()), Some(attempts)) = (&outcome, attempts) {
+                crate::metrics::attempt_ended("scheduled", pod.scheduler(), attempts, clock.monotonic());
+            }
             // Fails only when the loop has ended.
             let _ = tell.send(LoopEvent::Bound(Box::new(Bound {
                 pod,

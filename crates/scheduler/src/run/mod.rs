@@ -157,9 +157,16 @@ impl Loop {
         self.queue.happened(event, &self.parts.profiles, now, |_| true);
     }
 
+    fn count_failure(&self, result: &'static str, pod: &PodInfo) {
+        self.parts.metrics.attempt(result, pod.scheduler());
+        if let Some(attempts) = self.queue.attempts(&pod.uid) {
+            crate::metrics::attempt_ended(result, pod.scheduler(), attempts, self.now());
+        }
+    }
+
     /// A pod could not be scheduled for no fault of its own.
     fn fail(&mut self, pod: &Arc<PodInfo>, message: &str) {
-        self.parts.metrics.attempt("error", pod.scheduler());
+        self.count_failure("error", pod);
         self.queue.failed(&pod.uid, self.now());
         let verdict =
             Verdict { reason: "SchedulerError", message: message.to_owned(), nominated: Some(None) };
@@ -172,6 +179,7 @@ impl Loop {
             self.queue.remove(&pod.uid);
             return;
         }
+        self.queue.begin_attempt(&pod.uid, self.now());
         if self.try_gang(pod, profile).await {
             return;
         }
@@ -224,7 +232,7 @@ impl Loop {
         let (now, place) = (self.now(), self.profile_of(pod));
         let profiles = &self.parts.profiles;
         self.queue.refused(&pod.uid, refusing, profiles, now);
-        self.parts.metrics.attempt("unschedulable", pod.scheduler());
+        self.count_failure("unschedulable", pod);
         if !matches!(attempt, Attempt::NotMade("")) {
             self.parts.metrics.preemptions.inc();
         }

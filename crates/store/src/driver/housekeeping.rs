@@ -129,6 +129,7 @@ impl Driver {
     fn tell_progress(&self) {
         let (status, metrics) = (&self.parts.status, &self.parts.metrics);
         let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+        metrics.has_leader.set(i64::from(self.raw.raft.leader_id != 0));
         metrics.is_leader.set(i64::from(self.is_leader()));
         metrics.committed.set(signed(status.committed()));
         metrics.applied.set(signed(status.applied()));

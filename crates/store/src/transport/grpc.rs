@@ -6,8 +6,10 @@
 use super::{Inbound, LateInbound, Transport};
 use crate::{MemberId, Peer};
 use bytes::{Bytes, BytesMut};
+use daemon::metrics::Counters;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use prost::Message as _;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -25,6 +27,13 @@ const PART: usize = 1 << 20;
 /// No message is larger: the largest are several proposals of a follower.
 const MOST_ASSEMBLED: usize = 64 << 20;
 const RETRY: Duration = Duration::from_millis(200);
+
+static SENT: Counters<1> =
+    Counters::new("etcd_network_peer_sent_bytes", "Bytes sent to a store member", ["To"]);
+static RECEIVED: Counters<1> =
+    Counters::new("etcd_network_peer_received_bytes", "Bytes received from a store member", ["From"]);
+static SEND_FAILURES: Counters<1> =
+    Counters::new("etcd_network_peer_sent_failures", "Failed attempts to send to a store member", ["To"]);
 
 /// Opens a channel to a peer. The process that owns certificates brings its own.
 pub type Connect = Arc<dyn Fn(&Peer) -> BoxFuture<'static, Result<Channel, ConnectError>> + Send + Sync>;
@@ -150,6 +159,7 @@ impl Sender {
             let Some(inbound) = self.inbound.get().cloned() else { continue };
             if let Err(error) = self.stream(&inbound, first, &mut messages).await {
                 tracing::debug!(peer = self.peer.id, error, "cannot reach the peer");
+                SEND_FAILURES.with([&format!("{:x}", self.peer.id)]).inc();
                 // Those that wait are as lost as the one that failed.
                 while messages.try_recv().is_ok() {}
                 inbound.unreachable(self.peer.id);
@@ -171,7 +181,9 @@ impl Sender {
         };
         let (batches, stream) = mpsc::channel(16);
         let mut client = RaftTransportClient::new(channel);
-        let call = client.send(ReceiverStream::new(stream));
+        let sent = SENT.with([&format!("{:x}", self.peer.id)]);
+        let count = move |batch: &RaftBatch| _ = sent.inc_by(batch.encoded_len() as u64);
+        let call = client.send(futures::StreamExt::inspect(ReceiverStream::new(stream), count));
         let forward = async {
             let mut next = Some(first);
             while let Some(message) = next.take() {
@@ -278,6 +290,7 @@ async fn receive(
         if batch.cluster != inbound.cluster() {
             return Err(Status::permission_denied("the message is for another cluster"));
         }
+        RECEIVED.with([&format!("{:x}", batch.from)]).inc_by(batch.encoded_len() as u64);
         if from.replace(batch.from).is_none() {
             shared.hear(batch.from, &batch.address);
         }

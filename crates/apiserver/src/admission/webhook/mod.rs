@@ -19,6 +19,7 @@ use serde_json::Value;
 use super::equivalents::{Equivalents, Seen};
 use super::expressions::About;
 use super::matching::namespace_labels;
+use super::metrics::{Step, Timer};
 use super::{Parts, Plugin, Request};
 use crate::egress::EgressClient;
 use crate::filters::audit;
@@ -114,7 +115,7 @@ impl Webhooks {
     }
 
     /// Calls one webhook; a failure that it lets pass gives an empty answer.
-    async fn call(&self, webhook: &Webhook, request: &Request<'_>) -> Verdict {
+    async fn call(&self, step: Step, webhook: &Webhook, request: &Request<'_>) -> Verdict {
         if !self.meets_conditions(webhook, request)? {
             return Ok(review::Answer::default());
         }
@@ -124,6 +125,7 @@ impl Webhooks {
                 webhook.name
             )));
         }
+        let timer = Timer::start(step, request.operation);
         let answered = match &webhook.destination {
             Err(why) => Err(why.clone()),
             Ok(to) => {
@@ -135,6 +137,11 @@ impl Webhooks {
                     .and_then(|answer| review::answer(&answer, &uid, webhook.version))
             }
         };
+        let fails_closed = matches!(webhook.on_failure, OnFailure::Fail);
+        timer.record_webhook(
+            &webhook.name,
+            answered.as_ref().map_or(fails_closed, |answer| answer.denied.is_some()),
+        );
         match (answered, webhook.on_failure) {
             (Ok(answer), _) => Ok(answer),
             (Err(error), OnFailure::Ignore) => {
@@ -185,7 +192,7 @@ impl Webhooks {
 
     /// Lets one mutating webhook change a request.
     async fn ask(&self, webhook: &Webhook, place: &str, request: &mut Request<'_>) -> Result<(), Status> {
-        let verdict = self.call(webhook, request).await;
+        let verdict = self.call(Step::Mutate, webhook, request).await;
         if let Ok(answer) = &verdict {
             record(webhook, answer, "mutating", place);
         }
@@ -234,9 +241,10 @@ impl Webhooks {
             let wanted = self.wanted(&all, request);
             let calls = wanted.into_iter().map(|(webhook, seen)| async move {
                 let verdict = match seen {
-                    Seen::Own => self.call(webhook, request).await,
+                    Seen::Own => self.call(Step::Validate, webhook, request).await,
                     Seen::Other(kind) => {
-                        self.call(webhook, &self.equivalents.request(request, &kind).await?).await
+                        self.call(Step::Validate, webhook, &self.equivalents.request(request, &kind).await?)
+                            .await
                     }
                 };
                 verdict.map(|answer| (webhook, answer))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Object, Reason, Status};
+use daemon::metrics::Gauges;
 use daemon::{Shutdown, tasks};
 use resources::Part;
 use serde_json::{Value, json};
@@ -25,6 +26,15 @@ const ANSWER: Duration = Duration::from_secs(5);
 
 /// Whom the server asks as when it asks for itself.
 const SELF: [(&str, &str); 2] = [(USER, "system:kube-aggregator"), (GROUPS, MASTERS)];
+
+static UNAVAILABLE: Gauges<1> =
+    Gauges::new("aggregator_unavailable_apiservice", "Whether an APIService is unavailable", ["name"]);
+/// A gauge by type, because the text format allows one type per name and counters drop `_total` from theirs.
+static OUTAGES: Gauges<2> = Gauges::new(
+    "aggregator_unavailable_apiservice_total",
+    "Times that an APIService became unavailable",
+    ["name", "reason"],
+);
 
 /// A condition's status, reason and message.
 type Verdict = (bool, &'static str, String);
@@ -70,14 +80,23 @@ impl Aggregation {
     /// Looks at every API service once.
     async fn look(&self, api_service: &Arc<ApiService>) {
         let (found, _) = self.cache.resource(GROUP, RESOURCE).list(&Selected::default(), 0, None);
+        let mut availability = Vec::new();
         for service in found.iter().filter_map(|stored| stored.object().ok()) {
             let verdict = match Remote::read(&service) {
                 None => (true, "Local", "Local APIServices are always available".to_owned()),
                 Some(remote) => self.judge(&remote).await,
             };
+            if !verdict.0 && UNAVAILABLE.with([service.name()]).get() == 0 {
+                OUTAGES.with([service.name(), verdict.1]).inc();
+            }
+            availability.push((service.name().to_owned(), verdict.0));
             if let Err(error) = tell(api_service, &service, &verdict).await {
                 tracing::warn!(name = service.name(), %error, "cannot check the availability of an APIService");
             }
+        }
+        UNAVAILABLE.clear();
+        for (name, is_available) in availability {
+            UNAVAILABLE.with([&name]).set((!is_available).into());
         }
         let remotes = self.remotes();
         self.said.write().retain(|name, _| remotes.iter().any(|remote| remote.name == *name));

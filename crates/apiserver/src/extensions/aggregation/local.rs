@@ -14,6 +14,8 @@ use crate::storage::watch_cache::Selected;
 /// Who looks after an API service: `onstart` for what is built in, `true` for what
 /// comes and goes with definitions.
 const MANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
+/// Served without an APIService, so that metrics-server can create its own and take over.
+const METRICS_API: &str = "v1beta1.metrics.k8s.io";
 /// The priority of the first built-in group; each later one has a little less.
 const FIRST: i64 = 18_000;
 const STEP: i64 = 100;
@@ -31,7 +33,7 @@ pub(super) async fn register(api_service: &Arc<ApiService>) -> Result<(), Status
     let mut served: Vec<String> = Vec::new();
     for own in registry.kinds().all() {
         let name = format!("{}.{}", own.version, own.group);
-        if served.contains(&name) {
+        if served.contains(&name) || name == METRICS_API {
             continue;
         }
         if !groups.contains(&own.group) {
@@ -63,7 +65,13 @@ pub(super) async fn register(api_service: &Arc<ApiService>) -> Result<(), Status
         }
     }
     let labels = LabelSelector::parse(&format!("{MANAGED}=true")).map_err(Status::internal)?;
-    let (managed, _) = known.list(&Selected { labels, ..Selected::default() }, 0, None);
+    let (mut managed, _) = known.list(&Selected { labels, ..Selected::default() }, 0, None);
+    // Release 0.1.0 registered it.
+    let is_local = |service: Object| {
+        service.labels().is_some_and(|labels| labels.contains_key(MANAGED))
+            && service.text(&["spec", "service", "name"]).is_empty()
+    };
+    managed.extend(known.get("", METRICS_API).filter(|stored| stored.object().is_ok_and(is_local)));
     for gone in managed.iter().filter(|one| !served.iter().any(|name| name == one.name())) {
         match registry.delete(&Caller::server(), &address(gone.name()), &DeleteOptions::default()).await {
             Err(status) if status.reason == Reason::NotFound => {}

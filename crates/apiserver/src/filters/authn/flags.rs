@@ -27,6 +27,9 @@ pub struct AuthenticationFlags {
     /// AuthenticationConfiguration file, for several OIDC issuers or CEL claim mappings.
     #[arg(long, value_name = "FILE")]
     pub authentication_config: Option<PathBuf>,
+    /// CSV file of static bearer tokens: token,user,uid,"group,group".
+    #[arg(long, value_name = "FILE")]
+    pub token_auth_file: Option<PathBuf>,
     /// Kubeconfig of the token authentication webhook.
     #[arg(long, value_name = "FILE")]
     pub authentication_token_webhook_config_file: Option<PathBuf>,

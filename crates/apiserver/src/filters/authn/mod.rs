@@ -7,6 +7,7 @@ mod front_proxy;
 mod jwt;
 pub(crate) mod legacy_token_tracking;
 mod service_account;
+pub(crate) mod token_file;
 mod token_keys;
 mod webhook;
 mod x509;
@@ -104,12 +105,13 @@ pub enum Refused {
     Webhook(#[from] WebhookTokenError),
 }
 
-/// Finds out who asks.
+/// Authenticates requests.
 pub struct Authenticator {
     tokens: Arc<Tokens>,
     clock: Arc<dyn Clock>,
     bootstrap: Option<BootstrapTokens>,
     others: ExternalAuthenticators,
+    token_file: Option<token_file::TokenFile>,
 }
 
 /// What takes the word of others, and who comes without.
@@ -134,7 +136,11 @@ impl Authenticator {
         others: ExternalAuthenticators,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        Self { tokens, clock, bootstrap, others }
+        Self { tokens, clock, bootstrap, others, token_file: None }
+    }
+
+    pub(crate) fn with_token_file(self, token_file: Option<token_file::TokenFile>) -> Self {
+        Self { token_file, ..self }
     }
 
     /// Whether a user may go on to a path, who may be nobody in particular.
@@ -162,6 +168,9 @@ impl Authenticator {
         }
         let leaf = || peer.certificates.as_ref().and_then(|chain| chain.first());
         let shown = peer.remember(|| leaf().and_then(|leaf| x509::identity(leaf))).and_then(Option::as_ref);
+        if let Some(identity) = shown {
+            x509::record_expiration(identity.until.duration_since(self.clock.now()));
+        }
         let has_ended = match shown {
             Some(identity) if identity.until >= self.clock.now() => return Ok(Arc::clone(&identity.user)),
             other => other.is_some(),
@@ -188,6 +197,9 @@ impl Authenticator {
     pub async fn token(&self, token: &str, audiences: &[String]) -> Result<Arc<User>, Refused> {
         let is_for_us =
             audiences.is_empty() || audiences.iter().any(|one| self.tokens.audiences().contains(one));
+        if is_for_us && let Some(user) = self.token_file.as_ref().and_then(|file| file.authenticate(token)) {
+            return Ok(authenticated(user));
+        }
         let bootstrap = self.bootstrap.as_ref().filter(|_| is_for_us);
         if let Some(judged) = bootstrap.and_then(|known| known.authenticate(token, self.tokens.now())) {
             return Ok(Arc::new(judged?));

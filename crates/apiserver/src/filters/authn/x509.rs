@@ -2,8 +2,9 @@
 //! Expiry applies to open connections too.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use daemon::metrics::{Histogram, Histograms};
 use daemon::server::Peer;
 use jiff::Timestamp;
 use rustls::pki_types::CertificateDer;
@@ -39,6 +40,20 @@ pub(super) fn identity(certificate: &CertificateDer<'_>) -> Option<Identity> {
 pub(crate) fn is_certified_for(peer: &Peer, group: &str) -> bool {
     let leaf = peer.certificates.as_ref().and_then(|chain| chain.first());
     leaf.and_then(identity).is_some_and(|identity| identity.user.is_in(group))
+}
+
+/// Records the remaining lifetime of the client certificate that authenticated a request.
+pub(super) fn record_expiration(remaining: jiff::SignedDuration) {
+    const HOURS: [f64; 14] =
+        [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
+    static METRIC: Histograms<0> = Histograms::custom(
+        "apiserver_client_certificate_expiration_seconds",
+        "Remaining lifetime of the client certificates of requests",
+        [],
+        || Histogram::new(HOURS.map(|hours| hours * 3600.0)),
+    );
+    static SERIES: LazyLock<Histogram> = LazyLock::new(|| METRIC.with([]));
+    SERIES.observe(remaining.as_secs_f64());
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl ServiceAllocator {
     /// The address of the API server's own service: the first of the range.
     #[must_use]
     pub fn first(&self) -> Option<IpAddr> {
-        self.ranges.first().and_then(|range| range.hosts().next())
+        self.ranges.first().and_then(first_host)
     }
 
     /// The ranges that have addresses for new services: those of the flags, then those that
@@ -176,7 +176,7 @@ impl ServiceAllocator {
 
     /// A free address of a range; its first is the API server's own.
     fn free(&self, range: &IpNet) -> Option<IpAddr> {
-        let first = range.hosts().next();
+        let first = first_host(range);
         let mut tries = (0..RANDOM_TRIES).map(|_| random_address(range));
         let found = tries.find(|address| Some(*address) != first && !self.is_used(address));
         found.or_else(|| range.hosts().take(1 << 16).skip(1).find(|address| !self.is_used(address)))
@@ -240,6 +240,11 @@ fn is_ready(range: &Object) -> bool {
 
 fn family(range: &IpNet) -> &'static str {
     if range.addr().is_ipv4() { "IPv4" } else { "IPv6" }
+}
+
+/// The first usable address. `hosts` includes the network address of an IPv6 CIDR.
+fn first_host(range: &IpNet) -> Option<IpAddr> {
+    range.hosts().find(|host| *host != range.network())
 }
 
 fn random_address(range: &IpNet) -> IpAddr {

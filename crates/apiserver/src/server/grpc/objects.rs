@@ -42,6 +42,17 @@ pub struct ObjectsHandler {
 }
 
 impl ObjectsHandler {
+    /// Adds the `Warning` header that REST sends for a deprecated API.
+    fn warn_if_deprecated<T>(&self, target: &Target, mut response: Response<T>) -> Response<T> {
+        let kind = self.api_service.registry().kinds().find(&target.group, &target.version, &target.resource);
+        if let Some(text) = kind.as_ref().and_then(|kind| kind.strategy.deprecation())
+            && let Ok(value) = format!("299 - {text:?}").parse()
+        {
+            response.metadata_mut().append("warning", value);
+        }
+        response
+    }
+
     pub(super) fn new(api_service: Arc<ApiService>, others: AggregatedApis, shutdown: Shutdown) -> Self {
         Self { api_service, others, shutdown, documents: rest::Documents::default() }
     }
@@ -107,6 +118,12 @@ fn target(target: Option<pb::Target>) -> Result<Target, tonic::Status> {
     Ok(Target { group, version, resource, subresource, namespace, name })
 }
 
+fn writer(guard: &RequestGuard, field_manager: &str, field_validation: i32) -> Caller {
+    crate::request::options::set("fieldManager", field_manager);
+    crate::request::options::set("fieldValidation", format!("{:?}", validation(field_validation)));
+    Caller { user: Arc::clone(&guard.user), field_manager: field_manager.to_owned() }
+}
+
 fn validation(value: i32) -> FieldValidation {
     match pb::FieldValidation::try_from(value) {
         Ok(pb::FieldValidation::Ignore) => FieldValidation::Ignore,
@@ -158,13 +175,16 @@ impl Objects for ObjectsHandler {
         }
         let (kind, shown) =
             self.api_service.get(&entered.user, &target, &request.resource_version).await.map_err(refused)?;
+        let mut view = View::new(kind, shape(request.form));
         let stored = match shown {
-            Shown::Made(json) => return Ok(Response::new(pb::Object { json, ..Default::default() })),
+            Shown::Made(json) => {
+                return Ok(Response::new(pb::Object { json: view.subresource(json), ..Default::default() }));
+            }
             Shown::Stored(stored) => stored,
         };
-        let mut view = View::new(kind, shape(request.form));
         let json = view.object(self.api_service.registry(), &stored).map_err(refused)?;
-        Ok(Response::new(pb::Object { json, revision: stored.revision, warnings: Vec::new() }))
+        let object = pb::Object { json, revision: stored.revision, warnings: Vec::new() };
+        Ok(self.warn_if_deprecated(&target, Response::new(object)))
     }
 
     async fn list(&self, request: Request<pb::ListRequest>) -> Reply<Self::ListStream> {
@@ -210,7 +230,7 @@ impl Objects for ObjectsHandler {
                 pages(items, &listed)
             }
         };
-        Ok(Response::new(stream::iter(pages).boxed()))
+        Ok(self.warn_if_deprecated(&target, Response::new(stream::iter(pages).boxed())))
     }
 
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Reply<Self::WatchStream> {
@@ -275,13 +295,17 @@ impl Objects for ObjectsHandler {
             );
             return other.object(Method::POST, with).await.map(Response::new).map_err(refused);
         }
-        let caller = Caller { user: Arc::clone(&entered.user), field_manager: request.field_manager.clone() };
+        let caller = writer(&entered, &request.field_manager, request.field_validation);
         let body = Body {
             media: MediaType::Json,
             bytes: &request.json,
             validation: validation(request.field_validation),
         };
-        self.api_service.create(&caller, &target, body, request.dry_run).await.map(object).map_err(refused)
+        self.api_service
+            .create(&caller, &target, body, request.dry_run)
+            .await
+            .map(|written| self.warn_if_deprecated(&target, object(written)))
+            .map_err(refused)
     }
 
     async fn update(&self, request: Request<pb::UpdateRequest>) -> Reply<pb::Object> {
@@ -297,13 +321,17 @@ impl Objects for ObjectsHandler {
             );
             return other.object(Method::PUT, with).await.map(Response::new).map_err(refused);
         }
-        let caller = Caller { user: Arc::clone(&entered.user), field_manager: request.field_manager.clone() };
+        let caller = writer(&entered, &request.field_manager, request.field_validation);
         let body = Body {
             media: MediaType::Json,
             bytes: &request.json,
             validation: validation(request.field_validation),
         };
-        self.api_service.update(&caller, &target, body, request.dry_run).await.map(object).map_err(refused)
+        self.api_service
+            .update(&caller, &target, body, request.dry_run)
+            .await
+            .map(|written| self.warn_if_deprecated(&target, object(written)))
+            .map_err(refused)
     }
 
     async fn patch(&self, request: Request<pb::PatchRequest>) -> Reply<pb::Object> {
@@ -339,7 +367,7 @@ impl Objects for ObjectsHandler {
                 .flag("force", request.force);
             return other.object(Method::PATCH, with).await.map(Response::new).map_err(refused);
         }
-        let caller = Caller { user: Arc::clone(&entered.user), field_manager: request.field_manager.clone() };
+        let caller = writer(&entered, &request.field_manager, request.field_validation);
         let options = UpdateOptions {
             dry_run: request.dry_run,
             field_validation: validation(request.field_validation),
@@ -348,7 +376,7 @@ impl Objects for ObjectsHandler {
         self.api_service
             .patch(&caller, &target, kind, &request.patch, &options)
             .await
-            .map(object)
+            .map(|written| self.warn_if_deprecated(&target, object(written)))
             .map_err(refused)
     }
 

@@ -1,5 +1,6 @@
 //! The Kubernetes REST API, translated into calls of the API service.
 
+mod list_items;
 pub(super) mod negotiate;
 mod path;
 mod protobuf;
@@ -164,7 +165,9 @@ impl Rest {
                 let kinds = self.api_service.registry().kinds();
                 let kind = kinds.find(&target.group, &target.version, &target.resource);
                 match kind {
-                    Some(kind) if !kind.is_stored() => negotiate::Offer::Bare,
+                    Some(kind) if !kind.is_stored() && kind.resource != "componentstatuses" => {
+                        negotiate::Offer::Bare
+                    }
                     Some(kind) if kind.strategy.document().is_none() => negotiate::Offer::BuiltIn,
                     _ => negotiate::Offer::Any,
                 }
@@ -216,6 +219,7 @@ impl Rest {
         let endpoint = path.trim_start_matches('/').split('/').next().unwrap_or_default();
         match endpoint {
             "livez" | "readyz" | "healthz" => Ok(self.health_report(endpoint, &incoming.query)),
+            "metrics" if path == "/metrics/slis" => Ok(response::text(200, self.health.slis_text())),
             "metrics" => Ok(response::text(200, self.health.metrics_text())),
             "version" => Ok(json(200, &crate::server::discovery::version())),
             _ if path == crate::server::oidc_discovery::CONFIGURATION => Ok(json(
@@ -242,6 +246,11 @@ impl Rest {
     }
 
     pub(crate) fn caller(&self, incoming: &RestRequest, agent: Option<&str>) -> Caller {
+        for name in ["fieldManager", "fieldValidation"] {
+            if let Some(value) = incoming.query.get(name) {
+                crate::request::options::set(name, value);
+            }
+        }
         let manager = incoming.query.get("fieldManager").map(str::to_owned);
         let from_agent = || agent.and_then(|agent| agent.split('/').next()).unwrap_or("unknown").to_owned();
         Caller { user: Arc::clone(&incoming.user), field_manager: manager.unwrap_or_else(from_agent) }

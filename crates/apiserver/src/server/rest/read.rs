@@ -10,9 +10,11 @@ use http::Response;
 use resources::Descriptor;
 use serde_json::{Map, Value};
 
+use super::list_items::{Append, append_without_type_meta};
 use super::protobuf;
 use super::response::{encoded, streamed, whole};
 use super::{Rest, RestRequest};
+use crate::registry::view::Shape;
 use crate::registry::{Beat, Listed, MediaType, PacedWatch, View, WatchBatch};
 use crate::request::Target;
 use crate::request::body::HttpResponse;
@@ -51,7 +53,7 @@ impl Rest {
             Shown::Stored(stored) => {
                 View::new(kind, asked.shape()).object(self.api_service.registry(), stored)?
             }
-            Shown::Made(bytes) => bytes.clone(),
+            Shown::Made(bytes) => View::new(kind, asked.shape()).subresource(bytes.clone()),
         };
         Ok(encoded(200, &asked.accept, bytes))
     }
@@ -84,15 +86,17 @@ impl Rest {
             Value::from(list_kind),
             Value::from(api_version)
         );
+        let is_built_in = kind.strategy.document().is_none() && asked.shape() == Shape::Object;
+        let append: Append = if is_built_in { append_without_type_meta } else { BytesMut::extend_from_slice };
         if view.is_plain() && asked.accept.media == MediaType::Json && !asked.accept.gzip {
-            return Ok(streamed(JSON, stream::iter(pieces_of(head, listed.objects))));
+            return Ok(streamed(JSON, stream::iter(pieces_of(head, listed.objects, append))));
         }
         let mut all = BytesMut::from(head.as_bytes());
         for (index, object) in listed.objects.iter().enumerate() {
             if index > 0 {
                 all.put_u8(b',');
             }
-            all.extend_from_slice(&view.object(registry, object)?);
+            append(&mut all, &view.object(registry, object)?);
         }
         all.extend_from_slice(b"]}\n");
         Ok(encoded(200, &asked.accept, all.freeze()))
@@ -140,7 +144,7 @@ fn list_metadata(listed: &Listed) -> Value {
 }
 
 /// The list as pieces of about [`PIECE`] bytes, made as the client takes them.
-fn pieces_of(head: String, objects: Vec<Arc<Stored>>) -> impl Iterator<Item = Bytes> + Send {
+fn pieces_of(head: String, objects: Vec<Arc<Stored>>, append: Append) -> impl Iterator<Item = Bytes> + Send {
     let mut objects = objects.into_iter().enumerate().peekable();
     let mut head = Some(head);
     let mut done = false;
@@ -161,7 +165,7 @@ fn pieces_of(head: String, objects: Vec<Arc<Stored>>) -> impl Iterator<Item = By
             if index > 0 {
                 piece.put_u8(b',');
             }
-            piece.extend_from_slice(&object.json);
+            append(&mut piece, &object.json);
         }
         Some(piece.freeze())
     })

@@ -227,12 +227,15 @@ async fn serve_etcd(
     address: SocketAddr,
     shell: &Shell,
 ) -> anyhow::Result<()> {
-    let tls = ServerTls::load(ServerFiles {
-        certificate: flags.tls_cert_file.clone(),
-        key: flags.tls_private_key_file.clone(),
-        client_ca: flags.store.store_client_ca_file.clone(),
-        front_proxy_ca: None,
-    })?;
+    let tls = ServerTls::load_with(
+        ServerFiles {
+            certificate: flags.tls_cert_file.clone(),
+            key: flags.tls_private_key_file.clone(),
+            client_ca: flags.store.store_client_ca_file.clone(),
+            front_proxy_ca: None,
+        },
+        &flags.tls,
+    )?;
     tls.watch(shell.shutdown.clone());
     let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
     let front = Arc::new(EtcdHandler(EtcdServices::new(Arc::clone(store))));

@@ -112,10 +112,14 @@ impl RemoteCommand {
     /// What the error channel is told: from the fourth version on a status, before
     /// that the message of a failure.
     fn ending(&self, status: &[u8]) -> Bytes {
+        let value: serde_json::Value = serde_json::from_slice(status).unwrap_or_default();
+        // An attach succeeds whatever the container's exit code.
+        if self.is_attach && value["reason"] == "NonZeroExitCode" {
+            return self.ending(br#"{"metadata":{},"status":"Success"}"#);
+        }
         if self.protocol.starts_with("v5.") || self.protocol.starts_with("v4.") {
             return Bytes::copy_from_slice(status);
         }
-        let value: serde_json::Value = serde_json::from_slice(status).unwrap_or_default();
         match value["status"].as_str() {
             Some("Success") => Bytes::new(),
             _ => value["message"].as_str().unwrap_or("the command failed").to_owned().into(),

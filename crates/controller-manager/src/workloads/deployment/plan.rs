@@ -142,7 +142,8 @@ impl<'a> Rollout<'a> {
         let annotations = self.deployment.metadata.annotations.as_ref();
         if annotations.and_then(|all| all.get(REVISION)).is_none_or(|now| now != revision) {
             let patch = json!({"metadata": {"annotations": {REVISION: revision}}});
-            self.actions.push(Action::patch(self.deployment, patch));
+            // Through the main resource, a changed annotation would raise the generation.
+            self.actions.push(Action::patch_status(self.deployment, patch));
         }
     }
 

@@ -50,15 +50,15 @@ fn shortages_are_told_whole() {
     let mut cluster = one_node();
     cluster.set_pod(&on_node(web("x", asking(json!({"cpu": "3", "memory": "8Gi"}))), "n"));
     for (asked, expected) in [
-        (json!({"cpu": "2"}), "free 1 of cpu on n, or let the pod ask for at most 1 of cpu"),
+        (json!({"cpu": "2"}), "free 1 of cpu on n, or lower the pod's requests to 1 of cpu"),
         (json!({"cpu": "2", "memory": "1Gi"}), "free 1 of cpu and 1Gi of memory on n, or add a node"),
-        (json!({"cpu": "9"}), "n is too small for 9 of cpu: let the pod ask for less, or add a larger node"),
+        (json!({"cpu": "9"}), "n is too small for 9 of cpu: lower the pod's requests, or add a larger node"),
     ] {
         assert_eq!(told(&mut cluster, &info(web("p", asking(asked)))), expected);
     }
     let small = node_json("n", json!({"cpu": "4", "pods": "1"}), json!({}), json!({}));
     cluster.set_node(&Arc::new(small));
-    let expected = "n has as many pods as it takes: end one there, or add a node";
+    let expected = "n has reached its pod limit: delete a pod there, or add a node";
     assert_eq!(told(&mut cluster, &info(web("p", json!({})))), expected);
 }
 
@@ -74,8 +74,7 @@ fn labels_and_taints_are_named() {
         ),
         (
             json!({"affinity": affinity}),
-            "the pod's node affinity wants disk In [ssd, nvme], and n is not so: label it, or let the pod ask for \
-             less",
+            "n does not match the node affinity disk In [ssd, nvme]: label it, or relax the affinity",
         ),
     ] {
         assert_eq!(told(&mut one_node(), &info(web("p", spec))), expected);
@@ -83,7 +82,7 @@ fn labels_and_taints_are_named() {
     for (taint, expected) in [
         (
             json!({"key": "team", "value": "db", "effect": "NoSchedule"}),
-            "let the pod tolerate team=db:NoSchedule of n, or take it away: kubectl taint node n team:NoSchedule-",
+            "add a toleration for team=db:NoSchedule of n, or remove the taint: kubectl taint node n team:NoSchedule-",
         ),
         (
             json!({"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}),
@@ -108,25 +107,28 @@ fn other_pods_are_to_blame_in_their_own_way() {
         (
             port.clone(),
             port,
-            "another pod on n has the host port (80/TCP): use another port, or end that pod",
+            "another pod on n uses the hostPort (80/TCP): use another port, or delete that pod",
         ),
         (
             json!({}),
             near("podAntiAffinity"),
-            "a pod near n is one that this pod's podAntiAffinity forbids: end it, or add a node",
+            "this pod's podAntiAffinity matches a pod in the topology domain of n: delete that pod, or add a node",
         ),
         (
             near("podAntiAffinity"),
             json!({}),
-            "a pod near n keeps pods with these labels away (its podAntiAffinity): end it, or add a node",
+            "the podAntiAffinity of a pod in the topology domain of n excludes this pod: delete that pod, or add a node",
         ),
         (
             json!({}),
             spread(zone),
-            "n would have too many pods like this one: make room where there are fewest, or allow a larger maxSkew \
-             than 1 for topology.kubernetes.io/zone",
+            "n would violate a topology spread constraint: add capacity in the least used domain, or raise maxSkew above 1 for topology.kubernetes.io/zone",
         ),
-        (json!({}), spread("rack"), "the pod is spread by labels that n does not have: give it rack"),
+        (
+            json!({}),
+            spread("rack"),
+            "n lacks the topologyKey of a topology spread constraint: label it with rack",
+        ),
     ] {
         let mut cluster = one_node();
         cluster.set_pod(&on_node(web("x", there), "n"));
@@ -134,7 +136,7 @@ fn other_pods_are_to_blame_in_their_own_way() {
     }
     let mut lonely = web("p", near("podAffinity"));
     lonely.metadata.labels = None;
-    let expected = "no pod that this one's podAffinity wants is near n: start one there, or only prefer it";
+    let expected = "no pod in the topology domain of n matches this pod's podAffinity: start one there, or make the term preferred";
     assert_eq!(told(&mut one_node(), &info(lonely)), expected);
 }
 
@@ -143,7 +145,7 @@ fn volumes_and_devices_point_to_their_claims() {
     let uses = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]});
     let pod = info(web("p", uses));
     let mut cluster = one_node();
-    assert_eq!(told(&mut cluster, &pod), "make the claim, or correct its name in the pod");
+    assert_eq!(told(&mut cluster, &pod), "create the claim, or correct its name in the pod");
     let mut set = |claim: Value, labels: Value| {
         let volumes = Arc::make_mut(&mut cluster.surroundings().volumes);
         let claim = serde_json::from_value(claim).expect("a claim");
@@ -159,7 +161,7 @@ fn volumes_and_devices_point_to_their_claims() {
             json!({"metadata": metadata, "spec": {"volumeName": "v"}}),
             json!({"topology.kubernetes.io/zone": "z2"})
         ),
-        "the pod's volume is in another zone than n: make room on a node of the volume's zone, or add one"
+        "the pod's volume is in another zone than n: free resources on a node of the volume's zone, or add one"
     );
     assert_eq!(
         set(json!({"metadata": {"namespace": "ns", "name": "c"}, "spec": {}}), json!({})),
@@ -168,7 +170,7 @@ fn volumes_and_devices_point_to_their_claims() {
     let device = json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]});
     assert_eq!(
         told(&mut one_node(), &info(web("p", device))),
-        "make what is missing, or correct its name: kubectl get resourceclaims,deviceclasses"
+        "create the missing object, or correct its name: kubectl get resourceclaims,deviceclasses"
     );
 }
 

@@ -126,7 +126,7 @@ fn administrators_add_affinity() {
     }
     assert_eq!(raw_score(&added("a"), json!({}), &mut cluster), 7);
     let nothing = json!({"addedAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": []}}});
-    assert!(complaint::<NodeAffinity>(nothing).contains("requires nothing"));
+    assert!(complaint::<NodeAffinity>(nothing).contains("needs at least one node selector term"));
     assert!(complaint::<NodeAffinity>(json!({"odd": 1})).contains("unknown field `odd`"));
 }
 

@@ -117,7 +117,7 @@ fn arguments_that_make_no_sense_are_refused_with_what_to_do() {
         (json!({"type": "Odd"}), "unknown variant `Odd`"),
         (json!({"type": "RequestedToCapacityRatio"}), "needs requestedToCapacityRatio"),
         (json!({"requestedToCapacityRatio": {"shape": []}}), "or leave it out"),
-        (json!({"resources": [{"name": "cpu", "weight": 101}]}), "not in 1 to 100"),
+        (json!({"resources": [{"name": "cpu", "weight": 101}]}), "between 1 and 100"),
         (
             json!({"type": "RequestedToCapacityRatio", "requestedToCapacityRatio": {"shape": []}}),
             "at least one point",

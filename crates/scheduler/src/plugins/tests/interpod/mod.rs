@@ -177,7 +177,7 @@ fn weights_and_preferences_of_others_can_be_configured() {
     assert_eq!(score(json!({"hardPodAffinityWeight": 0}), &mut cluster), Some(vec![100, 0, 0]));
     assert_eq!(score(json!({"ignorePreferredTermsOfExistingPods": true}), &mut cluster), None);
     let complaint = complaint::<InterPodAffinity>(json!({"hardPodAffinityWeight": 101}));
-    assert!(complaint.contains("not in 0 to 100"), "{complaint}");
+    assert!(complaint.contains("between 0 and 100"), "{complaint}");
 }
 
 #[test]

@@ -1,0 +1,80 @@
+use clap::ArgAction;
+
+use super::*;
+
+const KUBELET: &str = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
+
+fn translated(program: &str, flags: &str, config: &str) -> Result<String, String> {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, config).expect("written");
+    let line = format!("{program} {}", flags.replace("FILE", &file.path().to_string_lossy()));
+    let command =
+        Command::new("test").arg(Arg::new("control-plane").long("control-plane").action(ArgAction::SetTrue));
+    let words = translate(program, command, line.split(' ').map(Into::into).collect())
+        .map_err(|error| format!("{error:#}"))?;
+    Ok(words.join(" ".as_ref()).to_string_lossy()[program.len()..].trim().to_owned())
+}
+
+#[test]
+fn a_kubelet_configuration_becomes_flags_and_the_command_line_wins() {
+    let fields = "clusterDNS: [10.0.0.1]
+evictionHard: {memory.available: 1Gi, nodefs.available: 5%}
+healthzBindAddress: 127.0.0.1
+imageMinimumGCAge: 0s
+authentication: {anonymous: {enabled: false}, webhook: {cacheTTL: 0s}}
+featureGates: {RotateKubeletServerCertificate: true}
+registerWithTaints: [{key: gpu, effect: NoSchedule}]";
+    let from_windows = format!("\u{feff}{KUBELET}{fields}").replace('\n', "\r\n");
+    assert_eq!(
+        translated("kubelet", "--config FILE --cluster-dns 10.0.0.2 -v 4", &from_windows).unwrap(),
+        "--eviction-hard=memory.available<1Gi,nodefs.available<5% --healthz-bind-address=127.0.0.1:10248 \
+         --register-with-taints=gpu=:NoSchedule --cluster-dns 10.0.0.2 --log-level=debug"
+    );
+    assert!(translated("kubelet", "--config=FILE", "max-pods: 5").unwrap().starts_with("--config=/"));
+}
+
+#[test]
+fn a_security_setting_that_does_not_hold_is_refused() {
+    for (program, flags, fields, message) in [
+        ("kube-apiserver", "--allow-privileged=false", "", "Pod Security"),
+        ("kube-apiserver", "--runtime-config batch/v1=false", "", "served APIs"),
+        ("kubelet", "--anonymous-auth", "", "accepted: false"),
+        ("kubelet", "--feature-gates=UserNamespacesSupport=false", "", "Always on"),
+        ("kubelet", "--feature-gates=UserNamespaces=false", "", "Unknown"),
+        ("kubelet", "--config=FILE", "enableDebuggingHandlers: false", "Always on"),
+        ("kubelet", "--config=FILE", "authorization: {mod: Webhook}", "unknown field \"authorization.mod\""),
+        ("kubeadm init", "--config=FILE", "readOnlyPort: 10255", "no unauthenticated port"),
+        ("kubeadm init", "--skip-phases=addon,bootstrap-token", "", "bootstrap-token"),
+        ("kubeadm reset", "--dry-run", "", "Not implemented"),
+        ("kube-proxy", "--config=FILE", "", "no document for kube-proxy"),
+    ] {
+        let error = translated(program, flags, &format!("{KUBELET}{fields}")).expect_err(flags);
+        assert!(error.contains(message), "{error}");
+    }
+}
+
+#[test]
+fn kubeadm_reads_the_documents_of_its_command() {
+    let config = format!(
+        "{KUBELET}maxPods: 200
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+apiServer: {{extraArgs: [{{name: a, value: 'x,y'}}, {{name: b, value: z}}]}}
+dns: {{disabled: true}}
+proxy: {{disabled: false}}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: JoinConfiguration
+controlPlane: {{}}
+discovery: {{tlsBootstrapToken: t, bootstrapToken: {{apiServerEndpoint: 'h:1', token: t}}}}"
+    );
+    assert_eq!(
+        translated("kubeadm init", "--config=FILE --skip-phases=addon/kube-proxy", &config).unwrap(),
+        "--kubelet-arg=max-pods=200 --kube-apiserver-arg=a=x,y --kube-apiserver-arg=b=z --disable=dns --disable=kube-proxy"
+    );
+    assert_eq!(
+        translated("kubeadm join", "--config=FILE", &config).unwrap(),
+        "h:1 --token=t --control-plane"
+    );
+}
