@@ -9,9 +9,9 @@ use anyhow::{Context as _, ensure};
 
 const FOLDER: &str = "/var/cache/corten";
 /// Part of the name: other packages are another base.
-const NAME: &str = "systemd-bookworm-1";
+const NAME: &str = "systemd-bookworm-2";
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,containerd,runc,containernetworking-plugins,nftables,conntrack,\
-                        iproute2,iptables,util-linux,procps,kmod,busybox-static";
+                        iproute2,iptables,util-linux,procps,kmod,busybox-static,openssl";
 
 /// The base's folder.
 pub(crate) fn ensure() -> anyhow::Result<PathBuf> {

@@ -10,6 +10,7 @@
 mod base;
 mod fabric;
 mod machine;
+mod manual;
 mod planes;
 mod reconfigure;
 mod recovery;

@@ -24,7 +24,7 @@ enum Command {
     Join(cli::join::Flags),
     /// Remove the cluster from this host; backups and PersistentVolumes stay.
     Reset(cli::reset::Flags),
-    /// Change this host's address, its API server, certificate SANs or the cluster's features.
+    /// Change this host's address, its API server, certificate SANs, daemon flags or the cluster's features.
     Reconfigure(cli::reconfigure::Flags),
     /// Follows this host's address and replaces invalid certificates; run by kubeadm-monitor.service.
     #[command(hide = true)]
@@ -39,6 +39,8 @@ enum Command {
     Backup(cli::backup::Flags),
     /// Restore a backup, on a control plane or on a new host.
     Restore(cli::backup::RestoreFlags),
+    /// Copy the objects of a kubeadm or k3s cluster into this one.
+    Migrate(cli::migrate::Flags),
     /// Upgrade this host to a new release.
     #[command(subcommand)]
     Upgrade(cli::upgrade::Command),
@@ -48,6 +50,15 @@ enum Command {
     /// Run a development cluster in network namespaces on this machine.
     #[command(subcommand)]
     Dev(cli::dev::Command),
+    /// Create kubeconfigs for users.
+    #[command(subcommand)]
+    Kubeconfig(cli::kubeconfig::Command),
+    /// Print the Kubernetes version that this release implements.
+    Version {
+        /// Output format.
+        #[arg(short, long, default_value = "short", value_parser = ["short", "json"])]
+        output: String,
+    },
     /// Print shell completion code.
     Completion {
         /// Shell to generate code for.
@@ -55,7 +66,10 @@ enum Command {
     },
 }
 
-fn run(cli: Cli) -> anyhow::Result<()> {
+fn run() -> anyhow::Result<()> {
+    let command = cli::examples::add(Cli::command(), "kubeadm");
+    let arguments = cli::config::arguments(&command)?;
+    let cli = Cli::from_arg_matches(&cli::config::document(command).get_matches_from(arguments))?;
     daemon::tls::install_crypto();
     match cli.command {
         Command::Init(flags) => cli::init::run(*flags),
@@ -76,10 +90,17 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             clap_complete::generate(shell, &mut Cli::command(), "kubeadm", &mut code);
             Ok(std::io::Write::write_all(&mut std::io::stdout(), &code)?)
         }
+        Command::Kubeconfig(command) => cli::kubeconfig::run(command),
+        Command::Version { output } => {
+            let json = serde_json::json!({"clientVersion": {"gitVersion": daemon::metrics::GIT_VERSION}}).to_string();
+            println!("{}", if output == "json" { &json } else { daemon::metrics::GIT_VERSION });
+            Ok(())
+        }
         Command::Token(command) => cli::token::run(command),
         Command::Members(command) => cli::members::run(command),
         Command::Backup(flags) => cli::backup::run(flags),
         Command::Restore(flags) => cli::backup::restore(flags),
+        Command::Migrate(flags) => cli::migrate::run(flags),
         Command::Upgrade(command) => cli::upgrade::run(command),
         Command::Certs(command) => cli::certs::run(command),
         Command::Dev(command) => cli::dev::run(command),
@@ -88,8 +109,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
 
 #[expect(clippy::print_stderr, reason = "the edge prints the error once")]
 fn main() -> ExitCode {
-    let matches = cli::examples::add(Cli::command(), "kubeadm").get_matches();
-    match run(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())) {
+match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");

@@ -39,21 +39,29 @@ pub(crate) struct Flags {
     /// Taint this node with node-role.kubernetes.io/control-plane:NoSchedule.
     #[arg(long, requires = "control_plane")]
     taint_control_plane: bool,
+    #[command(flatten)]
+    extra_args: super::extra_args::ExtraArgFlags,
 }
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
     let host = flags.host.host()?;
+let extra_args = flags.extra_args.collect();
+let node_ips = extra_args.node_ips();
+let secondary_ip = flags.node.secondary_node_ip.or(node_ips.get(1).copied());
     let options = Options {
         endpoint: flags.endpoint,
         token: flags.token,
         digests: flags.discovery_token_ca_cert_hash,
         node_name: host::node_name(flags.node.node_name.as_deref())?,
-        address: flags.node_ip,
+        address: flags.node_ip.or(node_ips.first().copied()),
         images: flags.node.images()?,
         ignored: flags.node.ignore_preflight_errors,
         control_plane: flags.certificate_key,
         taint: flags.taint_control_plane,
     };
-    println!("{}", block_on(join::join(&host, &options, &SystemClock, &say))?);
+    println!(
+        "{}",
+        block_on(join::join_with(&host, &options, secondary_ip, &extra_args, &SystemClock, &say))?
+    );
     Ok(())
 }

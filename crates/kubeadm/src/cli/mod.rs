@@ -5,10 +5,14 @@ pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod dev;
 pub(crate) mod examples;
+pub(crate) mod config;
+mod extra_args;
+pub(crate) mod kubeconfig;
 mod ingress;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod members;
+pub(crate) mod migrate;
 pub(crate) mod reconfigure;
 pub(crate) mod reset;
 pub(crate) mod token;
@@ -57,6 +61,9 @@ pub(crate) struct NodeFlags {
     /// Node name. Defaults to the hostname.
     #[arg(long, value_name = "NAME")]
     pub(crate) node_name: Option<String>,
+    /// This node's address in the second IP family of a dual-stack cluster. Detected by default.
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) secondary_node_ip: Option<std::net::IpAddr>,
     /// Directory of image archives (docker save, OCI) that the kubelet imports at startup, for air-gapped
     /// nodes.
     #[arg(long, value_name = "DIR")]

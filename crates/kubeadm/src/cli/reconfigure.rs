@@ -26,8 +26,16 @@ pub(crate) struct Flags {
     /// Built-in features to disable.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", hide_possible_values = true)]
     disable: Vec<Feature>,
+    /// Transport of Pod traffic between nodes. Change it on every host.
+    #[arg(long, value_name = "BACKEND")]
+    pod_network_backend: Option<kubeadm::cluster::network::Backend>,
+    /// This host's new address in the second IP family of a dual-stack cluster.
+    #[arg(long, value_name = "ADDRESS")]
+    secondary_node_ip: Option<std::net::IpAddr>,
     #[command(flatten)]
     ingress: super::ingress::IngressFlags,
+    #[command(flatten)]
+    extra_args: super::extra_args::ExtraArgFlags,
 }
 
 fn node_address(text: &str) -> Result<NodeAddress, std::net::AddrParseError> {
@@ -41,6 +49,8 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         extra_names: flags.apiserver_cert_extra_sans,
         enable: flags.enable,
         disable: flags.disable,
+        backend: flags.pod_network_backend,
+        secondary_address: flags.secondary_node_ip, extra_args: flags.extra_args.collect(),
     };
     let host = HostFlags::default().host()?;
     let is_control_plane = host.units.join("kube-apiserver.service").exists();

@@ -5,5 +5,7 @@ pub mod bootstrap_token;
 pub mod configuration;
 pub mod daemons;
 pub mod discovery;
+pub mod extra_args;
 pub mod features;
 pub mod ingress;
+pub mod network;

@@ -1,4 +1,4 @@
-//! The network settings of a cluster, and the daemon flags that follow from them. They are stored
+//! The network settings of a cluster (IPv4, IPv6 or dual-stack) and their daemon flags. They are stored
 //! in the `kubeadm-config` ConfigMap for joining hosts, and in a file on each host.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -5,6 +5,7 @@ pub mod certs;
 pub mod init;
 pub mod join;
 pub mod members;
+pub mod migrate;
 pub mod monitor;
 pub mod reconfigure;
 pub mod reset;

@@ -9,14 +9,17 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use jiff::Timestamp;
 
+use crate::cluster::extra_args::ExtraArgs;
 use super::archive::{self, Passphrase};
 use super::manifest::{ControlPlane, Manifest};
 use super::trailer;
 use crate::cluster::bootstrap_token::Token;
 use crate::cluster::configuration::Cluster;
 use crate::cluster::features::Feature;
+use crate::cluster::network::NetworkConfig;
 use crate::commands::init;
 use crate::host::installation::{self, Installation};
+use crate::host::preflight::fit_network;
 use crate::host::{self, Host};
 use crate::host::{files, node, systemd};
 
@@ -197,17 +200,18 @@ async fn rebuild(
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    let setup = init::Setup {
-        features: manifest.features(),
-        pins_address: options.address.is_some() || !lost.detects_address,
-    };
+    let pins_address = options.address.is_some() || !lost.detects_address;
     let options = init_options(lost, options)?;
+    let network =
+        fit_network(NetworkConfig::from_config_map(&lost.config)?, &options.cluster, options.address, None)?;
+    let setup = init::Setup { features: manifest.features(), pins_address, network, extra_args: ExtraArgs::from_config_map(&lost.config)? };
+let installation = options.installation(host, &setup);
+installation.check(&setup.extra_args)?;
     init::check(host, &options, say)?;
     say(&format!("[restore] Rebuilding the control plane {} at {}", options.node_name, options.address));
     manifest.install(host)?;
     init::make_credentials(host, &options, now, say)?;
     swap_store(host, store, now, say)?;
-    let installation = options.installation(host, &setup);
     init::start_control_plane(&installation, say).await?;
     let client = init::admin(host)?;
     init::ensure_roles(&client).await?;

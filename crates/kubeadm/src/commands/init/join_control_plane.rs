@@ -5,11 +5,14 @@ use api::types::core::v1::ConfigMap;
 use client::Client;
 use daemon::Clock;
 
+use crate::cluster::extra_args::ExtraArgs;
 use super::credentials::{self, bare};
 use super::{CertificateKey, Options, Setup, admin, check, start_control_plane, start_node, upload_certs};
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::features::{self, Feature};
+use crate::cluster::network::NetworkConfig;
 use crate::host::Host;
+use crate::host::preflight::fit_network;
 
 /// Makes it.
 ///
@@ -22,14 +25,14 @@ pub async fn join(
     key: &CertificateKey,
     (clock, say): (&dyn Clock, &dyn Fn(&str)),
 ) -> anyhow::Result<()> {
-    join_with(host, options, true, stranger, key, (clock, say)).await
+    join_with(host, options, (true, None, &ExtraArgs::default()), stranger, key, (clock, say)).await
 }
 
 /// Like [`join`]; see [`Setup::pins_address`].
 pub(crate) async fn join_with(
     host: &Host,
     options: &Options,
-    pins_address: bool,
+    (pins_address, secondary_ip, own_args): (bool, Option<std::net::IpAddr>, &ExtraArgs),
     stranger: &Client,
     key: &CertificateKey,
     (clock, say): (&dyn Clock, &dyn Fn(&str)),
@@ -39,14 +42,17 @@ pub(crate) async fn join_with(
         .get::<ConfigMap>("kube-system", CONFIG_MAP)
         .await
         .context("cannot read the cluster's features")?;
+    let network =
+        fit_network(NetworkConfig::from_config_map(&map)?, &options.cluster, options.address, secondary_ip)?;
+    let extra_args = ExtraArgs::from_config_map(&map)?.merged(own_args);
+    let mut installation = options.installation(host, &Setup { features: features::of_config_map(&map), pins_address, network, extra_args });
+    installation.check(&installation.extra_args)?;
     say("[download-certs] Downloading the shared control plane certificates and keys");
     let encrypts = upload_certs::download(host, stranger, key).await?;
     credentials::make(host, options, clock.now(), say)?;
     // The shared file decides: a key generated here could not decrypt what the others wrote.
-    let mut features = features::of_config_map(&map);
-    features.remove(&Feature::SecretsEncryption);
-    features.extend(encrypts.then_some(Feature::SecretsEncryption));
-    let installation = options.installation(host, &Setup { features, pins_address });
+installation.features.remove(&Feature::SecretsEncryption);
+installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));
     start_control_plane(&installation, say).await?;
     start_node(&installation, &admin(host)?, options.taint, say).await
 }

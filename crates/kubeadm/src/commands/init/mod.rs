@@ -21,11 +21,13 @@ use client::{Client, Patch, Session};
 use daemon::Clock;
 use serde_json::json;
 
+use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::addons::{self, DnsServers};
 use crate::cluster::bootstrap_token::{self, Token, TokenSpec};
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::daemons::Daemon;
 use crate::cluster::features::{self, Feature, Features};
+use crate::cluster::network::{self, NetworkConfig};
 use crate::commands::token;
 use crate::host::installation::Installation;
 use crate::host::preflight::{self, Role};
@@ -78,11 +80,15 @@ pub struct Setup {
     pub features: Features,
     /// Whether the operator chose the address, which then never changes by itself.
     pub pins_address: bool,
+    /// The network settings.
+    pub network: NetworkConfig,
+    /// The operator's own daemon flags.
+    pub extra_args: ExtraArgs,
 }
 
 impl Default for Setup {
     fn default() -> Self {
-        Self { features: features::all_but(&[]), pins_address: true }
+        Self { features: features::all_but(&[]), pins_address: true, network: NetworkConfig::default(), extra_args: ExtraArgs::default() }
     }
 }
 
@@ -90,7 +96,7 @@ impl Options {
     /// The control plane's daemons, the API server first, and those of the node, without optional features.
     #[must_use]
     pub fn daemons(&self, host: &Host) -> (Vec<Daemon>, Vec<Daemon>) {
-        let all = self.installation(host, &Setup { features: Features::new(), pins_address: true }).daemons();
+        let all = self.installation(host, &Setup { features: Features::new(), ..Setup::default() }).daemons();
         all.into_iter().partition(|daemon| !["kubelet", "kube-proxy"].contains(&daemon.name))
     }
 
@@ -104,7 +110,10 @@ impl Options {
             node: host.node(&self.node_name, self.address, &self.cluster, self.images.clone()),
             control_plane: Some(plane),
             features: setup.features.clone(),
-            detects_address: !setup.pins_address && host::default_route_address() == Some(self.address),
+            network: setup.network.clone(), extra_args: setup.extra_args.clone(),
+            detects_address: !setup.pins_address
+                && setup.network.secondary_node_ip.is_none()
+                && host::default_route_address() == Some(self.address),
         }
     }
 
@@ -165,15 +174,24 @@ pub async fn init_with(
         ));
     }
     check(host, options, say)?;
-    credentials::make(host, options, clock.now(), say)?;
     let installation = options.installation(host, setup);
+    installation.check(&setup.extra_args)?;
+    credentials::make(host, options, clock.now(), say)?;
     start_control_plane(&installation, say).await?;
     let client = admin(host)?;
     say("[bootstrap-token] Configuring RBAC for TLS bootstrapping");
     roles::ensure(&client).await?;
-    say("[addons] Creating the kube-dns Service");
-    let servers = DnsServers::OnControlPlanes { first: options.address };
-    addons::publish_dns(&client, options.cluster.dns_address(), servers).await?;
+    if setup.network.has(Feature::Dns) {
+        say("[addons] Creating the kube-dns Service");
+        let servers = DnsServers::OnControlPlanes { first: options.address };
+        addons::publish_dns_on_port(
+            &client,
+            options.cluster.dns_address(),
+            servers,
+            setup.network.dns_target_port(),
+        )
+        .await?;
+    }
     if setup.features.contains(&Feature::LocalStorage) {
         say(&format!("[addons] Creating the default StorageClass {:?}", addons::STORAGE_CLASS));
         addons::install_default_storage_class(&client).await?;
@@ -194,12 +212,13 @@ pub async fn init_with(
     say(&format!(
         "[upload-config] Storing the configuration in the ConfigMap {CONFIG_MAP:?} in \"kube-system\""
     ));
-    let mut map = options.cluster.to_config_map()?;
-    map.data
-        .get_or_insert_default()
-        .insert(features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features));
+    let mut map = options.cluster.to_dual_stack_config_map(setup.network.secondary_cidrs())?;
+map.data.get_or_insert_default().extend([
+(network::CONFIG_MAP_KEY.to_owned(), setup.network.to_config_map_value()?),
+(features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features)),
+(extra_args::CONFIG_MAP_KEY.to_owned(), setup.extra_args.to_config_map_value()?)]);
     client.create(&map).await.context("cannot store the configuration")?;
-    next_steps(host, options)
+    next_steps(host, options, &setup.network)
 }
 
 /// Checks this host and the options.
@@ -252,11 +271,8 @@ pub(crate) async fn start_node(
     taint: bool,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    say("[addons] Starting kube-dns");
-    systemd::start("kube-dns.service", systemd::START_TIMEOUT).await?;
-    node::start_installed(&installation.node.daemons(), say).await?;
+    node::start_and_wait(installation, client, say).await?;
     let name = &installation.node.name;
-    node::wait_until_ready(client, name, say).await?;
     mark(client, name, taint, say).await?;
     mark_upgraded(client, name).await?;
     let is_excluded = taint || !installation.features.contains(&Feature::ServiceLoadBalancer);
@@ -278,7 +294,12 @@ pub(crate) async fn mark(client: &Client, name: &str, taint: bool, say: &dyn Fn(
     Ok(())
 }
 
-fn next_steps(host: &Host, options: &Options) -> anyhow::Result<String> {
+fn next_steps(host: &Host, options: &Options, network: &NetworkConfig) -> anyhow::Result<String> {
+    let pod_network = if network.has(Feature::PodNetwork) {
+        "The pod network is built in; no CNI plugin is needed."
+    } else {
+        "Install a CNI plugin now; the Nodes are NotReady until then."
+    };
     let endpoint = options.cluster.shared_endpoint().map_or_else(|| options.own_endpoint(), str::to_owned);
     let token = if options.hides_token { "<token>".to_owned() } else { options.token.reveal() };
     let join = token::join_command(host, &endpoint, &token)?;
@@ -290,7 +311,7 @@ fn next_steps(host: &Host, options: &Options) -> anyhow::Result<String> {
          sudo chown $(id -u):$(id -g) $HOME/.kube/config\n\n\
          Alternatively, as root:\n\n  \
          export KUBECONFIG={admin}\n\n\
-         Pods reach each other on all nodes without anything more to install.\n\n\
+         {pod_network}\n\n\
          To join any number of nodes, run the following on each as root:\n\n{join}",
         admin = host.kubeconfig("admin.conf").display(),
     ))

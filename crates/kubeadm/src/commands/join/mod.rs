@@ -16,16 +16,18 @@ use client::kubeconfig::Impersonation;
 use client::{Client, Material, Route, Session, Trust};
 use daemon::Clock;
 
+use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::discovery;
 use crate::cluster::features::Features;
+use crate::cluster::network::NetworkConfig;
 use crate::commands::init;
 use crate::host::installation::Installation;
 use crate::host::preflight::{self, Role};
 use crate::host::{self, Host};
 use crate::host::{node, proxy_identity};
-use crate::pki::Pair;
 use crate::pki::csr::{self, CertificateRequest};
+use crate::pki::{Pair, kubeconfigs};
 
 /// A cluster that took this host's word.
 pub struct Joined {
@@ -51,6 +53,21 @@ pub async fn join(
     clock: &dyn Clock,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<String> {
+    join_with(host, options, None, &ExtraArgs::default(), clock, say).await
+}
+
+/// Like [`join`], with this host's address of a dual-stack cluster's second family, and its own daemon flags.
+///
+/// # Errors
+/// As [`join`].
+pub async fn join_with(
+    host: &Host,
+    options: &Options,
+    secondary_ip: Option<IpAddr>,
+ own_args: &ExtraArgs,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<String> {
     if let Some(key) = &options.control_plane {
         let stranger = meet(options, say).await?;
         let cluster = stranger.cluster.clone();
@@ -58,7 +75,7 @@ pub async fn join(
         init::join_control_plane_with(
             host,
             &own,
-            options.address.is_some(),
+            (options.address.is_some(), secondary_ip, own_args),
             &stranger.client,
             key,
             (clock, say),
@@ -70,13 +87,27 @@ pub async fn join(
     let role = Role {
         address: options.address.unwrap_or(IpAddr::from([127, 0, 0, 1])),
         ports: vec![10_250],
-        local_ports: vec![10_248, 10_256],
-        serves_dns: false,
-        programs: vec!["kubelet", "kubelet-logger", "kube-proxy"],
+        local_ports: vec![10_248, 10_254, 10_256],
+        serves_dns: true,
+        programs: vec!["kubelet", "kubelet-logger", "kube-proxy", "kube-dns"],
     };
     preflight::check(host, &role).judge(&options.ignored, say)?;
     let joined = introduce(options, say).await?;
+    let map = joined.client.get("kube-system", CONFIG_MAP).await?;
+let network = NetworkConfig::from_config_map(&map)?;
+    let network = preflight::fit_network(network, &joined.cluster, joined.address, secondary_ip)?;
     preflight::Findings::default().with_routes(&joined.cluster).judge(&options.ignored, say)?;
+    let installation = Installation {
+        host: host.clone(),
+        node: host.node(&options.node_name, joined.address, &joined.cluster, options.images.clone()),
+        control_plane: None,
+        features: Features::new(),
+        detects_address: options.address.is_none()
+            && network.secondary_node_ip.is_none()
+            && host::default_route_address() == Some(joined.address),
+network, extra_args: ExtraArgs::from_config_map(&map)?.merged(own_args),
+    };
+installation.check(&installation.extra_args)?;
     say("[tls-bootstrap] Requesting kube-proxy's client certificate");
     let bootstrap = session(&options.endpoint, &joined.authority, Some(options.token.reveal()), None);
     let subject = proxy_identity::subject(&options.node_name);
@@ -86,15 +117,12 @@ pub async fn join(
     )?;
     node::write_files(host, &joined.authority, &options.endpoint, &joined.credentials)?;
     proxy_identity::install(host, &proxy)?;
-    let installation = Installation {
-        host: host.clone(),
-        node: host.node(&options.node_name, joined.address, &joined.cluster, options.images.clone()),
-        control_plane: None,
-        features: Features::new(),
-        detects_address: options.address.is_none() && host::default_route_address() == Some(joined.address),
-    };
-    node::start(host, &installation.daemons(), say).await?;
-    node::wait_until_ready(&joined.client, &options.node_name, say).await?;
+    kubeconfigs::share_server_list(host)?;
+    proxy_identity::share_with_dns(host)?;
+    say(&format!("[kubelet-start] Writing systemd units to {:?}", host.units.display()));
+    installation.warn_about_root(say);
+    installation.write_units()?;
+    node::start_and_wait(&installation, &joined.client, say).await?;
     init::mark_upgraded(&joined.client, &options.node_name).await?;
     Ok(next_steps().to_owned())
 }

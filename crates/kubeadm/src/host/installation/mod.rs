@@ -1,6 +1,6 @@
 //! The daemons installed on a host, with the options given to `kubeadm init` or `join`.
 //!
-//! The systemd units are the only record of those options. Every later command reads them back from
+//! The systemd units, `network.json` and `extra-args.json` record those options. Every later command reads them back from
 //! there, so none needs `--cert-dir` or `--cri-socket` again, nor a running API server.
 
 mod read;
@@ -13,11 +13,13 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::daemons::{ControlPlane, Daemon, Node};
 use crate::cluster::features::Features;
-use crate::host::Host;
+use crate::cluster::network::{self, NetworkConfig};
 use crate::host::systemd;
 use crate::host::units::{self, Unit};
+use crate::host::{CNI_PLUGINS, Host, WORKER_DNS_KUBECONFIG, files};
 
 pub use read::installed_host;
 pub(crate) use read::manages_encryption;
@@ -33,6 +35,10 @@ pub struct Installation {
     pub control_plane: Option<ControlPlane>,
     /// The features of the control plane.
     pub features: Features,
+    /// The network settings.
+    pub network: NetworkConfig,
+    /// The operator's own daemon flags.
+    pub extra_args: ExtraArgs,
     /// Whether the host's address is that of its default route, and may change with it.
     pub detects_address: bool,
 }
@@ -45,21 +51,39 @@ impl Installation {
         if let Some(plane) = &self.control_plane {
             daemons.extend(plane.daemons());
             daemons.push(plane.dns(&self.node.domain));
+        } else {
+            daemons.push(self.node.dns(WORKER_DNS_KUBECONFIG));
         }
         daemons.extend(self.node.daemons());
+        daemons.retain(|daemon| self.network.runs(daemon.name));
         for daemon in &mut daemons {
+            self.network.configure(daemon, &self.node);
+            if daemon.name == "kube-dns" {
+                daemon.set("cache-dir", network::DNS_CACHE);
+            }
             daemon
                 .flags
                 .extend(self.features.iter().flat_map(|feature| feature.flags(daemon.name, &self.host)));
             if daemon.name == "kubelet" {
+                // CNI add-ons install their plugins in /opt/cni/bin, wherever the distribution has its own.
+                daemon.set("cni-bin-dir", CNI_PLUGINS.join(","));
                 if self.detects_address {
                     daemon.flags.retain(|(flag, _)| flag != "node-ip" && flag != "address");
                 }
                 let on_hosts = [("cgroup-driver", "auto"), ("tune-kernel", "true")];
                 daemon.flags.extend(on_hosts.map(|(flag, value)| (flag.to_owned(), value.to_owned())));
             }
+            self.extra_args.configure(daemon);
         }
         daemons
+    }
+
+    /// Checks that the daemons accept some of the operator's flags.
+    ///
+    /// # Errors
+    /// A flag is unknown, invalid, or names a missing file.
+    pub fn check(&self, flags: &ExtraArgs) -> anyhow::Result<()> {
+        self.daemons().iter().try_for_each(|daemon| flags.check(daemon, &self.host.programs.join(daemon.name)))
     }
 
     /// All units. The API server's is the last: it records the address, so an interrupted change of
@@ -83,7 +107,13 @@ impl Installation {
     /// A file cannot be written.
     pub fn write_units(&self) -> anyhow::Result<()> {
         self.features.iter().try_for_each(|feature| feature.ensure_file(&self.host))?;
+        self.write_json(network::FILE, &self.network)?;
+self.write_json(extra_args::FILE, &self.extra_args)?;
         systemd::write(&self.host.units, &self.units())
+    }
+
+    fn write_json(&self, name: &str, value: &impl serde::Serialize) -> anyhow::Result<()> {
+        files::write(&self.host.configuration.join(name), serde_json::to_string_pretty(value)? + "\n", 0o644)
     }
 
     /// Warns about daemons that cannot have the user that their unit file gives them.

@@ -7,10 +7,12 @@ use std::str::FromStr;
 
 use anyhow::Context as _;
 
+use crate::cluster::extra_args::ExtraArgs;
 use super::Installation;
 use crate::cluster::configuration::Cluster;
 use crate::cluster::daemons::{ControlPlane, Daemon, Node};
 use crate::cluster::features;
+use crate::cluster::network::{self, NetworkConfig};
 use crate::host::units;
 use crate::host::{self, Host};
 
@@ -26,12 +28,12 @@ impl Installation {
         let daemon = |name| unit(&host, name).map(|found| found.map(|(_, daemon)| daemon));
         let server = daemon("kube-apiserver")?;
         let controllers = daemon("kube-controller-manager")?;
-        let proxy = daemon("kube-proxy")?.context("kube-proxy.service is missing")?;
+        let network = network_config(&host, daemon("kube-proxy")?)?;
 
         let dns: IpAddr = value(&kubelet, "cluster-dns")?;
         let cluster = Cluster {
             endpoint: String::new(),
-            pod_range: value(&proxy, "cluster-cidr")?,
+            pod_range: first(&network.pod_cidrs).context("kube-proxy.service has no valid --cluster-cidr")?,
             // Of the Service CIDR a worker knows, and needs, only the DNS address.
             service_range: server
                 .as_ref()
@@ -51,7 +53,8 @@ impl Installation {
         let node = Node { dns, ..host.node(&name, address, &cluster, images) };
         let features =
             features::of_daemons(&server.into_iter().chain(controllers).collect::<Vec<_>>(), &host);
-        Ok(Some(Self { host, node, control_plane, features, detects_address }))
+        let extra_args = ExtraArgs::read(&host.configuration)?;
+Ok(Some(Self { host, node, control_plane, features, network, extra_args, detects_address }))
     }
 
     /// Like [`Self::read`], for commands that need a cluster.
@@ -91,6 +94,26 @@ pub fn installed_host(mut host: Host) -> Host {
     host
 }
 
+fn network_config(host: &Host, proxy: Option<Daemon>) -> anyhow::Result<NetworkConfig> {
+    let path = host.configuration.join(network::FILE);
+    let failed = || format!("cannot read {}", path.display());
+    let text = path.exists().then(|| api::yaml::read_text(&path)).transpose().with_context(failed)?;
+    let mut config = NetworkConfig::parse(text.as_deref()).with_context(failed)?;
+    if config.pod_cidrs.is_empty() {
+        proxy
+            .context("kube-proxy.service is missing")?
+            .flag("cluster-cidr")
+            .unwrap_or_default()
+            .clone_into(&mut config.pod_cidrs);
+    }
+    Ok(config)
+}
+
+/// The first entry of a list: the primary family's, where there is one per IP family.
+fn first<T: FromStr>(list: &str) -> Option<T> {
+    list.split(',').next()?.parse().ok()
+}
+
 fn control_plane(
     host: &Host,
     name: &str,
@@ -114,6 +137,6 @@ fn unit(host: &Host, name: &'static str) -> anyhow::Result<Option<(PathBuf, Daem
 }
 
 fn value<T: FromStr>(daemon: &Daemon, flag: &str) -> anyhow::Result<T> {
-    let parsed = daemon.flag(flag).and_then(|text| text.parse().ok());
+    let parsed = daemon.flag(flag).and_then(first);
     parsed.with_context(|| format!("{} has no valid --{flag}", daemon.unit()))
 }

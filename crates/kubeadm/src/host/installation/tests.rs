@@ -25,7 +25,7 @@ fn every_option_is_recovered_from_the_units() {
         installed.control_plane.take_if(|_| is_worker);
         installed.features.retain(|_| has_features);
         install(&given, &installed.units());
-        installed.write_network_config().unwrap();
+        installed.write_json(crate::cluster::network::FILE, &installed.network).unwrap();
 
         let read = Installation::require(&defaults).unwrap();
         assert_eq!((&read.host.pki, &read.host.containerd), (&given.pki, &given.containerd));

@@ -1,0 +1,168 @@
+//! The operator's own daemon flags (upstream: `extraArgs`). They are stored in a file on each host, and in
+//! the `kubeadm-config` ConfigMap for joining hosts.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+use std::str::FromStr;
+
+use anyhow::{Context as _, bail, ensure};
+use api::types::core::v1::ConfigMap;
+use serde::{Deserialize, Serialize};
+
+use super::daemons::Daemon;
+
+/// The flags of a host, in `/etc/kubernetes`.
+pub(crate) const FILE: &str = "extra-args.json";
+pub(crate) const CONFIG_MAP_KEY: &str = "CortenExtraArgs";
+/// Stands for the daemon's name in kubelet flags that other nodes do not get.
+pub const THIS_KUBELET: &str = "node-kubelet";
+/// Flags that certificates and other daemons depend on, with the kubeadm flag that sets each.
+const MANAGED: [(&str, &str, &str); 10] = [
+    ("kube-apiserver", "advertise-address", "--apiserver-advertise-address"),
+    ("kube-apiserver", "secure-port", "--apiserver-bind-port"),
+    ("kube-apiserver", "service-cluster-ip-range", "--service-cidr"),
+    ("kube-apiserver", "client-ca-file", "--cert-dir"),
+    ("kubelet", "client-ca-file", "--cert-dir"),
+    ("kubelet", "node-ip", "--apiserver-advertise-address or --node-ip"),
+    ("kubelet", "hostname-override", "--node-name"),
+    ("kubelet", "cluster-domain", "--service-dns-domain"),
+    ("kubelet", "container-runtime-endpoint", "--cri-socket"),
+    ("kube-proxy", "cluster-cidr", "--pod-network-cidr"),
+];
+
+/// `NAME=VALUE`, `NAME` for `NAME=true`, or `NAME-` to remove the flag.
+#[derive(Clone, Debug)]
+pub struct ExtraArg {
+    name: String,
+    value: Option<String>,
+}
+
+impl FromStr for ExtraArg {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim_start_matches('-');
+        let (name, value) = match (text.split_once('='), text.strip_suffix('-')) {
+            (Some((name, value)), _) => (name, Some(value)),
+            (None, Some(name)) => (name, None),
+            (None, None) => (text, Some("true")),
+        };
+        let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
+        if !is_name || text.contains(char::is_control) || matches!(name, "help" | "version") {
+            return Err("expected a flag of the daemon as NAME=VALUE, on one line");
+        }
+        Ok(Self { name: name.to_owned(), value: value.map(str::to_owned) })
+    }
+}
+
+/// Values by daemon and flag. In a change, a flag without values is removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExtraArgs(BTreeMap<String, BTreeMap<String, Vec<String>>>);
+
+impl ExtraArgs {
+    /// Adds flags of a daemon.
+    #[must_use]
+    pub fn with(mut self, daemon: &str, flags: &[ExtraArg]) -> Self {
+        for ExtraArg { name, value } in flags.iter().cloned() {
+            self.0.entry(daemon.to_owned()).or_default().entry(name).or_default().extend(value);
+        }
+        self
+    }
+
+    /// The addresses of `node-ip`, with which upstream's configuration files choose a node's address.
+    #[must_use]
+    pub fn node_ips(&self) -> Vec<std::net::IpAddr> {
+        let values = self.of("kubelet").filter(|(name, _)| *name == "node-ip").flat_map(|(_, values)| values);
+        values.flat_map(|list| list.split(',')).filter_map(|address| address.parse().ok()).collect()
+    }
+
+    pub(crate) fn from_config_map(map: &ConfigMap) -> anyhow::Result<Self> {
+        let text = map.data.as_ref().and_then(|data| data.get(CONFIG_MAP_KEY));
+        serde_json::from_str(text.map_or("{}", String::as_str)).with_context(|| format!("cannot read {CONFIG_MAP_KEY} of kubeadm-config"))
+    }
+
+    pub(crate) fn to_config_map_value(&self) -> serde_json::Result<String> {
+        serde_json::to_string(&BTreeMap::from_iter(self.0.iter().filter(|(daemon, _)| *daemon != THIS_KUBELET)))
+    }
+
+    pub(crate) fn read(directory: &Path) -> anyhow::Result<Self> {
+        let path = directory.join(FILE);
+        let parse = || anyhow::Ok(serde_json::from_str(&api::yaml::read_text(&path)?)?);
+        if path.exists() { parse().with_context(|| format!("cannot read {}", path.display())) } else { Ok(Self::default()) }
+    }
+
+    pub(crate) fn merged(mut self, changes: &Self) -> Self {
+        for (daemon, changed) in changes.0.clone() {
+            let flags = self.0.entry(daemon).or_default();
+            flags.extend(changed);
+            flags.retain(|_, values| !values.is_empty());
+        }
+        self
+    }
+
+    fn of<'a>(&'a self, daemon: &'a str) -> impl Iterator<Item = (&'a String, &'a Vec<String>)> {
+        let scopes = self.0.iter().filter(move |(scope, _)| scope.trim_start_matches("node-") == daemon);
+        scopes.flat_map(|(_, flags)| flags).filter(|(_, values)| !values.is_empty())
+    }
+
+    /// Replaces kubeadm's flags of the same names.
+    pub(crate) fn configure(&self, daemon: &mut Daemon) {
+        for (name, values) in self.of(daemon.name).filter(|(name, _)| managed_by(daemon.name, name).is_none()) {
+            daemon.flags.retain(|(flag, _)| flag != name && (name != "authorization-config" || flag != "authorization-mode"));
+            daemon.flags.extend(values.iter().map(|value| (name.clone(), value.clone())));
+        }
+    }
+
+    /// Checks the flags of a configured daemon, before its unit is written.
+    pub(crate) fn check(&self, daemon: &Daemon, program: &Path) -> anyhow::Result<()> {
+        if self.of(daemon.name).next().is_none() {
+            return Ok(());
+        }
+        for (name, value) in self.of(daemon.name).flat_map(|(name, values)| values.iter().map(move |value| (name, value))) {
+            let differs = daemon.flag(name) != Some(value.trim_start_matches("unix://"));
+            if let Some(flag) = managed_by(daemon.name, name).filter(|_| differs) {
+                bail!("{} --{name}={value}: use kubeadm's {flag} instead", daemon.name);
+            }
+            // kubeadm has yet to write its own files.
+            let is_input = (name.ends_with("-file") || name.ends_with("config")) && !value.starts_with("/etc/kubernetes/pki/");
+            ensure!(!is_input || Path::new("/").join(value).exists(), "{} --{name}: {value} does not exist on this host", daemon.name);
+        }
+        let output = Command::new(program).args(daemon.arguments()).arg("--help").output().with_context(|| format!("cannot run {}", program.display()))?;
+        let message = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{} rejects its flags:\n{}", daemon.name, message.split("Usage:").next().unwrap_or_default().trim());
+        Ok(())
+    }
+}
+
+fn managed_by(daemon: &str, flag: &str) -> Option<&'static str> {
+    MANAGED.iter().find(|managed| (managed.0, managed.1) == (daemon, flag)).map(|managed| managed.2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flags(scope: &str, text: &str) -> ExtraArgs {
+        ExtraArgs::default().with(scope, &Vec::from_iter(text.split(' ').map(|flag| flag.parse().unwrap())))
+    }
+
+    #[test]
+    fn a_nodes_flags_override_the_clusters_and_are_not_published() {
+        let all = flags("kubelet", "a=1 b=x-").merged(&flags(THIS_KUBELET, "--a=2 a=3 c")).merged(&flags("kubelet", "b-"));
+        let mut kubelet = Daemon { name: "kubelet", flags: vec![("a".into(), "0".into())] };
+        all.configure(&mut kubelet);
+        assert_eq!(Vec::from_iter(kubelet.arguments()), ["--a=2", "--a=3", "--c=true"]);
+        assert_eq!(all.to_config_map_value().unwrap(), r#"{"kubelet":{"a":["1"]}}"#);
+    }
+
+    #[test]
+    fn flags_that_would_break_the_daemon_are_refused() {
+        let kubelet = Daemon { name: "kubelet", flags: Vec::new() };
+        for (flag, message) in [("hostname-override=x", "--node-name"), ("config=/missing", "does not exist"), ("x", "rejects")] {
+            let error = flags("kubelet", flag).check(&kubelet, Path::new("false")).unwrap_err();
+            assert!(error.to_string().contains(message), "{error}");
+        }
+        assert!("a=b\nExecStartPre=/bin/x".parse::<ExtraArg>().is_err());
+    }
+}

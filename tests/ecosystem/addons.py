@@ -1,0 +1,185 @@
+"""Traefik and Prometheus as Pods of an isolated development cluster, with the files of deploy/."""
+
+import argparse
+import json
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+from pathlib import Path
+
+import images
+from cluster import wait
+from pair import output
+
+ROOT = Path(__file__).resolve().parents[2]
+MONITORING = ROOT / "deploy/monitoring"
+NAME = f"addons{os.getpid()}"
+NODE = "10.200.0.11"
+# The flags of docs/monitoring.md.
+EXTRA_ARGS = {
+    "kube-scheduler": "--bind-address=0.0.0.0",
+    "kube-controller-manager": "--bind-address=0.0.0.0",
+    "kube-proxy": "--metrics-bind-address=0.0.0.0:10249",
+    "kube-dns": "--healthz-bind-address=0.0.0.0:10254",
+}
+GATEWAY_KINDS = """GatewayClass:gatewayclasses Gateway:gateways HTTPRoute:httproutes GRPCRoute:grpcroutes
+    TLSRoute:tlsroutes ReferenceGrant:referencegrants BackendTLSPolicy:backendtlspolicies"""
+
+
+def schemaless_crd(kind, plural):
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {"served": True, "schema": schema, "subresources": {"status": {}}}
+    approval = {"api-approved.kubernetes.io": "unapproved"}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.gateway.networking.k8s.io", "annotations": approval},
+        "spec": {
+            "group": "gateway.networking.k8s.io",
+            "scope": "Cluster" if kind == "GatewayClass" else "Namespaced",
+            "names": {"kind": kind, "plural": plural},
+            "versions": [version | {"name": name, "storage": name == "v1"} for name in ["v1", "v1beta1"]],
+        },
+    }
+
+
+def prepare(programs):
+    for program in programs.glob("kube*"):
+        Path(program.name).write_text(f'#!/bin/sh\nexec "{program}" "$@" {EXTRA_ARGS.get(program.name, "")}\n')
+        Path(program.name).chmod(0o755)
+    shutil.copy(programs / "kubeadm", "kubeadm")
+    files = {}
+    for program in map(shutil.which, ["traefik", "prometheus"]):
+        libraries = re.findall(r"(/lib\S+) \(", subprocess.getoutput(f"ldd {program}"))
+        files |= {path[1:]: Path(path).read_bytes() for path in libraries}
+        files[f"bin/{Path(program).name}"] = Path(program).read_bytes()
+    Path("images").mkdir()
+    Path("images/tools.tar").write_bytes(images.archive({"tools": ([images.busybox(), images.tar(files)], {})}))
+    crds = [json.dumps(schemaless_crd(*names.split(":"))) for names in GATEWAY_KINDS.split()]
+    Path("crds.yaml").write_text("\n---\n".join(crds))
+
+
+def kubectl(*arguments):
+    return output("./kubectl", "--kubeconfig=state/admin.conf", *arguments)
+
+
+def curl(*arguments):
+    command = ["ip", "netns", "exec", f"corten-{NAME}", "curl", "-sk", "--noproxy", "*", "-m", "10", *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def check_ingress():
+    addons = Path("state/kubeconfigs/addons")
+    traefik = addons / "traefik.yaml"
+    traefik.write_text(re.sub(r"image: .*", "image: test.local/tools:1", traefik.read_text()))
+    shutil.copy(MONITORING / "rbac.yaml", addons)
+    shutil.copy(ROOT / "tests/ecosystem/addons.yaml", addons / "workloads.yaml")
+    kubectl("create", "ingress", "web", "--rule=web.example.com/*=web:80")
+    for url in [(f"http://{NODE}/", "web"), (f"https://{NODE}/", "web"), (f"http://{NODE}/", "shop")]:
+        wait(f"Traefik serves {url}", lambda url=url: curl(url[0], "-H", f"Host: {url[1]}.example.com") == "hello\n", 300)
+    wait("the Ingress has an address", lambda: NODE in kubectl("get", "ingress"))
+    print("Ingress, HTTPS and HTTPRoute work")
+
+
+class Prometheus:
+    def __init__(self):
+        Path("prometheus.yml").write_text((MONITORING / "prometheus.yml").read_text().replace("30s", "5s"))
+        Path("alerts.yml").write_text(re.sub(r"for: \w+", "for: 0s", (MONITORING / "alerts.yml").read_text()))
+        kubectl("create", "configmap", "config", "-n", "monitoring", "--from-file=prometheus.yml", "--from-file=alerts.yml")
+        kubectl("wait", "pod/prometheus", "-n", "monitoring", "--for=condition=Ready", "--timeout=3m")
+        self.address = kubectl("get", "pod/prometheus", "-n", "monitoring", "--output=jsonpath={.status.podIP}")
+
+    def get(self, path, *arguments):
+        text = curl("--get", f"http://{self.address}:9090/api/v1/{path}", *arguments)
+        return json.loads(text)["data"] if text.startswith("{") else {}
+
+    def query(self, expression):
+        return self.get("query", "--data-urlencode", f"query={expression}").get("result")
+
+    def expect_alert(self, name, cause):
+        firing = f'ALERTS{{alertname="{name}",alertstate="firing"}}'
+        assert not self.query(firing), f"{name} fires on a healthy cluster"
+        cause()
+        wait(f"{name} fires", lambda: self.query(firing))
+        print(f"{name} fires")
+
+
+def use_expiring_certificate():
+    issue = """openssl req -x509 -CA state/pki/ca.crt -CAkey state/pki/ca.key -newkey rsa:2048 -nodes -days 2
+        -subj /CN=dev -addext basicConstraints=CA:FALSE -keyout dev.key -out dev.crt"""
+    output(*issue.split())
+    assert "gitVersion" in curl("--cert", "dev.crt", "--key", "dev.key", "https://10.200.0.1:6443/version")
+
+
+def lose_quorum():
+    status = output("./kubeadm", "dev", "status", f"--name={NAME}", "--dir=state")
+    for pid in re.findall(r"kube-apiserver\D+(\d+)", status)[:2]:
+        os.kill(int(pid), signal.SIGKILL)
+
+
+def write_reference(prometheus):
+    """docs/reference/metrics.md, from the descriptions that the daemons serve."""
+    series = set(prometheus.get("label/__name__/values"))
+    jobs, rows = {}, {}
+    for entry in prometheus.get("targets/metadata"):
+        name = entry["metric"]
+        name += "_total" if entry["type"] == "counter" and name not in series and not name.endswith("_total") else ""
+        jobs.setdefault(name, set()).add(entry["target"]["job"])
+        rows[name] = f"| `{name}` | {entry['type']} | {entry['help']} |"
+    sections = {}
+    for name in sorted(rows):
+        sections.setdefault("Several daemons" if len(jobs[name]) > 1 else min(jobs[name]), []).append(rows[name])
+    lines = ["# Metrics", "", "By scrape job. Generated by `tests/ecosystem/run addons PROGRAMS --write-reference`."]
+    for job, table in sorted(sections.items()):
+        lines += ["", f"## {job}", "", "| Metric | Type | Meaning |", "|---|---|---|", *table]
+    (ROOT / "docs/reference/metrics.md").write_text("\n".join(lines) + "\n")
+
+
+def check_monitoring(options):
+    prometheus = Prometheus()
+    wait("all targets are up", lambda: prometheus.query("sum(up) == 13") and not prometheus.query("up == 0"))
+    for panel in json.loads((MONITORING / "dashboard.json").read_text())["panels"]:
+        wait(f"{panel['title']} has data", lambda panel=panel: prometheus.query(panel["targets"][0]["expr"]))
+    wait("the Job is counted", lambda: prometheus.query("sum(job_controller_jobs_finished_total) == 1"))
+    unprivileged = "Authorization: Bearer " + kubectl("create", "token", "default").strip()
+    assert curl("https://10.200.0.1:10259/metrics").startswith("401")
+    assert curl("https://10.200.0.1:10259/metrics", "-H", unprivileged).startswith("403")
+    assert "process_" in curl("http://127.0.0.1:10259/metrics")
+    assert "process_" not in curl("http://10.200.0.1:10259/metrics")
+    prometheus.expect_alert("CortenCertificateExpiring", use_expiring_certificate)
+    prometheus.expect_alert("CortenStoreNoQuorum", lose_quorum)
+    if options.write_reference:
+        write_reference(prometheus)
+    if options.names:
+        series, names = set(prometheus.get("label/__name__/values")), options.names.read_text().split()
+        missing = [name for name in names if not {name, f"{name}_bucket"} & series]
+        print(f"{len(names) - len(missing)} of {len(names)} metrics have data; not", *missing)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", type=os.path.abspath)
+    parser.add_argument("--gateway-api-crds", type=os.path.abspath, help="instead of CRDs without a schema")
+    parser.add_argument("--names", type=lambda path: Path(path).resolve(), help="file of metric names to look for")
+    parser.add_argument("--write-reference", action="store_true", help=write_reference.__doc__)
+    options = parser.parse_args()
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    with tempfile.TemporaryDirectory() as directory:
+        os.chdir(directory)
+        prepare(Path(options.programs))
+        cluster = [f"--name={NAME}", "--dir=state", "--nodes=1", "--control-planes=3", f"--port={port}"]
+        ingress = ["--ingress=traefik", f"--gateway-api-crds={options.gateway_api_crds or 'crds.yaml'}"]
+        try:
+            output("./kubeadm", "dev", "up", *cluster, *ingress, "--no-restart", f"--image-archives={directory}/images")
+            check_ingress()
+            check_monitoring(options)
+        finally:
+            output("./kubeadm", "dev", "down", *cluster)
+
+
+main()
