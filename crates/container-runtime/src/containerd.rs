@@ -213,7 +213,7 @@ impl Containerd {
         if let Err(status) =
             services::leases_client::LeasesClient::new(self.channel.clone()).delete(request).await
         {
-            tracing::debug!(error = status.message(), "lease not given back");
+            tracing::debug!(error = status.message(), "cannot delete a containerd lease");
         }
     }
 

@@ -88,7 +88,8 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let network = network(&flags);
     let settings = runtime_settings(&flags, images.clone(), handlers)?;
     let machine = machine(&flags, &cgroups);
-    let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups);
+    let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups)
+        .with_seccomp_default(flags.seccomp_default);
     let store = ImageStore::new(containerd);
     if let Some(directory) = &flags.image_archives {
         archive::import_directory(&store, directory).await;
@@ -264,7 +265,7 @@ fn directories(root: &Path) -> anyhow::Result<()> {
         let path = root.join(name);
         std::fs::create_dir_all(&path)
             .and_then(|()| std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o750)))
-            .with_context(|| format!("make {}", path.display()))?;
+            .with_context(|| format!("create {}", path.display()))?;
     }
     Ok(())
 }
@@ -296,7 +297,7 @@ fn allocations(
     let is_reserved =
         [&flags.kube_reserved, &flags.system_reserved].iter().any(|one| one.0.contains_key("memory"));
     let memory = identity.unreserved(&machine).get("memory").copied().filter(|_| is_reserved);
-    cgroups.enforce(cpu, memory).context("hold pods to what the node has for them")?;
+    cgroups.enforce(cpu, memory).context("enforce node allocatable")?;
     let (labels, taints) = identity.marks();
     let confinement = SecurityModules::detect();
     let allocations = Arc::new(Allocations::default());
@@ -390,14 +391,15 @@ async fn serve_devices(devices: Arc<DeviceManager>) {
 fn register_health(shell: &Shell, pods: &Arc<PodManager>) {
     shell.health.metrics(|registry| pods.tools().metrics.register(registry));
     let pods = Arc::clone(pods);
-    let check = move || if pods.are_known() { Ok(()) } else { Err("not all pods are known yet".to_owned()) };
+    let check =
+        move || if pods.are_known() { Ok(()) } else { Err("Pod sources have not synced yet".to_owned()) };
     shell.health.ready("pods", check);
 }
 
 /// Tells monitoring who has which devices. Without that a node still runs pods.
 async fn serve_pod_resources(pods: Arc<PodManager>, root: PathBuf) {
     if let Err(error) = crate::resource_managers::devices::pod_resources::serve(pods, &root).await {
-        tracing::error!(%error, "nobody is told who has which devices");
+        tracing::error!(%error, "cannot serve the PodResources API");
     }
 }
 
@@ -438,7 +440,7 @@ async fn connect(flags: &Flags, shell: &Shell) -> Option<Containerd> {
         };
         match connected.await {
             Ok(containerd) => return Some(containerd),
-            Err(error) if said => tracing::debug!(%error, "containerd does not answer yet"),
+            Err(error) if said => tracing::debug!(%error, "containerd is not reachable yet"),
             Err(error) => {
                 tracing::warn!(error = api::text::chain(&error), "waiting for containerd");
                 said = true;
@@ -466,12 +468,12 @@ fn machine(flags: &Flags, cgroups: &Cgroups) -> container_runtime::oci::HostInfo
     let mut machine = machine_info::machine(cgroups, &flags.root_dir);
     if flags.memory_swap_behavior == SwapBehavior::LimitedSwap {
         if machine.memory.swap.is_none() {
-            tracing::warn!("pods get no swap: that takes control groups of the second version");
+            tracing::warn!("ignoring LimitedSwap, which needs cgroup v2");
         }
         machine.memory.swap = machine.memory.swap.map(|_| machine_info::swap());
     }
     if let Err(error) = machine.confinement.load_default_profile() {
-        tracing::warn!(%error, "default AppArmor profile not loaded");
+        tracing::warn!(%error, "cannot load the default AppArmor profile");
     }
     machine
 }
@@ -500,9 +502,13 @@ const fn periods(flags: &Flags) -> shutdown::Periods {
 }
 
 fn runtime_settings(flags: &Flags, images: PathBuf, handlers: Handlers) -> anyhow::Result<runtime::Settings> {
-    let program = std::env::current_exe().context("find our own executable")?;
+    let program = std::env::current_exe().context("locate the kubelet's executable")?;
     let logger = program.with_file_name(kubelet_logger::PROGRAM);
-    anyhow::ensure!(logger.exists(), "{} is missing: it belongs beside the kubelet", logger.display());
+    anyhow::ensure!(
+        logger.exists(),
+        "{} is missing; install it in the kubelet's directory",
+        logger.display()
+    );
     Ok(runtime::Settings {
         root: flags.root_dir.clone(),
         state: flags.state_dir.clone(),

@@ -13,246 +13,314 @@ use crate::node::capacity::Reserved;
 use crate::node::eviction::thresholds::{Amounts, Periods};
 use crate::resource_managers::topology_manager::memory_manager::Reservation;
 
-/// What swap is for.
+/// Swap behaviour of Pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
 pub enum SwapBehavior {
-    /// For everything but pods.
+    /// Pods use no swap.
     NoSwap,
-    /// For burstable pods, too: as much of the swap as they request of the memory.
+    /// Burstable Pods may swap in proportion to their memory requests.
     LimitedSwap,
 }
 
-/// The node agent.
+/// The default of `--containerd-config`.
+pub const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
+
+const EXAMPLES: &str = "Examples:
+  # Read flags from a YAML file
+  kubelet --config /etc/kubernetes/kubelet.yaml
+
+  # Run static Pods without an API server
+  kubelet --pod-manifest-path /etc/kubernetes/manifests --pod-cidr 10.244.0.0/24
+
+  # Import an image archive into containerd, and exit
+  kubelet import-images /run/containerd/containerd.sock images.tar.gz";
+
+/// The node agent: runs the Pods that are assigned to this node, through containerd.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kubelet", version, about)]
+#[command(name = "kubelet", version, after_help = EXAMPLES)]
 pub struct Flags {
-    /// What every daemon has.
-    #[command(flatten)]
-    pub common: CommonFlags,
-    /// How to reach the API server. Without it the node runs its manifests alone.
+    /// Kubeconfig for the API server. Without it the kubelet runs only static Pods.
     #[arg(long, required_unless_present = "pod_manifest_path",
         requires_all = ["tls_cert_file", "tls_private_key_file", "client_ca_file"])]
+    #[arg(value_name = "FILE", help_heading = "Node")]
     pub kubeconfig: Option<PathBuf>,
-    /// Directory of manifests of static pods, or one manifest.
-    #[arg(long, alias = "static-pod-path")]
+    /// Directory of static Pod manifests, or a single manifest.
+    #[arg(long, alias = "static-pod-path", value_name = "PATH", help_heading = "Node")]
     pub pod_manifest_path: Option<PathBuf>,
-    /// Pod addresses of a node without an API server.
-    #[arg(long, value_delimiter = ',')]
-    pub pod_cidr: Vec<ipnet::IpNet>,
-    /// The node's name; by default the machine's host name.
-    #[arg(long)]
+    /// Name of the Node. Defaults to the host name.
+    #[arg(long, value_name = "NAME", help_heading = "Node")]
     pub hostname_override: Option<String>,
-    /// The node's addresses, the primary one first; by default that of the default route.
-    #[arg(long, value_delimiter = ',')]
+    /// IP addresses of the node, the primary first. Defaults to the address of the default route.
+    #[arg(long, value_delimiter = ',', value_name = "IP", help_heading = "Node")]
     pub node_ip: Vec<IpAddr>,
-    /// Directory of pods' files.
-    #[arg(long, default_value = "/var/lib/kubelet")]
+    /// Directory for Pod volumes and plugin sockets.
+    #[arg(long, default_value = "/var/lib/kubelet", value_name = "DIR", help_heading = "Node")]
     pub root_dir: PathBuf,
-    /// Directory of what does not survive a reboot.
-    #[arg(long, default_value = "/run/kubelet")]
+    /// Directory for state that does not survive a reboot, and for the read-only CRI socket cri.sock.
+    #[arg(long, default_value = "/run/kubelet", value_name = "DIR", help_heading = "Node")]
     pub state_dir: PathBuf,
-    /// Directory of containers' logs.
-    #[arg(long, default_value = "/var/log/pods")]
-    pub pod_logs_dir: PathBuf,
+    /// Maximum number of Pods on the node.
+    #[arg(long, default_value_t = 110, value_name = "COUNT", help_heading = "Node")]
+    pub max_pods: u32,
+    /// Labels to register the Node with.
+    #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE", help_heading = "Node")]
+    pub node_labels: Vec<String>,
+    /// Taints to register the Node with.
+    #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE:EFFECT", help_heading = "Node")]
+    pub register_with_taints: Vec<String>,
+    /// Set to external if a cloud controller manager initializes the Node and reports its addresses.
+    #[arg(long, value_parser = ["external", ""], hide_possible_values = true, value_name = "MODE", help_heading = "Node")]
+    pub cloud_provider: Option<String>,
+    /// The machine's ID at its cloud provider, set as spec.providerID when the Node is created.
+    #[arg(long, value_name = "ID", help_heading = "Node")]
+    pub provider_id: Option<String>,
+    /// Load kernel modules and set host-wide sysctls (conntrack size, overcommit, panic) at start.
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(value_name = "BOOL", help_heading = "Node")]
+    pub tune_kernel: bool,
+    /// Time by which a host shutdown is delayed to terminate Pods. 0s disables graceful node shutdown.
+    #[arg(long, default_value = "0s", value_parser = duration)]
+    #[arg(value_name = "DURATION", help_heading = "Node")]
+    pub shutdown_grace_period: Duration,
+    /// Part of --shutdown-grace-period that is reserved for critical Pods.
+    #[arg(long, default_value = "0s", value_parser = duration)]
+    #[arg(value_name = "DURATION", help_heading = "Node")]
+    pub shutdown_grace_period_critical_pods: Duration,
     /// containerd's socket.
     #[arg(long, default_value = "unix:///run/containerd/containerd.sock")]
+    #[arg(value_name = "SOCKET", help_heading = "Container runtime")]
     pub container_runtime_endpoint: String,
-    /// The namespace in containerd.
-    #[arg(long, default_value = "k8s.io")]
+    /// containerd namespace for images and containers.
+    #[arg(long, default_value = "k8s.io", value_name = "NAME", help_heading = "Container runtime")]
     pub containerd_namespace: String,
-    /// The cluster's name servers.
-    #[arg(long, value_delimiter = ',')]
-    pub cluster_dns: Vec<IpAddr>,
-    /// The cluster's domain.
-    #[arg(long, default_value = "cluster.local")]
-    pub cluster_domain: String,
-    /// The node's own name resolution, for pods that ask for it.
-    #[arg(long, default_value = "/etc/resolv.conf")]
-    pub resolv_conf: PathBuf,
-    /// The control group under which all of this kubelet lives.
-    #[arg(long, default_value = "/")]
+    /// containerd's configuration, read for runtime handlers, the snapshotter and other CRI settings.
+    #[arg(long, default_value = CONTAINERD_CONFIG)]
+    #[arg(value_name = "FILE", help_heading = "Container runtime")]
+    pub containerd_config: PathBuf,
+    /// OCI runtime for Pods without a RuntimeClass, such as crun. Defaults to containerd's default runtime.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "PROGRAM", help_heading = "Container runtime")]
+    pub oci_runtime: String,
+    /// Parent cgroup of all Pods.
+    #[arg(long, default_value = "/", value_name = "CGROUP", help_heading = "Container runtime")]
     pub cgroup_root: String,
     /// The cgroup driver. A node with running pods keeps their driver until it starts without any.
     #[arg(long, value_enum, default_value = "cgroupfs")]
+    #[arg(value_name = "DRIVER", help_heading = "Container runtime")]
     pub cgroup_driver: Driver,
-    /// Load kernel modules and set host-wide sysctls (conntrack size, overcommit, panic) at start.
+    /// Unsafe sysctls that Pods may set. A trailing * matches any suffix.
+    #[arg(long, value_delimiter = ',', value_name = "SYSCTL", help_heading = "Container runtime")]
+    pub allowed_unsafe_sysctls: Vec<String>,
+    /// Use the RuntimeDefault seccomp profile for containers that name none.
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
-    pub tune_kernel: bool,
-    /// How many pods the node takes.
-    #[arg(long, default_value_t = 110)]
-    pub max_pods: u32,
-    /// Labels of the node, NAME=VALUE.
-    #[arg(long, value_delimiter = ',')]
-    pub node_labels: Vec<String>,
-    /// Taints that the node is registered with, NAME=VALUE:EFFECT.
-    #[arg(long, value_delimiter = ',')]
-    pub register_with_taints: Vec<String>,
+    #[arg(value_name = "BOOL", help_heading = "Container runtime")]
+    pub seccomp_default: bool,
+    /// Maximum CrashLoopBackOff delay, from 1s to 5m.
+    #[arg(long, default_value = "5m", value_parser = restart_period)]
+    #[arg(value_name = "DURATION", help_heading = "Container runtime")]
+    pub max_container_restart_period: Duration,
+    /// Directory for container logs.
+    #[arg(long, default_value = "/var/log/pods", value_name = "DIR", help_heading = "Container logs")]
+    pub pod_logs_dir: PathBuf,
+    /// Size at which a container's log is rotated.
+    #[arg(long, default_value = "10Mi", value_parser = size, value_name = "SIZE", help_heading = "Container logs")]
+    pub container_log_max_size: u64,
+    /// Log files to keep per container.
+    #[arg(long, default_value_t = 5, value_name = "COUNT", help_heading = "Container logs")]
+    pub container_log_max_files: u32,
+    /// Pod CIDRs of a kubelet without an API server.
+    #[arg(long, value_delimiter = ',', value_name = "CIDR", help_heading = "Networking")]
+    pub pod_cidr: Vec<ipnet::IpNet>,
+    /// DNS servers for Pods with the ClusterFirst policy.
+    #[arg(long, value_delimiter = ',', value_name = "IP", help_heading = "Networking")]
+    pub cluster_dns: Vec<IpAddr>,
+    /// DNS domain of the cluster.
+    #[arg(long, default_value = "cluster.local", value_name = "DOMAIN", help_heading = "Networking")]
+    pub cluster_domain: String,
+    /// Resolver file on which the DNS configuration of Pods is based.
+    #[arg(long, default_value = "/etc/resolv.conf", value_name = "FILE", help_heading = "Networking")]
+    pub resolv_conf: PathBuf,
     /// Directories of CNI plugins.
     #[arg(long, value_delimiter = ',', default_value = "/opt/cni/bin,/usr/lib/cni")]
+    #[arg(value_name = "DIR", help_heading = "Networking")]
     pub cni_bin_dir: Vec<PathBuf>,
     /// Directory of CNI configurations.
-    #[arg(long, default_value = "/etc/cni/net.d")]
+    #[arg(long, default_value = "/etc/cni/net.d", value_name = "DIR", help_heading = "Networking")]
     pub cni_conf_dir: PathBuf,
-    /// Directory of CNI results.
-    #[arg(long, default_value = "/var/lib/cni")]
+    /// Directory for cached CNI results and IP allocations.
+    #[arg(long, default_value = "/var/lib/cni", value_name = "DIR", help_heading = "Networking")]
     pub cni_cache_dir: PathBuf,
-    /// Name of the pod network's bridge, where we configure it.
-    #[arg(long, default_value = "cni0")]
+    /// Bridge of the built-in Pod network.
+    #[arg(long, default_value = "cni0", value_name = "NAME", help_heading = "Networking")]
     pub cni_bridge: String,
-    /// MTU of the pod network; 0: that of the interface with the node's address.
-    #[arg(long, default_value_t = 0)]
+    /// MTU of the Pod network. 0 derives it from the interface with the node's IP address.
+    #[arg(long, default_value_t = 0, value_name = "BYTES", help_heading = "Networking")]
     pub network_plugin_mtu: u32,
     /// kube-proxy's transport between nodes, whose overhead is subtracted from the detected MTU.
-    #[arg(long, default_value = "host-gw", value_name = "BACKEND")]
+    #[arg(long, default_value = "host-gw", value_name = "BACKEND", help_heading = "Networking")]
     pub pod_network_backend: crate::network::Backend,
     /// Directory shared with kube-proxy. New Pods then wait until it has applied their NetworkPolicies.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = "Networking")]
     pub pod_network_dir: Option<PathBuf>,
-    /// Address to serve on.
-    #[arg(long, default_value = "0.0.0.0")]
+    /// IP address to listen on.
+    #[arg(long, default_value = "0.0.0.0", value_name = "IP", help_heading = "Kubelet API")]
     pub address: IpAddr,
-    /// Port to serve on.
-    #[arg(long, default_value_t = 10250)]
+    /// Port to listen on.
+    #[arg(long, default_value_t = 10250, value_name = "PORT", help_heading = "Kubelet API")]
     pub port: u16,
-    /// Certificate to serve with.
-    #[arg(long, requires = "tls_private_key_file")]
+    /// Serving certificate.
+    #[arg(long, requires = "tls_private_key_file", value_name = "FILE", help_heading = "Kubelet API")]
     pub tls_cert_file: Option<PathBuf>,
-    /// Its key.
-    #[arg(long, requires = "client_ca_file")]
+    /// Private key of the serving certificate.
+    #[arg(long, requires = "client_ca_file", value_name = "FILE", help_heading = "Kubelet API")]
     pub tls_private_key_file: Option<PathBuf>,
-    /// The CA that signs the API server's client certificate.
-    #[arg(long, requires = "tls_cert_file")]
+    /// TLS versions and cipher suites.
+    #[command(flatten)]
+    pub tls: daemon::tls::TlsPolicy,
+    /// CA bundle that verifies client certificates.
+    #[arg(long, requires = "tls_cert_file", value_name = "FILE", help_heading = "Kubelet API")]
     pub client_ca_file: Option<PathBuf>,
-    /// The name in the only client certificate that is accepted.
+    /// Common name of the API server's client certificate. No other client may exec, attach or forward
+    /// ports.
     #[arg(long, default_value = "kube-apiserver-kubelet-client")]
+    #[arg(value_name = "NAME", help_heading = "Kubelet API")]
     pub client_name: String,
-    /// When pods are ended at once for the node's sake, as quantities or percentages:
-    /// memory.available, nodefs.available, nodefs.inodesFree, imagefs.available,
-    /// imagefs.inodesFree, pid.available. What is not named keeps its default.
-    #[arg(long, default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%")]
-    pub eviction_hard: Amounts,
-    /// When pods are ended with grace, after a while.
-    #[arg(long, default_value = "")]
-    pub eviction_soft: Amounts,
-    /// How long each of --eviction-soft may last: memory.available=1m30s.
-    #[arg(long, default_value = "")]
-    pub eviction_soft_grace_period: Periods,
-    /// How much more than the least must be free again: nodefs.available=1Gi.
-    #[arg(long, default_value = "")]
-    pub eviction_minimum_reclaim: Amounts,
-    /// The most seconds that a pod gets to stop after --eviction-soft.
-    #[arg(long, default_value_t = 0)]
-    pub eviction_max_pod_grace_period: i64,
-    /// How long a condition of the node outlasts its cause.
-    #[arg(long, default_value = "5m", value_parser = duration)]
-    pub eviction_pressure_transition_period: Duration,
-    /// What is kept for Corten's daemons: cpu=100m,memory=200Mi.
-    #[arg(long, default_value = "")]
-    pub kube_reserved: Reserved,
-    /// What is kept for the rest of the machine: cpu=100m,memory=200Mi.
-    #[arg(long, default_value = "")]
-    pub system_reserved: Reserved,
-    /// Processes that a pod may have; 0: as many as the machine.
-    #[arg(long, default_value_t = 0)]
-    pub pod_max_pids: u64,
-    /// Sysctls that pods may set beside the safe ones; a trailing * stands for any end.
-    #[arg(long, value_delimiter = ',')]
-    pub allowed_unsafe_sysctls: Vec<String>,
-    /// What swap is for. Without control groups of the second version it is for everybody who has no
-    /// limit of memory.
-    #[arg(long, value_enum, default_value = "NoSwap")]
-    pub memory_swap_behavior: SwapBehavior,
-    /// Who gets whole processors alone: none, or static (guaranteed pods that ask for
-    /// whole ones).
-    #[arg(long, default_value = "none", value_parser = ["none", "static"])]
-    pub cpu_manager_policy: String,
-    /// How whole processors are given, as name=true,...: full-pcpus-only (whole cores only),
-    /// strict-cpu-reservation (pods never run on reserved ones),
-    /// prefer-align-cpus-by-uncorecache.
-    #[arg(long, default_value = "")]
-    pub cpu_manager_policy_options: String,
-    /// Processors that nobody gets alone: 0-1.
-    #[arg(long, default_value = "")]
-    pub reserved_cpus: String,
-    /// Whose memory comes from some memory nodes only: None, or Static (guaranteed pods').
-    #[arg(long, default_value = "None", value_parser = ["None", "Static"])]
-    pub memory_manager_policy: String,
-    /// What --kube-reserved, --system-reserved and --eviction-hard keep of memory, by memory
-    /// node: 0:memory=1Gi;1:memory=512Mi.
-    #[arg(long, value_delimiter = ';')]
-    pub reserved_memory: Vec<Reservation>,
-    /// What happens to pods whose devices, processors and memory are not near to each other:
-    /// none, best-effort, restricted (refused, if they could be nearer) or single-numa-node.
-    #[arg(long, default_value = "none", value_parser = ["none", "best-effort", "restricted", "single-numa-node"])]
-    pub topology_manager_policy: String,
-    /// What is near to each other: all of a container, or all of a pod.
-    #[arg(long, default_value = "container", value_parser = ["container", "pod"])]
-    pub topology_manager_scope: String,
-    /// How memory nodes are looked at: prefer-closest-numa-nodes=true,
-    /// max-allowable-numa-nodes=8 (more take long).
-    #[arg(long, default_value = "")]
-    pub topology_manager_policy_options: String,
-    /// containerd's configuration, for what runtime classes name.
-    #[arg(long, default_value = "/etc/containerd/config.toml")]
-    pub containerd_config: PathBuf,
-    /// The OCI runtime of pods without a runtime class; by default containerd's.
-    #[arg(long, default_value = "")]
-    pub oci_runtime: String,
-    /// How long pods get to stop before the machine goes down; 0s: it does not wait.
-    #[arg(long, default_value = "0s", value_parser = duration)]
-    pub shutdown_grace_period: Duration,
-    /// Of that, how long those get that the node cannot do without.
-    #[arg(long, default_value = "0s", value_parser = duration)]
-    pub shutdown_grace_period_critical_pods: Duration,
-    /// Configuration of programs that know passwords of registries.
-    #[arg(long, requires = "image_credential_provider_bin_dir")]
-    pub image_credential_provider_config: Option<PathBuf>,
-    /// Directory of these programs.
-    #[arg(long, requires = "image_credential_provider_config")]
-    pub image_credential_provider_bin_dir: Option<PathBuf>,
-    /// Per cent of the images' disk in use at which unused images go.
-    #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(0..=100))]
-    pub image_gc_high_threshold: u8,
-    /// Per cent of the images' disk in use at which that is enough.
-    #[arg(long, default_value_t = 80, value_parser = clap::value_parser!(u8).range(0..=100))]
-    pub image_gc_low_threshold: u8,
-    /// How long an image stays at least.
-    #[arg(long, default_value = "2m", value_parser = duration)]
-    pub minimum_image_ttl_duration: Duration,
-    /// How long an image stays that nothing uses; 0s: as long as there is room.
-    #[arg(long, default_value = "0s", value_parser = duration)]
-    pub image_maximum_gc_age: Duration,
-    /// Directory of image archives to import at start.
-    #[arg(long)]
-    pub image_archives: Option<PathBuf>,
-    /// Registries that speak plain HTTP.
-    #[arg(long, value_delimiter = ',')]
-    pub insecure_registry: Vec<String>,
-    /// Mirrors, REGISTRY=MIRROR, asked before the registry.
-    #[arg(long, value_delimiter = ',')]
-    pub registry_mirror: Vec<String>,
-    /// Directory of hosts.toml files, one folder a registry, as containerd has them.
-    #[arg(long, default_value = "/etc/containerd/certs.d")]
-    pub registry_config_dir: PathBuf,
-    /// Whether nodes hand images to each other: none; by-digest (layers of images that the
-    /// registry has described, and images that pods name by digest); by-name (also what a name
-    /// means, if the registry does not answer).
-    #[arg(long, default_value = "none", value_parser = ["none", "by-digest", "by-name"])]
-    pub share_images: String,
-    /// The longest pause before a container that keeps ending is started again: 1s to 5m.
-    #[arg(long, default_value = "5m", value_parser = restart_period)]
-    pub max_container_restart_period: Duration,
-    /// Rotate a container's log at this size, in bytes.
-    #[arg(long, default_value_t = 10 << 20)]
-    pub container_log_max_size: u64,
-    /// Log files to keep for each container.
-    #[arg(long, default_value_t = 5)]
-    pub container_log_max_files: u32,
-    /// Show what the node's services logged to who may read its files of logs:
-    /// kubectl get --raw '/api/v1/nodes/NODE/proxy/logs/?query=kubelet&tailLines=50'.
+    /// Serve the logs of system services at /logs/?query=SERVICE.
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(value_name = "BOOL", help_heading = "Kubelet API")]
     pub enable_system_log_query: bool,
+    /// Thresholds for immediate eviction, as quantities or percentages. Signals: memory.available,
+    /// nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available. Omitted
+    /// signals keep their defaults.
+    #[arg(long, default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%")]
+    #[arg(value_name = "THRESHOLDS", help_heading = "Reservations and eviction")]
+    pub eviction_hard: Amounts,
+    /// Thresholds for eviction after a grace period, such as memory.available<500Mi.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "THRESHOLDS", help_heading = "Reservations and eviction")]
+    pub eviction_soft: Amounts,
+    /// Grace period of each soft threshold, such as memory.available=1m30s.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "PERIODS", help_heading = "Reservations and eviction")]
+    pub eviction_soft_grace_period: Periods,
+    /// Amount to reclaim beyond a threshold, such as nodefs.available=1Gi.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "AMOUNTS", help_heading = "Reservations and eviction")]
+    pub eviction_minimum_reclaim: Amounts,
+    /// Maximum termination grace period in a soft eviction.
+    #[arg(long, default_value_t = 0)]
+    #[arg(value_name = "SECONDS", help_heading = "Reservations and eviction")]
+    pub eviction_max_pod_grace_period: i64,
+    /// Time for which a pressure condition stays set after the pressure ends.
+    #[arg(long, default_value = "5m", value_parser = duration)]
+    #[arg(value_name = "DURATION", help_heading = "Reservations and eviction")]
+    pub eviction_pressure_transition_period: Duration,
+    /// Resources reserved for Kubernetes daemons, such as cpu=100m,memory=200Mi.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "RESOURCES", help_heading = "Reservations and eviction")]
+    pub kube_reserved: Reserved,
+    /// Resources reserved for the operating system, such as cpu=100m,memory=200Mi.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "RESOURCES", help_heading = "Reservations and eviction")]
+    pub system_reserved: Reserved,
+    /// Maximum number of PIDs per Pod. 0 or -1 means no limit.
+    #[arg(value_parser = pid_limit, allow_negative_numbers = true)]
+    #[arg(long, default_value_t = 0, value_name = "COUNT", help_heading = "Reservations and eviction")]
+    pub pod_max_pids: u64,
+    /// Swap for Pods on cgroup v2. On cgroup v1, only containers without a memory limit can use extra swap.
+    #[arg(long, value_enum, default_value = "NoSwap")]
+    #[arg(value_name = "BEHAVIOR", help_heading = "Reservations and eviction")]
+    pub memory_swap_behavior: SwapBehavior,
+    /// CPU manager policy. static gives exclusive CPUs to Guaranteed Pods with integer CPU requests.
+    #[arg(long, default_value = "none", value_parser = ["none", "static"])]
+    #[arg(value_name = "POLICY", help_heading = "CPU, memory and topology managers")]
+    pub cpu_manager_policy: String,
+    /// Options of the static policy, as NAME=true,...: full-pcpus-only, strict-cpu-reservation,
+    /// prefer-align-cpus-by-uncorecache.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "OPTIONS", help_heading = "CPU, memory and topology managers")]
+    pub cpu_manager_policy_options: String,
+    /// CPUs reserved for the system and never assigned exclusively, such as 0-1.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "CPUSET", help_heading = "CPU, memory and topology managers")]
+    pub reserved_cpus: String,
+    /// Memory manager policy. Static pins the memory of Guaranteed Pods to NUMA nodes.
+    #[arg(long, default_value = "None", value_parser = ["None", "Static"])]
+    #[arg(value_name = "POLICY", help_heading = "CPU, memory and topology managers")]
+    pub memory_manager_policy: String,
+    /// Reserved memory per NUMA node, such as 0:memory=1Gi;1:memory=512Mi. The total must equal that of
+    /// --kube-reserved, --system-reserved and --eviction-hard.
+    #[arg(long, value_delimiter = ';')]
+    #[arg(value_name = "RESERVATIONS", help_heading = "CPU, memory and topology managers")]
+    pub reserved_memory: Vec<Reservation>,
+    /// NUMA alignment of CPUs, memory and devices. restricted and single-numa-node reject Pods that cannot
+    /// be aligned.
+    #[arg(long, default_value = "none", value_parser = ["none", "best-effort", "restricted", "single-numa-node"])]
+    #[arg(value_name = "POLICY", help_heading = "CPU, memory and topology managers")]
+    pub topology_manager_policy: String,
+    /// Align resources per container or per Pod.
+    #[arg(long, default_value = "container", value_parser = ["container", "pod"])]
+    #[arg(value_name = "SCOPE", help_heading = "CPU, memory and topology managers")]
+    pub topology_manager_scope: String,
+    /// Topology manager options: prefer-closest-numa-nodes=true, max-allowable-numa-nodes=COUNT.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(value_name = "OPTIONS", help_heading = "CPU, memory and topology managers")]
+    pub topology_manager_policy_options: String,
+    /// CredentialProviderConfig for registry credential plugins.
+    #[arg(long, requires = "image_credential_provider_bin_dir")]
+    #[arg(value_name = "FILE", help_heading = "Images")]
+    pub image_credential_provider_config: Option<PathBuf>,
+    /// Directory of the credential provider plugins.
+    #[arg(long, requires = "image_credential_provider_config")]
+    #[arg(value_name = "DIR", help_heading = "Images")]
+    pub image_credential_provider_bin_dir: Option<PathBuf>,
+    /// Disk usage at which image garbage collection starts.
+    #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(0..=100))]
+    #[arg(value_name = "PERCENT", help_heading = "Images")]
+    pub image_gc_high_threshold: u8,
+    /// Disk usage at which image garbage collection stops.
+    #[arg(long, default_value_t = 80, value_parser = clap::value_parser!(u8).range(0..=100))]
+    #[arg(value_name = "PERCENT", help_heading = "Images")]
+    pub image_gc_low_threshold: u8,
+    /// Minimum age of an image before it can be garbage collected.
+    #[arg(long, default_value = "2m", value_parser = duration)]
+    #[arg(value_name = "DURATION", help_heading = "Images")]
+    pub minimum_image_ttl_duration: Duration,
+    /// Time after which an unused image is removed regardless of disk usage. 0s disables this.
+    #[arg(long, default_value = "0s", value_parser = duration)]
+    #[arg(value_name = "DURATION", help_heading = "Images")]
+    pub image_maximum_gc_age: Duration,
+    /// Directory of image archives (.tar, .tar.gz, .tgz) to import at start.
+    #[arg(long, value_name = "DIR", help_heading = "Images")]
+    pub image_archives: Option<PathBuf>,
+    /// Registries to reach over plain HTTP.
+    #[arg(long, value_delimiter = ',', value_name = "HOST", help_heading = "Images")]
+    pub insecure_registry: Vec<String>,
+    /// Mirrors to try before their registry.
+    #[arg(long, value_delimiter = ',', value_name = "REGISTRY=MIRROR", help_heading = "Images")]
+    pub registry_mirror: Vec<String>,
+    /// Directory with a folder per registry that holds its hosts.toml or certificates.
+    #[arg(long, default_value = "/etc/containerd/certs.d")]
+    #[arg(value_name = "DIR", help_heading = "Images")]
+    pub registry_config_dir: PathBuf,
+    /// Pull from other nodes. by-digest fetches layers and images pinned by digest; by-name also resolves
+    /// tags while the registry is unreachable.
+    #[arg(long, default_value = "none", value_parser = ["none", "by-digest", "by-name"])]
+    #[arg(value_name = "MODE", help_heading = "Images")]
+    pub share_images: String,
+    /// Flags common to all daemons.
+    #[command(flatten)]
+    pub common: CommonFlags,
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    let bytes = text.parse::<api::Quantity>().ok().and_then(|size| size.units().try_into().ok());
+    bytes.ok_or("expected a size such as 10Mi")
+}
+
+fn pid_limit(text: &str) -> Result<u64, std::num::ParseIntError> {
+    if text == "-1" { Ok(0) } else { text.parse() }
 }
 
 fn restart_period(text: &str) -> Result<Duration, String> {
@@ -299,7 +367,7 @@ impl Flags {
             "imageGCHighThresholdPercent": self.image_gc_high_threshold,
             "imageGCLowThresholdPercent": self.image_gc_low_threshold,
             "enableSystemLogQuery": self.enable_system_log_query,
-            "allowedUnsafeSysctls": self.allowed_unsafe_sysctls,
+            "allowedUnsafeSysctls": self.allowed_unsafe_sysctls, "seccompDefault": self.seccomp_default,
             "evictionMaxPodGracePeriod": self.eviction_max_pod_grace_period,
         })
     }
@@ -331,6 +399,9 @@ mod tests {
         .expect("parses");
         assert_eq!(flags.node_name(), "node-1");
         assert_eq!(flags.node_ip.len(), 2);
+        let limits =
+            Flags::parse_from(base.iter().chain(&["--pod-max-pids", "-1", "--container-log-max-size=2Ki"]));
+        assert_eq!((limits.pod_max_pids, limits.container_log_max_size), (0, 2048));
         assert_eq!(flags.containerd_socket(), PathBuf::from("/run/containerd/containerd.sock"));
         assert!(Flags::try_parse_from(["kubelet"]).is_err(), "nothing secret has a default");
         assert!(Flags::try_parse_from(&base[..4]).is_err(), "all three files of the server, or none");

@@ -1,11 +1,13 @@
 //! The kubelet's Prometheus metrics, under upstream's names.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::core::v1::{ContainerStatus, PodStatus};
 use container_runtime::pod::Role;
 use container_runtime::runtime::metrics::OperationMetrics;
+use daemon::metrics::Gauges;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -76,15 +78,23 @@ impl Metrics {
             registry.register(format!("kubelet_{name}"), help, counter.clone());
         };
         counter("started_pods", "Pods started", &self.started_pods);
-        counter("started_pods_errors", "Pods whose sandbox could not be made", &self.failed_pods);
+        counter("started_pods_errors", "Failures to create a Pod sandbox", &self.failed_pods);
         registry.register("kubelet_started_containers", "Containers started", self.started.clone());
         let help = "Containers that could not be started";
         registry.register("kubelet_started_containers_errors", help, self.failed.clone());
-        registry.register("kubelet_terminated_containers", "Containers that ended", self.terminated.clone());
-        registry.register("kubelet_evictions", "Pods ended for the node's sake", self.evictions.clone());
-        let help = "Time from a pod's arrival at the node until it runs";
+        registry.register(
+            "kubelet_terminated_containers",
+            "Containers that terminated",
+            self.terminated.clone(),
+        );
+        registry.register(
+            "kubelet_evictions",
+            "Pods evicted because of node pressure",
+            self.evictions.clone(),
+        );
+        let help = "Seconds from first seeing a Pod until it is Running";
         registry.register("kubelet_pod_start_duration_seconds", help, self.starts.clone());
-        let help = "Time that a step of a pod's worker takes";
+        let help = "Duration of a Pod sync in seconds";
         registry.register("kubelet_pod_worker_duration_seconds", help, self.steps.clone());
     }
 
@@ -168,6 +178,30 @@ fn news<'a>(
     })
 }
 
+/// Reads the remaining validity of the serving certificate and of the kubeconfig's client certificate.
+pub(crate) fn update_certificate_ttls(serving: Option<&Path>, kubeconfig: Option<&Path>) {
+    static SERVER: Gauges<0> = Gauges::new(
+        "kubelet_certificate_manager_server_ttl_seconds",
+        "Time until the serving certificate expires",
+        [],
+    );
+    static CLIENT: Gauges<0> = Gauges::new(
+        "kubelet_certificate_manager_client_ttl_seconds",
+        "Time until the client certificate expires",
+        [],
+    );
+    let client = kubeconfig
+        .and_then(|path| client::kubeconfig::Session::from_file(path).ok()?.files().identity?.0.read().ok());
+    let expiry = |pem: Vec<u8>| {
+        let mut blocks = x509_parser::pem::Pem::iter_from_buffer(&pem).map_while(Result::ok);
+        blocks.find_map(|block| Some(block.parse_x509().ok()?.validity().not_after.timestamp()))
+    };
+    for (gauge, pem) in [(&SERVER, serving.and_then(|path| std::fs::read(path).ok())), (&CLIENT, client)] {
+        if let Some(expiry) = pem.and_then(expiry) {
+            gauge.with([]).set(expiry - container_runtime::time::now().as_second());
+        }
+    }
+}
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

@@ -163,8 +163,9 @@ pub(crate) fn set_container_limits(
     };
     let request = pod::request(resources, "cpu").or_else(|| limit("cpu")).map_or(0, Quantity::millis);
     let cpu = target.cpu_mut().get_or_insert_default().set_shares(Some(shares(request).unsigned_abs()));
+    cpu.set_period(Some(PERIOD.unsigned_abs()));
     if let Some(limit) = cpu_limit.of(limit("cpu")) {
-        cpu.set_quota(Some(quota(limit.millis()))).set_period(Some(PERIOD.unsigned_abs()));
+        cpu.set_quota(Some(quota(limit.millis())));
     }
     if let Some(limit) = limit("memory") {
         target.memory_mut().get_or_insert_default().set_limit(Some(limit.units()));

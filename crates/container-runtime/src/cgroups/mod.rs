@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use api::Quantity;
 use api::types::core::v1::Pod;
+use daemon::metrics::Histograms;
 use limits::{CpuLimit, Setting};
 
 use crate::pod::resources::ContainerResources;
@@ -143,12 +144,12 @@ impl Cgroups {
     /// When a directory cannot be made or a limit cannot be set.
     pub fn ensure_pod(&self, pod: &Pod, cpu_limit: CpuLimit) -> io::Result<()> {
         let group = self.group_of(pod);
-        self.create(&group)?;
+        timed("create", || self.create(&group))?;
         if let Some(most) = self.pod_pids {
             let most = Setting { controller: "pids", file: "pids.max", value: most.to_string() };
             self.set(&group, &[most])?;
         }
-        self.set(&group, &limits::of_pod(pod, cpu_limit, self.version))
+        timed("update", || self.set(&group, &limits::of_pod(pod, cpu_limit, self.version)))
     }
 
     /// The group of a pod.
@@ -300,10 +301,8 @@ impl Cgroups {
     /// # Errors
     /// When processes are still in it.
     pub fn remove_pod(&self, uid: &str) -> io::Result<()> {
-        for qos in [QosClass::Guaranteed, QosClass::Burstable, QosClass::BestEffort] {
-            self.remove(&self.of_pod(uid, qos))?;
-        }
-        Ok(())
+        let classes = [QosClass::Guaranteed, QosClass::Burstable, QosClass::BestEffort];
+        timed("destroy", || classes.into_iter().try_for_each(|qos| self.remove(&self.of_pod(uid, qos))))
     }
 
     fn remove(&self, group: &str) -> io::Result<()> {
@@ -372,7 +371,7 @@ fn delegate(directory: &Path) -> io::Result<()> {
             // A controller that cannot be delegated (a process lives in the
             // group, or it is in use elsewhere) costs its limits, not the pod.
             if let Err(error) = std::fs::write(directory.join("cgroup.subtree_control"), &wanted) {
-                tracing::debug!(group = %directory.display(), controller, error = %error, "controller not delegated");
+                tracing::debug!(group = %directory.display(), controller, error = %error, "cannot delegate a cgroup controller");
             }
         }
     }
@@ -393,4 +392,16 @@ fn remove_tree(directory: &Path) -> io::Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+fn timed<T>(operation: &str, work: impl FnOnce() -> T) -> T {
+    static DURATION: Histograms<1> = Histograms::seconds(
+        "kubelet_cgroup_manager_duration_seconds",
+        "Duration of operations on Pod cgroups",
+        ["operation_type"],
+    );
+    let begun = crate::time::monotonic();
+    let result = work();
+    DURATION.with([operation]).observe(begun.elapsed().as_secs_f64());
+    result
 }

@@ -67,7 +67,37 @@ impl Pressure {
     }
 }
 
+/// Bytes read, bytes written, reads and writes, by the device's `MAJOR:MINOR`.
+pub type BlockIo = std::collections::BTreeMap<String, [u64; 4]>;
+
 impl Cgroups {
+    /// The block I/O of a cgroup.
+    #[must_use]
+    pub fn block_io(&self, group: &str) -> BlockIo {
+        let directory = self.controller("blkio", group);
+        let files: &[(&str, [&str; 4])] = match self.version {
+            Version::V1 => &[
+                ("blkio.throttle.io_service_bytes_recursive", ["Read", "Write", "", ""]),
+                ("blkio.throttle.io_serviced_recursive", ["", "", "Read", "Write"]),
+            ],
+            Version::V2 => &[("io.stat", ["rbytes", "wbytes", "rios", "wios"])],
+        };
+        let mut devices = BlockIo::new();
+        for (file, keys) in files {
+            for (device, rest) in
+                Fields::read(&directory, file).0.lines().filter_map(|line| line.split_once(' '))
+            {
+                let mut words = rest.split([' ', '=']);
+                while let (Some(key), Some(Ok(value))) = (words.next(), words.next().map(str::parse)) {
+                    if let Some(index) = keys.iter().position(|known| *known == key) {
+                        devices.entry(device.to_owned()).or_default()[index] = value;
+                    }
+                }
+            }
+        }
+        devices
+    }
+
     fn controller(&self, controller: &str, group: &str) -> PathBuf {
         let group = group.trim_start_matches('/');
         match self.version {
@@ -196,5 +226,24 @@ mod tests {
         let pressure = Pressure::parse(text).expect("reads");
         assert_eq!((pressure.some, pressure.full[3]), ([1.5, 0.2, 0.03, 400.0], 5.0));
         assert_eq!(Pressure::parse("nonsense"), None);
+    }
+
+    #[test]
+    fn block_io_on_both_versions() {
+        for files in [
+            [("cgroup.controllers", ""), ("io.stat", "8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=9\n")],
+            [
+                ("blkio/blkio.throttle.io_service_bytes_recursive", "8:0 Read 1\n8:0 Write 2\nTotal 3\n"),
+                ("blkio/blkio.throttle.io_serviced_recursive", "8:0 Read 3\n8:0 Write 4\n8:0 Sync 7\n"),
+            ],
+        ] {
+            let dir = tempfile::tempdir().expect("temp dir");
+            std::fs::create_dir(dir.path().join("blkio")).expect("mkdir");
+            files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).expect("write"));
+            assert_eq!(
+                Cgroups::detect(dir.path(), "").block_io(""),
+                [("8:0".to_owned(), [1, 2, 3, 4])].into()
+            );
+        }
     }
 }

@@ -98,7 +98,9 @@ is_archive
                     tracing::info!(image = %image.name, archive = %path.display(), "imported");
                 }
             }
-            Err(error) => tracing::error!(error = %api::text::chain(&error), "image archive not imported"),
+            Err(error) => {
+                tracing::error!(error = %api::text::chain(&error), "cannot import an image archive")
+            }
         }
     }
 }
@@ -131,13 +133,13 @@ impl Archive {
         } else if self.members.contains_key("index.json") {
             self.import_layout(store).await
         } else {
-            Err(malformed(&self.path, "neither manifest.json nor index.json is in it"))
+            Err(malformed(&self.path, "it contains neither manifest.json nor index.json"))
         }
     }
 
     fn read(&self, name: &str) -> Result<Vec<u8>, ArchiveError> {
         let (offset, size) =
-            *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("no {name} in it")))?;
+            *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("{name} is missing")))?;
         let read = |source| ArchiveError::Read { path: self.path.clone(), source };
         let mut file = File::open(self.tar_path()).map_err(read)?;
         file.seek(SeekFrom::Start(offset)).map_err(read)?;
@@ -154,7 +156,7 @@ impl Archive {
     /// Copies a member into the store.
     async fn copy(&self, store: &ImageStore, name: &str, blob: &Blob) -> Result<(), ArchiveError> {
         let (offset, size) =
-            *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("no {name} in it")))?;
+            *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("{name} is missing")))?;
         let (sender, receiver) = mpsc::channel(4);
         let path = self.tar_path();
         let reader = tokio::task::spawn_blocking(move || {
@@ -213,7 +215,7 @@ impl Archive {
     /// A layer's description: its digest must be computed.
     fn layer(&self, name: &str) -> Result<Blob, ArchiveError> {
         let (offset, size) =
-            *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("no {name} in it")))?;
+            *self.members.get(name).ok_or_else(|| malformed(&self.path, format!("{name} is missing")))?;
         let mut hash = Sha256::new();
         let mut magic = [0_u8; 2];
         let mut seen = 0_usize;
@@ -283,7 +285,7 @@ impl Archive {
         }
         let child = pick(&document)
             .filter(|_| depth < super::platform::MAX_INDEX_DEPTH)
-            .ok_or_else(|| malformed(&self.path, format!("no image for this machine in {digest}")))?;
+            .ok_or_else(|| malformed(&self.path, format!("no image for this platform in {digest}")))?;
         let child_bytes = Box::pin(self.import_tree(store, &child, depth + 1)).await?;
         let blob = Blob {
             media_type: "application/vnd.oci.image.manifest.v1+json".to_owned(),

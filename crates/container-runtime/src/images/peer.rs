@@ -38,7 +38,7 @@ impl Peer {
         &self,
         digest: &str,
     ) -> Result<impl Stream<Item = Result<Bytes, String>> + Unpin + Send + use<>, String> {
-        let silent = |_| "it sends nothing".to_owned();
+        let silent = |_| "timed out waiting for the peer".to_owned();
         let request = pb::BlobRequest { image: self.image.clone(), digest: digest.to_owned() };
         let mut client = self.client.clone();
         let opened = tokio::time::timeout(PATIENCE, client.blob(request)).await.map_err(silent)?;

@@ -223,7 +223,9 @@ impl Pull<'_> {
         for peer in self.peers {
             match peer.document(digest).await {
                 Ok(bytes) => return Ok(bytes),
-                Err(error) => tracing::debug!(node = peer.name(), digest, error, "manifest not given"),
+                Err(error) => {
+                    tracing::debug!(node = peer.name(), digest, error, "cannot fetch a manifest from a peer")
+                }
             }
         }
         Err(PullError::NotFound(self.reference.whole()))
@@ -282,11 +284,16 @@ impl Pull<'_> {
             };
             match taken.await {
                 Ok(()) => {
-                    tracing::info!(image = %self.reference, blob = blob.digest, node = peer.name(), "taken from another node");
+                    tracing::info!(image = %self.reference, blob = blob.digest, node = peer.name(), "fetched a blob from a peer");
                     return true;
                 }
                 Err(error) => {
-                    tracing::debug!(blob = blob.digest, node = peer.name(), error, "blob not given");
+                    tracing::debug!(
+                        blob = blob.digest,
+                        node = peer.name(),
+                        error,
+                        "cannot fetch a blob from a peer"
+                    );
                 }
             }
         }

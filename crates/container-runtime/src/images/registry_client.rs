@@ -9,7 +9,7 @@ use oci_client::errors::OciDistributionError as Error;
 use oci_client::secrets::RegistryAuth;
 use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, RANGE, RETRY_AFTER, WWW_AUTHENTICATE};
-use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use reqwest::{Method, NoProxy, Proxy, RequestBuilder, Response, StatusCode};
 use serde::Deserialize;
 
 use super::hosts::Host;
@@ -52,8 +52,8 @@ impl RegistryClient {
             .tls_backend_preconfigured(tls::client_config(host).map_err(std::io::Error::other)?)
             .connect_timeout(host.dial_timeout)
             .read_timeout(READ_TIMEOUT);
-        if is_loopback(&host.address) {
-            builder = builder.no_proxy();
+        for proxy in proxies() {
+            builder = builder.proxy(proxy?);
         }
         let authorization = Arc::new(Mutex::new(RegistryAuth::Anonymous));
         Ok(Self {
@@ -188,6 +188,23 @@ impl RegistryClient {
             issued.and_then(|issued| issued.token.filter(|token| !token.is_empty()).or(issued.access_token));
         token.ok_or_else(|| Error::RegistryTokenDecodeError(format!("{realm} returned no token")))
     }
+}
+
+/// The proxies of the environment. As in Go, loopback is never proxied.
+fn proxies() -> impl Iterator<Item = reqwest::Result<Proxy>> {
+    let variable = |name: &str| {
+        [name, &name.to_lowercase()].into_iter().flat_map(std::env::var).find(|value| !value.is_empty())
+    };
+    let bypass = NoProxy::from_string(&format!(
+        "localhost,127.0.0.0/8,::1,{}",
+        variable("NO_PROXY").unwrap_or_default()
+    ));
+    let proxies = [
+        variable("HTTPS_PROXY").map(Proxy::https),
+        variable("HTTP_PROXY").map(Proxy::http),
+        variable("ALL_PROXY").map(Proxy::all),
+    ];
+    proxies.into_iter().flatten().map(move |proxy| Ok(proxy?.no_proxy(bypass.clone())))
 }
 
 /// Whether `HOST[:PORT][/PATH]` is on this machine.

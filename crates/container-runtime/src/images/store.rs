@@ -318,7 +318,7 @@ impl ImageStore {
         };
         let create = services::CreateImageRequest { image: Some(image.clone()), ..Default::default() };
         let created = self.containerd.images().create(self.containerd.request(create)).await;
-        match created.map_err(failed(format!("name image {name}"))) {
+        match created.map_err(failed(format!("tag image {name}"))) {
             Err(error) if error.already_exists() => {}
             other => return other.map(drop),
         }
@@ -326,7 +326,7 @@ impl ImageStore {
             Some(prost_types::FieldMask { paths: vec!["target".to_owned(), format!("labels.{ACCESS}")] });
         let update = services::UpdateImageRequest { image: Some(image), update_mask, ..Default::default() };
         let updated = self.containerd.images().update(self.containerd.request(update)).await;
-        updated.map(drop).map_err(failed(format!("rename image {name}")))
+        updated.map(drop).map_err(failed(format!("update image {name}")))
     }
 
     /// Follows a manifest (or picks from a list) and unpacks its layers.

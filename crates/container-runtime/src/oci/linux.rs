@@ -66,7 +66,7 @@ pub(super) fn configure(
         .set_rootfs_propagation(["rshared", "rslave"].into_iter().find(is_used).map(str::to_owned));
     if is_privileged {
         linux.set_seccomp(None);
-    } else if let Some(profile) = seccomp_profile(inputs, security)? {
+    } else if let Some(profile) = seccomp_profile(inputs, security, options)? {
         linux.set_seccomp(Some(profile));
     }
     Ok(())
@@ -124,16 +124,18 @@ fn set_resources(resources: &mut LinuxResources, inputs: &SpecInputs<'_>, option
 fn seccomp_profile(
     inputs: &SpecInputs<'_>,
     security: &SecurityContext,
+    options: &SpecOptions,
 ) -> Result<Option<LinuxSeccomp>, RuntimeError> {
     let of_pod = || pod::spec(inputs.pod).security_context.as_ref()?.seccomp_profile.as_ref();
-    let Some(profile) = security.seccomp_profile.as_ref().or_else(of_pod) else { return Ok(None) };
-    match profile.type_.as_str() {
+    let profile = security.seccomp_profile.as_ref().or_else(of_pod);
+    let default = if options.seccomp_default { "RuntimeDefault" } else { "Unconfined" };
+    match profile.map_or(default, |profile| &profile.type_) {
         "RuntimeDefault" => {
             let granted = capabilities(security.capabilities.as_ref(), false, &inputs.machine.capabilities);
             Ok(Some(seccomp::default_profile(&granted)))
         }
         "Localhost" => {
-            let name = profile.localhost_profile.as_deref().unwrap_or_default();
+            let name = profile.and_then(|profile| profile.localhost_profile.as_deref()).unwrap_or_default();
             read_json("seccomp profile", &inputs.machine.seccomp_profiles.join(name)).map(Some)
         }
         _ => Ok(None),

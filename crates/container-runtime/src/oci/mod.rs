@@ -159,6 +159,8 @@ pub(crate) struct SpecOptions {
     pub(crate) runtime: RuntimeConfig,
     /// The host name that the container sees.
     pub(crate) hostname: String,
+    /// Containers that name no seccomp profile get `RuntimeDefault`.
+    pub(crate) seccomp_default: bool,
     /// Devices belong to the container's user.
     pub(crate) chowns_devices: bool,
     /// The cgroup v1 memory controller accounts for swap.

@@ -50,7 +50,7 @@ impl Runtime {
             && let Err(error) =
                 gone_is_fine(self.label(id, vec![(OOM_BASELINE.to_owned(), String::new())]).await)
         {
-            tracing::debug!(container = id, %error, "OOM baseline not cleared");
+            tracing::debug!(container = id, %error, "cannot clear the OOM baseline");
         }
     }
 

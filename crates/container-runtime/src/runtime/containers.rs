@@ -127,7 +127,7 @@ impl Runtime {
             .into(),
         };
         let answer = self.containerd.snapshots().prepare(self.containerd.request(request)).await;
-        Ok(answer.map_err(failed(format!("prepare root of {id}")))?.into_inner().mounts)
+        Ok(answer.map_err(failed(format!("prepare the snapshot of {id}")))?.into_inner().mounts)
     }
 
     async fn create_record(
@@ -287,7 +287,7 @@ impl Runtime {
         if let Err(error) =
             log_links::link(logs, &self.log_path(new), &pod::id(new.pod), &new.container.name, id)
         {
-            tracing::warn!(container = id, %error, "log not linked");
+            tracing::warn!(container = id, %error, "cannot create the log's symbolic link");
         }
         let create = services::CreateTaskRequest {
             container_id: id.to_owned(),
@@ -386,7 +386,7 @@ impl Runtime {
     async fn end(&self, id: &str) -> Result<(), RuntimeError> {
         self.kill(id, Signal::SIGKILL).await?;
         tokio::time::timeout(KILLED, self.wait(id)).await.unwrap_or_else(|_| {
-            Err(RuntimeError::Unfit(format!("container {id} has not ended {KILLED:?} after it was killed")))
+            Err(RuntimeError::Unfit(format!("container {id} is still running {KILLED:?} after SIGKILL")))
         })
     }
 
@@ -412,7 +412,7 @@ impl Runtime {
         let request =
             snaps::RemoveSnapshotRequest { snapshotter: snapshotter.to_owned(), key: id.to_owned() };
         let removed = self.containerd.snapshots().remove(self.containerd.request(request)).await;
-        gone_is_fine(removed.map_err(failed(format!("remove root of {id}"))))
+        gone_is_fine(removed.map_err(failed(format!("remove the snapshot of {id}"))))
     }
 
     /// Removes a container with everything but its log. Harmless if it is gone.

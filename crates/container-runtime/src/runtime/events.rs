@@ -30,7 +30,7 @@ impl Runtime {
         daemon::tasks::spawn("runtime-events", async move {
             while !sender.is_closed() {
                 if let Err(error) = runtime.follow_events(&sender).await {
-                    tracing::warn!(error = %error, "event stream of containerd broke");
+                    tracing::warn!(error = %error, "lost containerd's event stream");
                 }
                 tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             }

@@ -29,7 +29,7 @@ impl Runtime {
         if is_mounted(target) {
             return Ok(());
         }
-        std::fs::create_dir_all(target).map_err(RuntimeError::io(format!("make {}", target.display())))?;
+        std::fs::create_dir_all(target).map_err(RuntimeError::io(format!("create {}", target.display())))?;
         let key = format!("{}-volume-{volume}", pod::id_prefix(uid));
         let request = snaps::ViewSnapshotRequest {
             snapshotter: self.containerd.snapshotter().to_owned(),

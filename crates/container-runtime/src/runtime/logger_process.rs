@@ -26,7 +26,7 @@ pub fn start(executable: &Path, plan: &LoggerConfig) -> io::Result<()> {
         .spawn()?;
     daemon::tasks::spawn("logger", async move {
         if let Err(error) = child.wait().await {
-            tracing::debug!(error = %error, "logger not waited for");
+            tracing::debug!(error = %error, "cannot wait for the logger");
         }
     });
     Ok(())
@@ -37,6 +37,6 @@ pub async fn ended(pipes: &Pipes) {
     let path = pipes.lock.clone();
     let locked = tokio::task::spawn_blocking(move || lock(&path, nix::fcntl::FlockArg::LockExclusive));
     if tokio::time::timeout(DRAIN, locked).await.is_err() {
-        tracing::warn!(lock = %pipes.lock.display(), "logger has not ended in time");
+        tracing::warn!(lock = %pipes.lock.display(), "timed out waiting for the logger to exit");
     }
 }

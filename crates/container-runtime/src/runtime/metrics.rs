@@ -2,11 +2,20 @@
 
 use std::time::Duration;
 
+use daemon::metrics::Counters;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use crate::time::monotonic;
+
+static TOTAL: Counters<1> =
+    Counters::new("kubelet_runtime_operations", "Container runtime operations", ["operation_type"]);
+static ERRORS: Counters<1> = Counters::new(
+    "kubelet_runtime_operations_errors",
+    "Failed container runtime operations",
+    ["operation_type"],
+);
 
 type Durations = Family<[(&'static str, &'static str); 1], Histogram>;
 
@@ -26,15 +35,21 @@ impl Default for OperationMetrics {
 impl OperationMetrics {
     /// Shows the durations in a registry.
     pub fn register(&self, registry: &mut Registry) {
-        let help = "Time that operations of the runtime took";
+        let help = "Duration of container runtime operations in seconds";
         registry.register("kubelet_runtime_operations_duration_seconds", help, self.durations.clone());
     }
 
     /// Does something, and takes note of how long it took.
-    pub(crate) async fn timed<T>(&self, what: &'static str, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn timed<T, E>(
+        &self,
+        what: &'static str,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         let begun = monotonic();
         let done = work.await;
         self.took(what, begun.elapsed());
+        TOTAL.with([what]).inc();
+        ERRORS.with([what]).inc_by(done.is_err().into());
         done
     }
 
@@ -52,7 +67,8 @@ mod tests {
     #[tokio::test]
     async fn what_took_time_is_told() {
         let operations = OperationMetrics::default();
-        assert_eq!(operations.timed("create_container", async { 7 }).await, 7);
+        assert_eq!(operations.timed("create_container", async { Err::<(), _>(7) }).await, Err(7));
+        assert_eq!(ERRORS.with(["create_container"]).get(), 1);
         let mut registry = Registry::default();
         operations.register(&mut registry);
         let mut text = String::new();

@@ -103,6 +103,7 @@ pub struct Runtime {
     pub(crate) cgroups: Cgroups,
     /// The node's address, once it differs from the one at start.
     pub changed_address: Arc<parking_lot::Mutex<Option<std::net::IpAddr>>>,
+    seccomp_default: bool,
     index: Arc<Index>,
     operations: OperationMetrics,
     /// Containers are started a few at a time: all at once, each would be as late as the last.
@@ -133,7 +134,24 @@ impl Runtime {
         let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let network = Arc::new(network);
         let turns = Arc::new(Semaphore::new(processors * STARTS));
-        Self { containerd, settings, machine, network, cgroups, changed_address, index, operations, turns }
+        Self {
+            containerd,
+            settings,
+            machine,
+            network,
+            cgroups,
+            changed_address,
+            seccomp_default: false,
+            index,
+            operations,
+            turns,
+        }
+    }
+
+    /// Whether containers that name no seccomp profile get `RuntimeDefault`.
+    #[must_use]
+    pub fn with_seccomp_default(self, seccomp_default: bool) -> Self {
+        Self { seccomp_default, ..self }
     }
 
     /// The settings.
@@ -443,7 +461,7 @@ impl Runtime {
             update_mask: Some(prost_types::FieldMask { paths }),
         };
         let updated = self.containerd.containers().update(self.containerd.request(request)).await;
-        updated.map(drop).map_err(failed(format!("remember the resources of sandbox {sandbox}")))
+        updated.map(drop).map_err(failed(format!("store the allocated resources of sandbox {sandbox}")))
     }
 
     /// Adds labels to a record.

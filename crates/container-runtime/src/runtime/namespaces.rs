@@ -103,14 +103,14 @@ pub struct NewUsers {
 /// When the kernel refuses; whatever was pinned by then stays for [`unpin`].
 pub fn pin(pins: Pins) -> Result<(), RuntimeError> {
     std::fs::create_dir_all(&pins.directory)
-        .map_err(RuntimeError::io(format!("make {}", pins.directory.display())))?;
+        .map_err(RuntimeError::io(format!("create {}", pins.directory.display())))?;
     // A thread that ends, so that no other work runs in the new namespaces.
     std::thread::spawn(move || match &pins.users {
         None => pin_on_this_thread(&pins),
         Some(users) => pin_with_users(&pins, users),
     })
     .join()
-    .unwrap_or_else(|_| Err(RuntimeError::Unfit("making namespaces panicked".to_owned())))
+    .unwrap_or_else(|_| Err(RuntimeError::Unfit("panic while creating namespaces".to_owned())))
 }
 
 fn flags_of(kinds: &[Namespace]) -> CloneFlags {
@@ -127,7 +127,7 @@ fn pin_on_this_thread(pins: &Pins) -> Result<(), RuntimeError> {
 /// namespaces belong to them only if they are made together: so a process of ours makes
 /// them, and holds them until they are pinned.
 fn pin_with_users(pins: &Pins, users: &NewUsers) -> Result<(), RuntimeError> {
-    let what = || RuntimeError::io("make namespaces with users of their own");
+    let what = || RuntimeError::io("create a user namespace");
     let mut holder = Command::new(&users.program)
         .args([HOLD, &flags_of(&pins.kinds).bits().to_string()])
         .stdin(Stdio::piped())

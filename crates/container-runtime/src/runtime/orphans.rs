@@ -26,12 +26,12 @@ impl Runtime {
             if let Some(plan) = stdio::logger_of(&container.labels)
                 && let Err(error) = self.start_logger(&plan)
             {
-                tracing::warn!(container = container.id, %error, "logger not restarted");
+                tracing::warn!(container = container.id, %error, "cannot restart the logger");
             }
         }
         let recorded: HashSet<String> = ours.into_iter().map(|container| container.id).collect();
         for key in self.roots().await?.into_iter().filter(|key| !recorded.contains(key)) {
-            tracing::info!(snapshot = key, "removing the root of a container that was never made");
+            tracing::info!(snapshot = key, "removing an orphaned snapshot");
             self.remove_snapshot(&key).await?;
         }
         self.remove_lost_tasks().await?;

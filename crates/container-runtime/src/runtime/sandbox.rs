@@ -136,7 +136,11 @@ impl Runtime {
         }
         let set_apart = std::fs::read_to_string("/etc/subuid").unwrap_or_default();
         let reserved = self.index.reserve_users(sandbox, &set_apart);
-        reserved.ok_or_else(|| RuntimeError::Unfit("no users of the node are free for the pod".to_owned()))
+        reserved.ok_or_else(|| {
+            RuntimeError::Unfit(
+                "no free UID range for a user namespace; extend the kubelet entry in /etc/subuid".to_owned(),
+            )
+        })
     }
 
     /// The users of a sandbox's own.
@@ -164,7 +168,8 @@ impl Runtime {
         blocking(move || {
             pin(pins)?;
             if wants_shm {
-                std::fs::create_dir_all(&shm).map_err(RuntimeError::io(format!("make {}", shm.display())))?;
+                std::fs::create_dir_all(&shm)
+                    .map_err(RuntimeError::io(format!("create {}", shm.display())))?;
                 let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
                 mount(Some("shm"), &shm, Some("tmpfs"), flags, Some("mode=1777,size=65536k"))
                     .map_err(RuntimeError::errno(format!("mount {}", shm.display())))?;
@@ -205,6 +210,7 @@ impl Runtime {
             runtime: configured.runtime.clone(),
             hostname: self.hostname(pod)?,
             chowns_devices: configured.cri.device_ownership_from_security_context,
+            seccomp_default: self.seccomp_default,
             limits_v1_swap: self.cgroups.limits_v1_swap(),
         })
     }
@@ -213,7 +219,7 @@ impl Runtime {
     fn write_pod_files(&self, pod: &Pod, addresses: &[IpAddr]) -> Result<(), RuntimeError> {
         let directory = self.pod_directory(&pod::id(pod).uid);
         std::fs::create_dir_all(&directory)
-            .map_err(RuntimeError::io(format!("make {}", directory.display())))?;
+            .map_err(RuntimeError::io(format!("create {}", directory.display())))?;
         let host = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
         let dns = &self.settings.dns;
         for (name, text) in [
@@ -234,9 +240,10 @@ impl Runtime {
             ProcessNamespace::Host
         } else if spec.share_process_namespace == Some(true) {
             let holder = self.process(&ids::pause(sandbox)).await?;
-            let pid = holder.map(|process| process.pid).filter(|pid| *pid > 0).ok_or_else(|| {
-                RuntimeError::Unfit("the process that holds the pod's process namespace is gone".to_owned())
-            })?;
+            let pid = holder
+                .map(|process| process.pid)
+                .filter(|pid| *pid > 0)
+                .ok_or_else(|| RuntimeError::Unfit("the Pod's pause container is not running".to_owned()))?;
             ProcessNamespace::Shared(format!("/proc/{pid}/ns/pid").into())
         } else {
             ProcessNamespace::Own
@@ -260,7 +267,7 @@ impl Runtime {
             users: match pod::spec(pod).host_users {
                 Some(false) => Some(
                     self.users(sandbox)
-                        .ok_or_else(|| RuntimeError::Unfit("the pod's own users are not known".to_owned()))?,
+                        .ok_or_else(|| RuntimeError::Unfit("the sandbox has no user namespace".to_owned()))?,
                 ),
                 _ => None,
             },

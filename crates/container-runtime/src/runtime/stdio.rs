@@ -71,7 +71,7 @@ impl Runtime {
         let plan = self.logger_plan(id, new, handler);
         if let Some(directory) = plan.file.parent() {
             std::fs::create_dir_all(directory)
-                .map_err(RuntimeError::io(format!("make {}", directory.display())))?;
+                .map_err(RuntimeError::io(format!("create {}", directory.display())))?;
         }
         let mut stdio = Stdio { stdin: String::new(), stdout: String::new(), stderr: String::new() };
         if new.container.stdin == Some(true) {
@@ -125,8 +125,8 @@ pub(super) fn owner(name: &str) -> Option<&str> {
 pub(super) fn make_fifo(path: &Path) -> Result<(), RuntimeError> {
     if let Some(directory) = path.parent() {
         std::fs::create_dir_all(directory)
-            .map_err(RuntimeError::io(format!("make {}", directory.display())))?;
+            .map_err(RuntimeError::io(format!("create {}", directory.display())))?;
     }
     nix::unistd::mkfifo(path, nix::sys::stat::Mode::S_IRUSR | nix::sys::stat::Mode::S_IWUSR)
-        .map_err(RuntimeError::errno(format!("make pipe {}", path.display())))
+        .map_err(RuntimeError::errno(format!("create pipe {}", path.display())))
 }

@@ -107,7 +107,7 @@ impl IdMappedMounts {
 impl Drop for IdMappedMounts {
     fn drop(&mut self) {
         if let Err(error) = remove(&self.directory) {
-            tracing::warn!(directory = %self.directory.display(), %error, "views of files not removed");
+            tracing::warn!(directory = %self.directory.display(), %error, "cannot remove ID-mapped mounts");
         }
     }
 }

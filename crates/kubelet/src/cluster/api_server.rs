@@ -69,7 +69,7 @@ impl Reported {
         let decode = |json: &[u8]| match client::decode::decode::<Pod>(json) {
             Ok(pod) => Some(Arc::new(pod)),
             Err(error) => {
-                tracing::error!(error = %error, "pod from the API server not understood");
+                tracing::error!(error = %error, "cannot decode a Pod from the API server");
                 None
             }
         };

@@ -180,7 +180,7 @@ pub(crate) fn unavailable<'a, T: Send + 'a>() -> Answer<'a, T> {
 
 fn decode<K: DeserializeOwned>(json: &[u8]) -> Result<K, ClusterError> {
     serde_json::from_slice(json)
-        .map_err(|error| ClusterError::Other(format!("decode the server's answer: {error}")))
+        .map_err(|error| ClusterError::Other(format!("decode the API server's response: {error}")))
 }
 
 /// Reads an object of any kind.

@@ -43,9 +43,7 @@ impl std::str::FromStr for Reserved {
             let (name, amount) =
                 part.split_once('=').ok_or_else(|| format!("{part:?} is not RESOURCE=AMOUNT"))?;
             if !matches!(name, "cpu" | "memory" | "ephemeral-storage" | "pid") {
-                return Err(format!(
-                    "cannot reserve {name:?}: cpu, memory, ephemeral-storage and pid can be"
-                ));
+                return Err(format!("cannot reserve {name:?}; use cpu, memory, ephemeral-storage or pid"));
             }
             let amount: Quantity = amount.parse().map_err(|error| format!("{name}: {error}"))?;
             if amount.is_negative() {

@@ -16,7 +16,7 @@ const TUNABLES: [(&str, u64); 4] =
 pub(crate) fn tune() {
     for module in ["overlay", "br_netfilter", "nf_conntrack"] {
         if let Err(error) = load_module(module) {
-            tracing::warn!(error, "kernel module not loaded");
+            tracing::warn!(error, "cannot load a kernel module");
         }
     }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -54,7 +54,7 @@ fn set_tunables(root: &Path, cores: u64) {
     let raised = minimums.map(|(name, minimum)| (name, minimum.max(get(root, name).unwrap_or(0))));
     for (name, value) in TUNABLES.into_iter().chain(raised) {
         if let Err(error) = set(root, name, value) {
-            tracing::warn!(error, "sysctl not set");
+            tracing::warn!(error, "cannot set a sysctl");
         }
     }
 }

@@ -2,6 +2,7 @@
 //! [`eviction`], [`shutdown`] and [`plugin_manager`].
 
 pub mod capacity;
+mod cloud_provider;
 pub mod eviction;
 pub(crate) mod kernel;
 pub mod machine_info;
@@ -72,6 +73,7 @@ pub struct Identity {
     fixed_addresses: Option<Vec<IpAddr>>,
     port: u16,
     max_pods: u32,
+    cloud: cloud_provider::CloudProvider,
     containerd: String,
     reserved: [Reserved; 2],
     thresholds: Vec<Threshold>,
@@ -113,6 +115,7 @@ impl Identity {
             fixed_addresses: (!flags.node_ip.is_empty()).then(|| addresses.to_vec()),
             port: flags.port,
             max_pods: flags.max_pods,
+            cloud: cloud_provider::CloudProvider::of(flags),
             containerd,
             reserved: [flags.kube_reserved.clone(), flags.system_reserved.clone()],
             thresholds,
@@ -176,7 +179,8 @@ async fn write(cluster: &dyn Cluster, node: &Node, status: &Value) -> Result<(),
 }
 
 fn parse_taint(text: &str) -> anyhow::Result<Taint> {
-    let (pair, effect) = text.rsplit_once(':').with_context(|| format!("taint {text:?} has no effect"))?;
+    let (pair, effect) =
+        text.rsplit_once(':').with_context(|| format!("taint {text:?} is not KEY[=VALUE]:EFFECT"))?;
     let is_known = matches!(effect, "NoSchedule" | "PreferNoSchedule" | "NoExecute");
     anyhow::ensure!(is_known, "invalid taint effect: {effect}, unsupported taint effect");
     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -251,7 +255,7 @@ impl Reporter {
     pub async fn register(&self) {
         let mut pause = Duration::from_millis(100);
         while let Err(error) = self.try_to_register().await {
-            tracing::warn!(node = self.identity.name, error = %error, "node not registered yet");
+            tracing::warn!(node = self.identity.name, error = %error, "cannot register the Node; retrying");
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(Duration::from_secs(7));
         }
@@ -264,18 +268,19 @@ impl Reporter {
 
     async fn try_to_register(&self) -> Result<(), ClusterError> {
         let identity = &self.identity;
-        let node: Node = serde_json::from_value(json!({
+        let mut node: Node = serde_json::from_value(json!({
             "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": identity.name, "labels": identity.labels,
                 "annotations": {ATTACHED_FOR: "true"}},
             "spec": {"taints": if identity.taints.is_empty() { Value::Null } else { json!(identity.taints) }},
         }))
         .map_err(|error| ClusterError::Other(error.to_string()))?;
+        identity.cloud.prepare(&mut node);
         match self.cluster.create_node(&node).await {
             Err(ClusterError::AlreadyExists { .. }) => {
                 let is_own = |(name, _): &(&String, &String)| OWN_LABELS.contains(&name.as_str());
                 let own: BTreeMap<&String, &String> = identity.labels.iter().filter(is_own).collect();
-                let patch = json!({"metadata": {"labels": own, "annotations": {ATTACHED_FOR: "true"}}});
+                let patch = json!({"metadata": {"labels": own, "annotations": node.metadata.annotations}});
                 self.cluster.patch_node(&identity.name, &patch).await
             }
             other => other,
@@ -307,7 +312,7 @@ impl Reporter {
             match self.cluster.put_lease(&lease).await {
                 Ok(renewed) => held = Some(renewed),
                 Err(error) => {
-                    tracing::warn!(node = self.identity.name, error = %error, "lease not renewed");
+                    tracing::warn!(node = self.identity.name, error = %error, "cannot renew the node Lease");
                     ticks.reset_after(Duration::from_secs(1));
                 }
             }
@@ -338,7 +343,7 @@ impl Reporter {
                     continue;
                 }
                 Err(error) => {
-                    tracing::warn!(node = self.identity.name, error = %error, "node not read");
+                    tracing::warn!(node = self.identity.name, error = %error, "cannot get the Node");
                     ticks.reset_after(Duration::from_secs(1));
                     continue;
                 }
@@ -352,7 +357,8 @@ impl Reporter {
             let addresses = self.current_addresses();
             let network = self.configure_network(&node, &addresses);
             let awaits_cidr = network.as_ref().is_err_and(|why| why == NO_POD_CIDR);
-            let status = status::status(&node, &self.look(&node, addresses, network).await);
+            let mut status = status::status(&node, &self.look(&node, addresses, network).await);
+            self.identity.cloud.keep_addresses(&node, &mut status);
             // The node controller overwrites the conditions of a node that it did not hear from.
             let is_overwritten = !status::news(&node, &status).is_empty();
             let is_due = is_overwritten
@@ -368,7 +374,7 @@ impl Reporter {
                         last = Some((status, container_runtime::time::monotonic()));
                     }
                     Err(error) => {
-                        tracing::warn!(node = self.identity.name, error = %error, "node status not written");
+                        tracing::warn!(node = self.identity.name, error = %error, "cannot update the Node's status");
                         ticks.reset_after(Duration::from_secs(1));
                     }
                 }

@@ -21,7 +21,7 @@ fn victim(line: &str) -> Option<(u32, &str)> {
 /// told.
 pub async fn follow(node: String, cluster: Arc<dyn Cluster>) {
     if let Err(error) = read(&node, cluster.as_ref()).await {
-        tracing::debug!(%error, "kernel log not read: processes killed for want of memory are not told");
+        tracing::debug!(%error, "cannot read the kernel log; system OOM kills will not be reported");
     }
 }
 

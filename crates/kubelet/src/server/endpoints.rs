@@ -26,6 +26,7 @@ pub(super) struct Endpoints {
     pub(super) logs: PathBuf,
     /// Whether it shows services' logs, too.
     pub(super) has_journal: bool,
+    pub(super) health: daemon::Health,
 }
 
 impl Endpoints {
@@ -41,6 +42,7 @@ impl Endpoints {
                 Page::new(JSON, summary::summary(&self.figures, &self.node, is_quick).await.to_string())
             }
             "/metrics" => Page::new(METRICS, self.own_metrics().await),
+            "/metrics/slis" => Page::new(METRICS, self.health.slis_text()),
             "/metrics/resource" => Page::new(METRICS, metrics::resource(&self.figures)),
             "/metrics/cadvisor" => Page::new(METRICS, metrics::cadvisor(&self.figures)),
             "/metrics/probes" => Page::new(METRICS, metrics::probes(&self.figures)),
@@ -84,11 +86,19 @@ impl Endpoints {
         let claims = metrics::claims(&self.figures).await;
         let list = self.figures.pods().list();
         let containers: usize = list.iter().map(|(_, shown)| shown.observed.running().count()).sum();
-        let done = self.figures.pods().tools().metrics.text();
+        let registered = self.health.metrics_text();
+        // Upstream's counter has no `_total`, which the library always appends.
+        let evictions =
+            registered.split_inclusive('\n').filter_map(|line| line.strip_prefix("kubelet_evictions_total"));
+        let mut done = registered.trim_end_matches("# EOF\n").to_owned();
+        done.extend(evictions.flat_map(|series| ["kubelet_evictions", series]));
         let running = list.iter().filter(|(_, shown)| shown.observed.running().next().is_some()).count();
         format!(
-            "# TYPE kubelet_running_pods gauge\nkubelet_running_pods {running}\n\
+            "# HELP kubelet_running_pods Pods with a running container\n\
+             # TYPE kubelet_running_pods gauge\nkubelet_running_pods {running}\n\
+             # HELP kubelet_running_containers Running containers\n\
              # TYPE kubelet_running_containers gauge\nkubelet_running_containers{{container_state=\"running\"}} {containers}\n\
+             # HELP kubelet_node_name Name of the Node\n\
              # TYPE kubelet_node_name gauge\nkubelet_node_name{{node=\"{}\"}} 1\n{done}{claims}",
             self.node
         )

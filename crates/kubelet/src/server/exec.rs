@@ -31,7 +31,7 @@ pub(super) async fn begin(
 ) -> Result<(pb::ExecStart, Streaming<pb::ExecInput>), Status> {
     match input.message().await?.and_then(|message| message.input) {
         Some(Input::Start(start)) => Ok((start, input)),
-        _ => Err(bad_request("the first message must be the start")),
+        _ => Err(bad_request("the stream must begin with a start message")),
     }
 }
 
@@ -114,7 +114,7 @@ async fn connect(mut process: Process, input: Streaming<pb::ExecInput>, sender: 
     let status = code.map_or_else(|error| failure(&error.to_string()), ending);
     send(&sender, Output::Status(status.to_string().into())).await;
     if let Err(error) = process.delete().await {
-        tracing::debug!(error = %error, "exec not removed");
+        tracing::debug!(error = %error, "cannot delete an exec process");
     }
 }
 
@@ -148,7 +148,7 @@ async fn feed(
             }
             Some(Input::Resize(size)) => {
                 if let Err(error) = process.resize(size.width, size.height).await {
-                    tracing::debug!(error = %error, "terminal not resized");
+                    tracing::debug!(error = %error, "cannot resize a terminal");
                 }
             }
             Some(Input::CloseStdin(_)) => {
@@ -273,7 +273,7 @@ impl Stdin {
                 }
                 Some(Input::Resize(size)) => {
                     if let Err(error) = self.runtime.resize(&self.container, size.width, size.height).await {
-                        tracing::debug!(error = %error, "terminal not resized");
+                        tracing::debug!(error = %error, "cannot resize a terminal");
                     }
                 }
                 Some(Input::CloseStdin(_)) => break,
@@ -283,7 +283,7 @@ impl Stdin {
         if self.is_wanted && self.once {
             drop(stdin.take());
             if let Err(error) = self.runtime.close_stdin(&self.container).await {
-                tracing::debug!(error = %error, "input of a container not closed");
+                tracing::debug!(error = %error, "cannot close a container's stdin");
             }
         }
         if self.is_wanted && !self.once {

@@ -45,10 +45,13 @@ impl Images for Sharing {
 
     async fn blob(&self, request: Request<pb::BlobRequest>) -> Result<Response<Self::BlobStream>, Status> {
         let pb::BlobRequest { image, digest } = request.into_inner();
-        let store = self.store.as_ref().ok_or_else(|| Status::unimplemented("this node shares no images"))?;
+        let store = self
+            .store
+            .as_ref()
+            .ok_or_else(|| Status::unimplemented("image sharing is disabled on this node"))?;
         // Whoever is turned away has other nodes to ask, and the registry.
         let turn = Arc::clone(&self.turns).try_acquire_owned();
-        let turn = turn.map_err(|_| Status::resource_exhausted("others are being served"))?;
+        let turn = turn.map_err(|_| Status::resource_exhausted("too many concurrent blob requests"))?;
         let found =
             store.give_away(&image, &digest).await.map_err(|error| Status::internal(chain(&error)))?;
         let (blob, bytes) = found.ok_or_else(|| Status::not_found("no such blob"))?;

@@ -29,20 +29,21 @@ pub(super) struct Query {
 fn check_service(name: &str) -> Result<(), String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(&byte);
     if name.len() > LONGEST_NAME || name.starts_with('-') || !name.bytes().all(is_plain) {
-        return Err(format!("query: {name:?} is no name of a service"));
+        return Err(format!("query: {name:?} is not a valid service name"));
     }
     Ok(())
 }
 
 fn time(name: &str, text: &str) -> Result<Timestamp, String> {
-    text.parse().map_err(|_| format!("{name}: {text:?} is no time like 2026-01-31T12:00:00Z"))
+    text.parse().map_err(|_| format!("{name}: {text:?} is not an RFC 3339 time such as 2026-01-31T12:00:00Z"))
 }
 
 /// One option of a query as an argument of journalctl.
 fn argument(name: &str, text: &str) -> Result<String, String> {
     let number = |range: std::ops::RangeInclusive<i64>| {
         let number = text.parse().ok().filter(|number| range.contains(number));
-        number.ok_or_else(|| format!("{name}: {text:?} is not from {} to {}", range.start(), range.end()))
+        number
+            .ok_or_else(|| format!("{name}: {text:?} must be between {} and {}", range.start(), range.end()))
     };
     Ok(match name {
         "sinceTime" => format!("--since={}", time(name, text)?.strftime("%F %T UTC")),
@@ -52,7 +53,7 @@ fn argument(name: &str, text: &str) -> Result<String, String> {
         "pattern" => format!("--grep={text}"),
         _ => {
             return Err(format!(
-                "{name} is no option of a query: query, sinceTime, untilTime, tailLines, pattern, boot"
+                "unknown option {name}; use query, sinceTime, untilTime, tailLines, pattern or boot"
             ));
         }
     })
@@ -94,7 +95,7 @@ impl Query {
                 Err(format!("query: at most {MOST_SERVICES} services at a time"))
             }
             Self { services, file: Some(_), choice } if !(services.is_empty() && choice.is_empty()) => {
-                Err("query: a file is given whole, and by itself".to_owned())
+                Err("query: a file cannot be combined with services or options".to_owned())
             }
             _ => Ok(Some(query)),
         }
@@ -126,9 +127,7 @@ impl Query {
             let files = names.iter().filter(|name| logs.join(name).is_file());
             match files.map(|name| show(logs, name)).find(|page| page.status == StatusCode::OK) {
                 Some(_) if !self.choice.is_empty() => {
-                    let why = format!(
-                        "{service} writes a file of its own, which is given whole: leave the options out"
-                    );
+                    let why = format!("{service} logs to a file, which cannot be filtered; omit the options");
                     return Page::error(StatusCode::BAD_REQUEST, why);
                 }
                 Some(page) => text.extend_from_slice(&page.body),

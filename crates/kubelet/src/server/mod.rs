@@ -70,8 +70,13 @@ pub async fn serve(
     let listener =
         tokio::net::TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
     let client_ca = flags.client_ca_file.clone();
-    let tls = ServerTls::load(ServerFiles { certificate, key, client_ca, front_proxy_ca: None })?;
+    let tls =
+        ServerTls::load_with(ServerFiles { certificate, key, client_ca, front_proxy_ca: None }, &flags.tls)?;
     tls.watch(shell.shutdown.clone());
+    let files = (flags.tls_cert_file.clone(), flags.kubeconfig.clone());
+    shell.health.before_scrape(move || {
+        crate::metrics::update_certificate_ttls(files.0.as_deref(), files.1.as_deref())
+    });
     let mut configuration = flags.configuration();
     configuration["cgroupDriver"] = figures.pods().tools().runtime.cgroups().driver_name().into();
     let endpoints = Endpoints {
@@ -79,6 +84,7 @@ pub async fn serve(
         configuration,
         logs: PathBuf::from("/var/log"),
         has_journal: flags.enable_system_log_query,
+        health: shell.health.clone(),
         figures: Arc::clone(&figures),
     };
     let store = figures.pods().tools().images.store();
@@ -136,7 +142,7 @@ impl Front {
         let page = match self.access.admit(request.method(), uri.path(), request.headers(), peer).await {
             Err((status, why)) => Page::error(status, why),
             Ok(()) if !matches!(request.method().as_str(), "GET" | "HEAD") => {
-                Page::error(StatusCode::METHOD_NOT_ALLOWED, "this is only to be read")
+                Page::error(StatusCode::METHOD_NOT_ALLOWED, "method not allowed")
             }
             Ok(()) => self.endpoints.answer(uri.path_and_query().map_or("/", |target| target.as_str())).await,
         };
@@ -204,12 +210,15 @@ impl NodeService {
     /// A service about these pods.
     #[must_use]
     pub fn new(pods: Arc<PodManager>) -> Self {
+        let health = daemon::Health::default();
+        health.metrics(|registry| pods.tools().metrics.register(registry));
         Self::of(Endpoints {
             node: String::new(),
             figures: StatsProvider::new(pods),
             configuration: serde_json::Value::Null,
             logs: PathBuf::from("/var/log"),
             has_journal: false,
+            health,
         })
     }
 
@@ -230,7 +239,7 @@ impl NodeService {
     }
 
     fn find(&self, reference: Option<&pb::PodRef>) -> Result<Found, Status> {
-        let reference = reference.ok_or_else(|| bad_request("no pod named"))?;
+        let reference = reference.ok_or_else(|| bad_request("the request names no Pod"))?;
         let (pod, shown) = self
             .pods
             .find(&reference.namespace, &reference.name, &reference.uid)
@@ -341,7 +350,7 @@ impl Node for NodeService {
         let (sender, receiver) = mpsc::channel::<Bytes>(64);
         daemon::tasks::spawn_contained("logs", async move {
             if let Err(error) = logs::read::stream(&path, &options, over, &sender).await {
-                tracing::warn!(path = %path.display(), error = %error, "log not read");
+                tracing::warn!(path = %path.display(), error = %error, "cannot read a container log");
             }
         });
         use tokio_stream::StreamExt as _;

@@ -19,7 +19,7 @@ pub(super) async fn begin(
 ) -> Result<(pb::PortForwardStart, Streaming<pb::PortForwardData>), Status> {
     match input.message().await?.and_then(|message| message.message) {
         Some(Message::Start(start)) => Ok((start, input)),
-        _ => Err(bad_request("the first message must be the start")),
+        _ => Err(bad_request("the stream must begin with a start message")),
     }
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn forward(
     port: u32,
     input: Streaming<pb::PortForwardData>,
 ) -> Result<Answers<pb::PortForwardData>, Status> {
-    let port = u16::try_from(port).map_err(|_| bad_request(format!("{port} is not a port")))?;
+    let port = u16::try_from(port).map_err(|_| bad_request(format!("{port} is not a valid port")))?;
     let connection = runtime.dial(sandbox, port).await.map_err(|error| bad_request(error.to_string()))?;
     let (reader, writer) = connection.into_split();
     let (sender, receiver) = mpsc::channel(64);
@@ -39,7 +39,7 @@ pub(super) async fn forward(
         let both = async { tokio::try_join!(inward(input, writer), outward(reader, &sender)) };
         tokio::select! {
             passed = both => if let Err(error) = passed {
-                tracing::debug!(port, error = %error, "forwarded connection broke");
+                tracing::debug!(port, error = %error, "port-forward connection failed");
             },
             () = sender.closed() => {}
         }

@@ -66,9 +66,12 @@ pub fn resource(figures: &StatsProvider) -> String {
         ("container_swap_usage_bytes", "gauge", "Swap that the container uses, in bytes", |one| {
             float(one.usage.swap)
         }),
-        ("container_start_time_seconds", "gauge", "When the container started, since 1970", |one| {
-            float(u64::try_from(one.since.as_second()).unwrap_or_default())
-        }),
+        (
+            "container_start_time_seconds",
+            "gauge",
+            "Start time of the container, in seconds since the Unix epoch",
+            |one| float(u64::try_from(one.since.as_second()).unwrap_or_default()),
+        ),
     ];
     for (name, kind, help, of) in of_containers {
         text.family(name, kind, help);
@@ -97,32 +100,43 @@ pub fn resource(figures: &StatsProvider) -> String {
             text.value(name, &[("namespace", &id.namespace), ("pod", &id.name)], of(one));
         }
     }
-    text.family("resource_scrape_error", "gauge", "1 if a figure could not be had");
+    text.family("resource_scrape_error", "gauge", "1 if collecting the metrics failed");
     text.value("resource_scrape_error", &[], 0.0);
     text.0
 }
 
 /// Names, kinds and values of what cAdvisor says of a container's group.
-type OfGroup = (&'static str, &'static str, fn(&Usage) -> f64);
+type OfGroup = (&'static str, &'static str, &'static str, fn(&Usage) -> f64);
 
 const OF_GROUPS: [OfGroup; 13] = [
-    ("container_cpu_usage_seconds_total", "counter", |usage| seconds(usage.cpu_nanoseconds)),
-    ("container_cpu_cfs_periods_total", "counter", |usage| float(usage.throttling[0])),
-    ("container_cpu_cfs_throttled_periods_total", "counter", |usage| float(usage.throttling[1])),
-    ("container_cpu_cfs_throttled_seconds_total", "counter", |usage| seconds(usage.throttling[2])),
-    ("container_memory_usage_bytes", "gauge", |usage| float(usage.memory)),
-    ("container_memory_working_set_bytes", "gauge", |usage| float(usage.working_set)),
-    ("container_memory_rss", "gauge", |usage| float(usage.resident)),
-    ("container_memory_cache", "gauge", |usage| float(usage.cache)),
-    ("container_memory_swap", "gauge", |usage| float(usage.swap)),
-    ("container_threads", "gauge", |usage| float(usage.tasks)),
-    ("container_oom_events_total", "counter", |usage| float(usage.oom_kills)),
-    ("container_pressure_cpu_waiting_seconds_total", "counter", |usage| {
+    ("container_cpu_usage_seconds_total", "counter", "CPU time used", |usage| seconds(usage.cpu_nanoseconds)),
+    ("container_cpu_cfs_periods_total", "counter", "Elapsed CFS enforcement periods", |usage| {
+        float(usage.throttling[0])
+    }),
+    ("container_cpu_cfs_throttled_periods_total", "counter", "CFS periods with throttling", |usage| {
+        float(usage.throttling[1])
+    }),
+    ("container_cpu_cfs_throttled_seconds_total", "counter", "Time spent throttled", |usage| {
+        seconds(usage.throttling[2])
+    }),
+    ("container_memory_usage_bytes", "gauge", "Memory in use, including the page cache", |usage| {
+        float(usage.memory)
+    }),
+    ("container_memory_working_set_bytes", "gauge", "Working set", |usage| float(usage.working_set)),
+    ("container_memory_rss", "gauge", "Anonymous memory in bytes", |usage| float(usage.resident)),
+    ("container_memory_cache", "gauge", "Page cache in bytes", |usage| float(usage.cache)),
+    ("container_memory_swap", "gauge", "Swap usage in bytes", |usage| float(usage.swap)),
+    ("container_threads", "gauge", "Number of threads", |usage| float(usage.tasks)),
+    ("container_oom_events_total", "counter", "OOM kills", |usage| float(usage.oom_kills)),
+    ("container_pressure_cpu_waiting_seconds_total", "counter", "Time spent waiting for a CPU", |usage| {
         usage.cpu_pressure.map_or(0.0, |pressure| pressure.some[3] / 1e6)
     }),
-    ("container_pressure_memory_waiting_seconds_total", "counter", |usage| {
-        usage.memory_pressure.map_or(0.0, |pressure| pressure.some[3] / 1e6)
-    }),
+    (
+        "container_pressure_memory_waiting_seconds_total",
+        "counter",
+        "Time spent waiting for memory",
+        |usage| usage.memory_pressure.map_or(0.0, |pressure| pressure.some[3] / 1e6),
+    ),
 ];
 
 /// A group that cAdvisor would tell of: the machine, a pod, or a container.
@@ -174,14 +188,19 @@ pub fn cadvisor(figures: &StatsProvider) -> String {
         }));
     }
     let mut text = Text::default();
-    for (name, kind, of) in OF_GROUPS {
-        text.family(name, kind, "As cAdvisor has it");
+    for (name, kind, help, of) in OF_GROUPS {
+        text.family(name, kind, help);
         rows.iter().for_each(|row| text.value(name, &row.labels(), of(&row.usage)));
     }
+    block_io(&mut text, &rows, groups);
     for (place, what) in ["bytes", "packets", "errors", "packets_dropped"].into_iter().enumerate() {
         for direction in ["receive", "transmit"] {
             let name = format!("container_network_{direction}_{what}_total");
-            text.family(&name, "counter", "As cAdvisor has it");
+            text.family(
+                &name,
+                "counter",
+                &format!("Network {direction} counter of the Pod: {}", what.replace('_', " ")),
+            );
             for one in &pods {
                 let id = pod::id(&one.pod);
                 for interface in &one.interfaces {
@@ -196,12 +215,38 @@ pub fn cadvisor(figures: &StatsProvider) -> String {
             }
         }
     }
-    text.family("machine_cpu_cores", "gauge", "Processors of the machine");
+    text.family("machine_cpu_cores", "gauge", "Number of logical CPUs");
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     text.value("machine_cpu_cores", &[], float(u64::try_from(cores).unwrap_or(1)));
-    text.family("machine_memory_bytes", "gauge", "Memory of the machine");
+    text.family("machine_memory_bytes", "gauge", "Installed memory in bytes");
     text.value("machine_memory_bytes", &[], float(crate::node::machine_info::memory()));
     text.0
+}
+
+fn block_io(text: &mut Text, rows: &[Row<'_>], cgroups: &container_runtime::cgroups::Cgroups) {
+    let mut series = Vec::new();
+    for row in rows {
+        for (number, counters) in cgroups.block_io(&row.group) {
+            let link = std::fs::read_link(format!("/sys/dev/block/{number}")).unwrap_or_default();
+            series.push((
+                row,
+                link.file_name().map_or(number, |name| format!("/dev/{}", name.display())),
+                counters,
+            ));
+        }
+    }
+    let families = [
+        ("container_fs_reads_bytes_total", "Bytes read from block devices"),
+        ("container_fs_writes_bytes_total", "Bytes written to block devices"),
+        ("container_fs_reads_total", "Reads from block devices"),
+        ("container_fs_writes_total", "Writes to block devices"),
+    ];
+    for (index, (name, help)) in families.into_iter().enumerate() {
+        text.family(name, "counter", help);
+        for (row, device, counters) in &series {
+            text.value(name, &[&row.labels()[..], &[("device", device)]].concat(), float(counters[index]));
+        }
+    }
 }
 
 /// Names and values of what is said of a claim's volume.

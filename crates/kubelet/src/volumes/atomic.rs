@@ -58,7 +58,7 @@ fn plain(path: &str) -> io::Result<String> {
     let parts: Vec<&str> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     let leads_out = path.starts_with('/') || path.starts_with("..") || parts.contains(&"..");
     if leads_out || parts.first().is_none_or(|first| first.starts_with("..")) {
-        return Err(io::Error::other(format!("path {path:?} leads out of the volume")));
+        return Err(io::Error::other(format!("path {path:?} is outside the volume")));
     }
     Ok(parts.join("/"))
 }

@@ -142,14 +142,19 @@ pub(super) fn prepare(
         is_new = true;
     }
     if is_new {
-        // Upstream leaves a tmpfs its default mode, which has the sticky bit.
-        let mode = if matches!(medium, Medium::Memory("tmpfs", _)) { 0o1777 } else { 0o777 };
-        std::fs::set_permissions(directory, std::fs::Permissions::from_mode(mode))?;
-        if let Some((group, _)) = fs_group::group_of(pod) {
-            fs_group::give(directory, group, false, false)?;
-        }
+        set_initial_mode(pod, directory, matches!(medium, Medium::Memory("tmpfs", _)))?;
     }
     Ok(())
+}
+
+/// Makes a new volume world-writable and applies `fsGroup`. As upstream, a tmpfs keeps its sticky bit.
+pub(super) fn set_initial_mode(pod: &Pod, directory: &Path, is_tmpfs: bool) -> io::Result<()> {
+    std::fs::create_dir_all(directory)?;
+    std::fs::set_permissions(
+        directory,
+        std::fs::Permissions::from_mode(if is_tmpfs { 0o1777 } else { 0o777 }),
+    )?;
+    fs_group::group_of(pod).map_or(Ok(()), |(group, _)| fs_group::give(directory, group, false, false))
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(super) async fn run<S: AsRef<OsStr>>(
     let output = match tokio::time::timeout(LIMIT, work).await {
         Ok(Ok(output)) => output,
         Ok(Err(error)) => return Err((None, format!("run {program}: {error}"))),
-        Err(_) => return Err((None, format!("{program} did not end within {LIMIT:?}"))),
+        Err(_) => return Err((None, format!("{program} timed out after {LIMIT:?}"))),
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if output.status.success() {
@@ -41,7 +41,7 @@ pub(super) async fn run<S: AsRef<OsStr>>(
 /// taken for an option.
 fn arguments(kind: &str, source: &str, target: &Path, options: &[String]) -> Result<Vec<String>, String> {
     if source.starts_with('-') || source.contains('\0') {
-        return Err(format!("{source:?} is nothing that can be mounted"));
+        return Err(format!("{source:?} is not a valid mount source"));
     }
     let mut all = vec!["-t".to_owned(), kind.to_owned()];
     if !options.is_empty() {
@@ -95,7 +95,7 @@ pub(super) async fn device(
     let fail = |why: String| io::Error::other(why);
     // It becomes part of a program's name, and comes from a user.
     if !kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-        return Err(fail(format!("{kind:?} is no file system")));
+        return Err(fail(format!("{kind:?} is not a valid file system type")));
     }
     let source = device.display().to_string();
     // Exit code 2: nothing that is known is on it.

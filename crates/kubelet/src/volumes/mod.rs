@@ -15,6 +15,7 @@ pub mod fs_group;
 mod host_path;
 mod kernel;
 pub(crate) mod local_path;
+mod metrics;
 mod nested;
 mod persistent;
 pub mod projected;
@@ -136,6 +137,7 @@ pub struct VolumeManager {
     allocations: Arc<Allocations>,
     csi: Csi,
     disks: Disks,
+    metrics: Arc<metrics::VolumeMetrics>,
     /// Claims in use, by the pod's uid: who counts how full they are asks nobody else.
     claimed: Arc<Mutex<HashMap<String, Vec<InUse>>>>,
 }
@@ -152,7 +154,7 @@ impl VolumeManager {
     #[must_use]
     pub fn new(root: PathBuf, cluster: Arc<dyn Cluster>, allocations: Arc<Allocations>, csi: Csi) -> Self {
         let disks = Disks::new(&root);
-        Self { root, cluster, allocations, csi, disks, claimed: Arc::default() }
+        Self { root, cluster, allocations, csi, disks, metrics: Arc::default(), claimed: Arc::default() }
     }
 
     /// CSI on this node.
@@ -195,7 +197,14 @@ impl VolumeManager {
     pub async fn prepare(&self, pod: &Pod) -> Result<HashMap<String, Ready>, VolumeError> {
         let used = used(pod);
         let volumes = pod::spec(pod).volumes.iter().flatten().filter(|volume| used.contains(&volume.name));
-        let all = volumes.map(async |volume| Ok((volume.name.clone(), self.prepare_one(pod, volume).await?)));
+        let all = volumes.map(async |volume| {
+            let begun = container_runtime::time::monotonic();
+            let ready = self.prepare_one(pod, volume).await;
+            if !matches!(ready, Err(VolumeError::Detached { .. })) {
+                self.metrics.mounted(&pod::id(pod).uid, volume, ready.is_ok(), begun.elapsed());
+            }
+            Ok((volume.name.clone(), ready?))
+        });
         // One failing volume must not cancel the calls to the drivers of the others.
         futures::future::join_all(all).await.into_iter().collect()
     }
@@ -225,6 +234,9 @@ impl VolumeManager {
             let files = projector.files(&source).await?;
             if kind != "configmap" {
                 empty_dir::keep_in_memory(pod, &directory, self.memory()).map_err(io)?;
+            }
+            if !directory.join("..data").exists() {
+                empty_dir::set_initial_mode(pod, &directory, kind != "configmap").map_err(io)?;
             }
             atomic::write(&directory, files, fs_group::group_of(pod).map(|(group, _)| group))
                 .and_then(|()| nested::make(pod, &volume.name, &directory))
@@ -358,6 +370,7 @@ impl VolumeManager {
         }
         container_runtime::fs::mounts::unmount_below(&volumes).map_err(io)?;
         self.disks.release(uid).await;
+        self.metrics.removed(uid);
         discard(volumes).await.map_err(io)?;
         discard(directory.join("tokens")).await.map_err(io)
     }

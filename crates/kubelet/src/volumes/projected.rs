@@ -307,7 +307,7 @@ fn downward(pod: &Pod, item: &DownwardAPIVolumeFile, allocatable: &Amounts) -> R
     if let Some(field) = &item.field_ref {
         return environment::field(pod, &field.field_path, &[]);
     }
-    let resource = item.resource_field_ref.as_ref().ok_or("an item needs a field or a resource")?;
+    let resource = item.resource_field_ref.as_ref().ok_or("an item needs fieldRef or resourceFieldRef")?;
     environment::resource(pod, resource.container_name.as_deref().unwrap_or_default(), resource, allocatable)
 }
 

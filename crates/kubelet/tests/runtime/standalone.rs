@@ -40,6 +40,19 @@ fn stop(mut daemon: std::process::Child) {
     assert!(daemon.wait().expect("wait").success(), "the kubelet ends as asked");
 }
 
+async fn check_cri(machine: &Machine, id: &str) {
+    use std::os::unix::fs::MetadataExt as _;
+    let socket = machine.path("state/cri.sock");
+    let channel = until("the CRI socket", async || containerd_client::connect(&socket).await.ok()).await;
+    let mut client = wire::cri::runtime_service_client::RuntimeServiceClient::new(channel);
+    let request = wire::cri::ContainerStatusRequest { container_id: id[..13].to_owned(), verbose: false };
+    let status =
+        client.container_status(request).await.expect("a short ID").into_inner().status.expect("a status");
+    assert_eq!((status.id.as_str(), status.state()), (id, wire::cri::ContainerState::ContainerRunning));
+    assert!(std::path::Path::new(&status.log_path).exists());
+    assert_eq!(socket.metadata().expect("stat").mode() & 0o777, 0o600);
+}
+
 async fn alone(machine: &Machine) {
     let tools = machine.tools(&Arc::new(Fake::default())).await;
     std::fs::create_dir(machine.path("manifests")).expect("mkdir");
@@ -54,6 +67,7 @@ async fn alone(machine: &Machine) {
         observed.latest("c").filter(|record| record.is_running()).map(|record| record.id.clone())
     };
     let id = until("the pod", running).await;
+    check_cri(machine, &id).await;
     stop(first);
     assert_eq!(running().await.as_ref(), Some(&id), "a container outlives the kubelet");
     let second = daemon(machine);

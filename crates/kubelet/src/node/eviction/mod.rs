@@ -180,7 +180,7 @@ impl EvictionManager {
         let uses: Vec<Use<'_>> = futures::future::join_all(uses).await;
         let victim = plan::victim(signal, self.has_image_disk, &uses);
         let Some((victim, pod)) = victim.and_then(|victim| Some((victim, victim.pod?))) else {
-            tracing::warn!(signal = signal.name(), "the node is short, and no pod may be ended for it");
+            tracing::warn!(signal = signal.name(), "the node is under pressure, but no Pod can be evicted");
             return;
         };
         self.figures.pods().tools().metrics.evicted(signal.name());
@@ -202,7 +202,7 @@ impl EvictionManager {
         pods.evict(&id.uid, verdict);
         async move {
             if tokio::time::timeout(PATIENCE + Duration::from_secs(grace), ended).await.is_err() {
-                tracing::warn!(pod = %id, "an evicted pod does not end");
+                tracing::warn!(pod = %id, "timed out waiting for an evicted Pod to terminate");
             }
         }
     }

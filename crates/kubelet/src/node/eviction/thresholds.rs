@@ -80,7 +80,7 @@ impl FromStr for Signal {
     fn from_str(text: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|signal| signal.name() == text).ok_or_else(|| {
             let known = Self::ALL.map(Self::name).join(", ");
-            format!("unknown signal {text:?}: {known} are known")
+            format!("unknown eviction signal {text:?}; valid signals: {known}")
         })
     }
 }

@@ -62,7 +62,7 @@ pub async fn connect(socket: &Path) -> Result<Channel, String> {
     let connecting = containerd_client::connect(socket);
     let connected = tokio::time::timeout(LIMIT, connecting).await;
     connected
-        .map_err(|_| format!("{} does not answer", socket.display()))?
+        .map_err(|_| format!("timed out connecting to {}", socket.display()))?
         .map_err(|error| format!("connect to {}: {}", socket.display(), api::text::chain(&error)))
 }
 
@@ -94,7 +94,7 @@ where
         daemon::tasks::spawn("local-client", async move {
             let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
             if let Err(error) = connection.serve_connection(TokioIo::new(stream), answering).await {
-                tracing::debug!(%error, "a program on this node hung up");
+                tracing::debug!(%error, "local gRPC connection closed");
             }
         });
     }
@@ -109,7 +109,7 @@ pub async fn follow(directory: PathBuf, registrars: Registrars) {
             let made = std::fs::create_dir_all(&directory).and_then(|()| watch_directory(&directory));
             watch = made
                 .inspect_err(
-                    |error| tracing::warn!(path = %directory.display(), %error, "plugins not watched"),
+                    |error| tracing::warn!(path = %directory.display(), %error, "cannot watch the plugin directory"),
                 )
                 .ok();
         }
@@ -118,7 +118,7 @@ pub async fn follow(directory: PathBuf, registrars: Registrars) {
             registered.keys().filter(|path| !found.contains_key(*path)).cloned().collect();
         for path in gone {
             let Some((_, info)) = registered.remove(&path) else { continue };
-            tracing::info!(plugin = info.name, socket = %path.display(), "plugin is gone");
+            tracing::info!(plugin = info.name, socket = %path.display(), "plugin deregistered");
             match other_of(&registered, &info) {
                 // While a plugin is updated there are two of its name. The one that stays registers anew.
                 Some(other) => drop(registered.remove(&other)),
@@ -140,7 +140,7 @@ pub async fn follow(directory: PathBuf, registrars: Registrars) {
                     registered.insert(path, (made, info));
                 }
                 Err(why) => {
-                    tracing::warn!(socket = %path.display(), error = why, "plugin not registered");
+                    tracing::warn!(socket = %path.display(), error = why, "cannot register a plugin");
                     pause = RETRY;
                 }
             }
@@ -178,7 +178,7 @@ async fn register(socket: &Path, registrars: &Registrars) -> Result<PluginInfo, 
     let mut client = RegistrationClient::new(connect(socket).await?);
     let asked = tokio::time::timeout(LIMIT, client.get_info(InfoRequest {})).await;
     let info = asked
-        .map_err(|_| "the plugin does not say what it is".to_owned())?
+        .map_err(|_| "the plugin's GetInfo call timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?
         .into_inner();
     let outcome = match registrars.get(info.r#type.as_str()) {
@@ -199,7 +199,7 @@ async fn register(socket: &Path, registrars: &Registrars) -> Result<PluginInfo, 
     let status = RegistrationStatus { plugin_registered: outcome.is_ok(), error };
     let told = tokio::time::timeout(LIMIT, client.notify_registration_status(status)).await;
     if !matches!(told, Ok(Ok(_))) {
-        tracing::warn!(plugin = info.name, "plugin not told whether it is registered");
+        tracing::warn!(plugin = info.name, "cannot notify a plugin of its registration status");
     }
     outcome.map(|()| info)
 }

@@ -56,11 +56,11 @@ pub async fn follow(pods: Arc<PodManager>, periods: Periods, is_ending: watch::S
         return;
     }
     if let Err(error) = raise_limit(periods.all).await {
-        tracing::warn!(%error, "logind may wait less for pods than they get");
+        tracing::warn!(%error, "cannot raise logind's InhibitDelayMaxSec to the shutdown grace period");
     }
     loop {
         if let Err(error) = wait(&pods, periods, &is_ending).await {
-            tracing::warn!(%error, "logind not followed");
+            tracing::warn!(%error, "cannot watch logind for shutdowns");
         }
         tokio::time::sleep(RETRY).await;
     }
@@ -114,7 +114,7 @@ async fn wait(
     while let Some(line) = lines.next_line().await? {
         match begins(&line) {
             Some(true) => {
-                tracing::warn!("the machine is shutting down");
+                tracing::warn!("the node is shutting down");
                 set(pods, is_ending, true);
                 stop(pods, periods).await;
                 // Given back, it lets the machine go on.
@@ -123,7 +123,7 @@ async fn wait(
                 }
             }
             Some(false) => {
-                tracing::info!("the machine stays up");
+                tracing::info!("node shutdown was cancelled");
                 set(pods, is_ending, false);
                 lock = Some(inhibit()?);
             }
@@ -152,7 +152,7 @@ async fn stop(pods: &PodManager, periods: Periods) {
             }
         };
         if tokio::time::timeout(time, ended).await.is_err() {
-            tracing::warn!("not all pods have stopped in their time");
+            tracing::warn!("Pods are still running after the shutdown grace period");
         }
     }
 }

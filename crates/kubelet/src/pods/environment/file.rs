@@ -51,7 +51,7 @@ fn value(text: &str, key: &str) -> Result<Option<String>, String> {
             part = lines.next().ok_or_else(|| format!("the quote of line {number} is never closed"))?.0;
         };
         if !after.is_empty() && !after.starts_with('#') {
-            return Err(format!("something follows the value that began in line {number}"));
+            return Err(format!("unexpected text after the value that starts in line {number}"));
         }
         if name == key {
             return Ok(Some(whole).filter(|value| !value.is_empty()));

@@ -97,9 +97,13 @@ impl CredentialProviders {
             api::yaml::from_value(api::yaml::parse(&text).with_context(what)?).with_context(what)?;
         for provider in &configuration.providers {
             let is_plain = !provider.name.is_empty() && !provider.name.contains('/') && provider.name != "..";
-            anyhow::ensure!(is_plain, "credential provider {:?} is no name of a program", provider.name);
+            anyhow::ensure!(
+                is_plain,
+                "credential provider name {:?} is not a valid file name",
+                provider.name
+            );
             let program = directory.join(&provider.name);
-            anyhow::ensure!(program.is_file(), "credential provider {} is not there", program.display());
+            anyhow::ensure!(program.is_file(), "credential provider {} does not exist", program.display());
             provider
                 .check()
                 .map_err(|why| anyhow::anyhow!("credential provider {}: {why}", provider.name))?;
@@ -163,7 +167,7 @@ impl CredentialProviders {
                 Ok(None) => {}
                 Err(error) => {
                     let pod = pod::id(pod).full_name();
-                    tracing::warn!(provider = provider.name, pod, %error, "service account not read");
+                    tracing::warn!(provider = provider.name, pod, %error, "cannot get a ServiceAccount");
                 }
             }
         }
@@ -222,23 +226,29 @@ impl CredentialProviders {
             }
             program.wait_with_output().await
         };
-        let output = tokio::time::timeout(LIMIT, talking).await.context("it takes too long")??;
+        let output = tokio::time::timeout(LIMIT, talking).await.context("the plugin timed out")??;
         anyhow::ensure!(
             output.status.success(),
             "{}: {}",
             output.status,
             String::from_utf8_lossy(&output.stderr).trim()
         );
-        let answer: Value = serde_json::from_slice(&output.stdout).context("its answer is no JSON")?;
+        let answer: Value =
+            serde_json::from_slice(&output.stdout).context("the response is not valid JSON")?;
         let is_known = answer["kind"] == "CredentialProviderResponse"
             && answer["apiVersion"].as_str().is_none_or(|version| version == provider.api_version);
-        anyhow::ensure!(is_known, "its answer is a {} of {}", answer["kind"], answer["apiVersion"]);
+        anyhow::ensure!(
+            is_known,
+            "the response has unexpected kind {} or apiVersion {}",
+            answer["kind"],
+            answer["apiVersion"]
+        );
         let is_of_token = provider.token_attributes.as_ref().is_some_and(TokenAttributes::is_of_token);
         let mut auths = answer["auth"].as_object().into_iter().flatten();
         let is_token = |auth: &Value| auth["password"] == account.token.as_str();
         anyhow::ensure!(
             account.token.is_empty() || is_of_token || !auths.any(|(_, auth)| is_token(auth)),
-            "it gives the service account's token as the password, which its cacheType does not allow"
+            "returning the ServiceAccount token as the password requires cacheType Token"
         );
         let credentials = Credentials::from_auths(&answer["auth"]);
         let duration = answer["cacheDuration"].as_str().unwrap_or(&provider.default_cache_duration);
@@ -247,7 +257,7 @@ impl CredentialProviders {
             Some("Image") => &keys[0],
             Some("Registry") => &keys[1],
             Some("Global") => &keys[2],
-            _ => anyhow::bail!("its answer has no valid cacheKeyType: {}", answer["cacheKeyType"]),
+            _ => anyhow::bail!("invalid cacheKeyType in the response: {}", answer["cacheKeyType"]),
         };
         if !duration.is_zero() {
             let entry = (credentials.clone(), monotonic() + duration);

@@ -160,7 +160,9 @@ impl ImageGc {
                     self.cluster.tell_node(&self.node, EventMessage::warning("FreeDiskSpaceFailed", message));
                 }
                 Ok(_) => {}
-                Err(error) => tracing::warn!(error = api::text::chain(&error), "unused images not removed"),
+                Err(error) => {
+                    tracing::warn!(error = api::text::chain(&error), "image garbage collection failed")
+                }
             }
         }
     }
@@ -169,7 +171,7 @@ impl ImageGc {
     /// moment ago stays, for who has pulled it.
     pub async fn remove_unused(&self) {
         if let Err(error) = self.free(u64::MAX).await {
-            tracing::warn!(error = api::text::chain(&error), "unused images not removed");
+            tracing::warn!(error = api::text::chain(&error), "image garbage collection failed");
         }
     }
 
@@ -187,7 +189,7 @@ impl ImageGc {
                     tracing::warn!(
                         digest = image.digest,
                         error = api::text::chain(&error),
-                        "image not removed"
+                        "cannot remove an image"
                     );
                 }
             }
@@ -197,7 +199,7 @@ impl ImageGc {
 
     async fn remove(&self, image: &Present, all: &[(String, String, u64)]) -> Result<(), RuntimeError> {
         for (name, ..) in all.iter().filter(|(_, digest, _)| *digest == image.digest) {
-            tracing::info!(image = name, bytes = image.size, "removing an image that nothing uses");
+            tracing::info!(image = name, bytes = image.size, "removing an unused image");
             self.store.remove(name).await?;
         }
         Ok(())

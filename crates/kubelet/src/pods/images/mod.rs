@@ -357,7 +357,7 @@ impl Pull {
                 .await;
         pulled
             .inspect_err(|error| {
-                tracing::info!(image = %self.reference, error = chain(error), "no other node gives the image");
+                tracing::info!(image = %self.reference, error = chain(error), "cannot pull the image from peers");
             })
             .ok()
     }

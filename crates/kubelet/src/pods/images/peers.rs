@@ -8,7 +8,6 @@ use api::types::core::v1::Node;
 use client::ClientFiles;
 use container_runtime::images::peer::Peer;
 use container_runtime::time::monotonic;
-use futures::StreamExt as _;
 use oci_client::Reference;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom as _;
@@ -55,7 +54,7 @@ impl Peers {
         let nodes = match cluster::list::<Node>(self.cluster.as_ref(), "", "").await {
             Ok(nodes) => nodes,
             Err(error) => {
-                tracing::warn!(%error, "other nodes not asked for an image");
+                tracing::warn!(%error, "cannot list Nodes for image sharing");
                 return Vec::new();
             }
         };

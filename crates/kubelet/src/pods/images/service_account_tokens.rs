@@ -55,7 +55,7 @@ impl TokenAttributes {
         }
         match self.cache_type.as_str() {
             "ServiceAccount" | "Token" => Ok(()),
-            other => Err(format!("tokenAttributes.cacheType is {other:?}, and not ServiceAccount or Token")),
+            other => Err(format!("tokenAttributes.cacheType must be ServiceAccount or Token, not {other:?}")),
         }
     }
 

@@ -47,7 +47,9 @@ impl Target<'_> {
     pub(super) fn host(&self, given: Option<&str>) -> Result<String, String> {
         match given.filter(|host| !host.is_empty()) {
             Some(host) => Ok(host.to_owned()),
-            None => self.host.map(|host| host.to_string()).ok_or_else(|| "the pod has no address".to_owned()),
+            None => {
+                self.host.map(|host| host.to_string()).ok_or_else(|| "the Pod has no IP address".to_owned())
+            }
         }
     }
 }

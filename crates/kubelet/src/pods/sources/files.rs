@@ -71,7 +71,7 @@ impl Files {
         let text = match std::fs::read_to_string(file) {
             Ok(text) => text,
             Err(error) => {
-                tracing::error!(file = %file.display(), error = %error, "manifest not read");
+                tracing::error!(file = %file.display(), error = %error, "cannot read a static Pod manifest");
                 return before.cloned();
             }
         };
@@ -83,7 +83,7 @@ impl Files {
             },
             Err(error) => {
                 let error = api::text::chain(&error);
-                tracing::error!(file = %file.display(), error, "manifest not understood");
+                tracing::error!(file = %file.display(), error, "invalid static Pod manifest");
                 before.cloned()
             }
         }
@@ -136,7 +136,7 @@ async fn follow(mut files: Files, sender: mpsc::Sender<PodChange>) {
         if watch.is_none() {
             watch = watch_directory(&files.path)
                 .inspect_err(
-                    |error| tracing::debug!(path = %files.path.display(), %error, "manifests not watched"),
+                    |error| tracing::debug!(path = %files.path.display(), %error, "cannot watch static Pod manifests"),
                 )
                 .ok();
         }
@@ -152,7 +152,7 @@ async fn follow(mut files: Files, sender: mpsc::Sender<PodChange>) {
                 }
             }
             Err(error) => {
-                tracing::error!(path = %files.path.display(), %error, "manifests not listed");
+                tracing::error!(path = %files.path.display(), %error, "cannot list static Pod manifests");
             }
         }
         let longest = if watch.is_some() { AT_LEAST_EVERY } else { UNWATCHED_EVERY };

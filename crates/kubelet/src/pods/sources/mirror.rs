@@ -173,7 +173,7 @@ impl Mirrors {
                     Ok(()) => {}
                     Err(ClusterError::Absent) => return,
                     Err(error) => {
-                        tracing::warn!(step = %describe(&step), error = %error, "mirror pod not kept");
+                        tracing::warn!(step = %describe(&step), error = %error, "cannot sync a mirror Pod");
                         is_well = false;
                     }
                 }

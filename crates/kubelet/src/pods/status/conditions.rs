@@ -196,7 +196,7 @@ fn ready(inputs: &Inputs<'_>, containers: &Finding, old: &[PodCondition], phase:
     if !containers.is_true {
         return Finding { is_true: false, reason: containers.reason, message: containers.message.clone() };
     }
-    debug_assert!(!matches!(phase, "Succeeded" | "Failed"), "containers of a pod that is over are not ready");
+    debug_assert!(!matches!(phase, "Succeeded" | "Failed"), "the Pod has terminated");
     let missing: Vec<String> = pod::spec(inputs.pod)
         .readiness_gates
         .iter()

@@ -200,7 +200,7 @@ impl StatusManager {
                 true
             }
             Err(error) => {
-                tracing::warn!(namespace = %id.namespace, name = %id.name, error = %error, "status not written");
+                tracing::warn!(namespace = %id.namespace, name = %id.name, error = %error, "cannot update a Pod's status");
                 false
             }
         }

@@ -50,6 +50,6 @@ pub async fn run(
             Err("Cannot run handler: invalid handler".to_owned())
         }
     };
-    let late = || Err(format!("Lifecycle hook {whose} - error: it did not end within {limit:?}"));
+    let late = || Err(format!("Lifecycle hook {whose} - error: timed out after {limit:?}"));
     tokio::time::timeout(limit, work).await.unwrap_or_else(|_| late())
 }

@@ -107,7 +107,7 @@ impl PodManager {
     /// Follows the sources of pods and the runtime until both end.
     pub async fn run(self: Arc<Self>, mut changes: mpsc::Receiver<PodChange>) {
         if let Err(error) = self.tools.runtime.remove_leftovers().await {
-            tracing::error!(error = %error, "leftovers of an earlier kubelet not removed");
+            tracing::error!(error = %error, "cannot clean up after the previous kubelet");
         }
         self.adopt_promises().await;
         let mut events = self.tools.runtime.events();
@@ -148,11 +148,13 @@ impl PodManager {
             Ok(found) => {
                 found.into_values().flatten().for_each(|pod| self.tools.allocations.adopt(pod));
             }
-            Err(error) => tracing::error!(error = %error, "running pods not counted"),
+            Err(error) => tracing::error!(error = %error, "cannot restore the allocations of running Pods"),
         }
         match self.tools.runtime.placements().await {
             Ok(found) => found.into_iter().for_each(|(uid, own)| self.tools.placement.adopt(&uid, own)),
-            Err(error) => tracing::error!(error = %error, "devices of running pods not counted"),
+            Err(error) => {
+                tracing::error!(error = %error, "cannot restore the device assignments of running Pods")
+            }
         }
     }
 
@@ -186,7 +188,7 @@ impl PodManager {
                 facts.labels = node.metadata.labels.unwrap_or_default();
                 facts.taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
             }),
-            Err(error) => tracing::debug!(%error, "node not looked at"),
+            Err(error) => tracing::debug!(%error, "cannot get the Node"),
         }
     }
 
@@ -324,11 +326,11 @@ impl PodManager {
     /// is there twice without a worker is brought down.
     async fn look_for_strangers(&self) {
         if let Err(error) = self.tools.runtime.remove_lost_tasks().await {
-            tracing::debug!(%error, "tasks not looked through");
+            tracing::debug!(%error, "cannot remove orphaned tasks");
         }
         let found = match self.tools.runtime.pods().await {
             Ok(found) => found,
-            Err(error) => return tracing::debug!(%error, "pods not looked through"),
+            Err(error) => return tracing::debug!(%error, "cannot list the runtime's Pods"),
         };
         let mut state = self.state.lock();
         if !state.knows_files || !state.knows_api {
@@ -358,7 +360,7 @@ impl PodManager {
         let found = match self.tools.runtime.pods().await {
             Ok(found) => found,
             Err(error) => {
-                tracing::error!(error = %error, "orphaned pods not looked for");
+                tracing::error!(error = %error, "cannot check for orphaned Pods");
                 return;
             }
         };
@@ -382,15 +384,15 @@ impl PodManager {
         };
         for uid in self.tools.volumes.pods().into_iter().filter(|uid| !known.contains(uid)) {
             if let Err(error) = self.tools.volumes.remove_pod(&uid).await {
-                tracing::warn!(uid, error = %error, "orphaned volumes not removed");
+                tracing::warn!(uid, error = %error, "cannot remove orphaned volumes");
             }
             if let Err(error) = self.tools.runtime.remove_image_views(&uid).await {
-                tracing::warn!(uid, error = %error, "orphaned image volumes not removed");
+                tracing::warn!(uid, error = %error, "cannot remove orphaned image volumes");
             }
         }
         for uid in self.tools.runtime.cgroups().pods().into_iter().filter(|uid| !known.contains(uid)) {
             if let Err(error) = self.tools.runtime.cgroups().remove_pod(&uid) {
-                tracing::warn!(uid, error = %error, "orphaned control group not removed");
+                tracing::warn!(uid, error = %error, "cannot remove an orphaned cgroup");
             }
         }
         let logs = &self.tools.runtime.settings().logs;
@@ -399,7 +401,7 @@ impl PodManager {
             // NAMESPACE_NAME_UID
             let is_orphan = name.rsplit_once('_').is_some_and(|(_, uid)| !known.contains(uid));
             if is_orphan && let Err(error) = std::fs::remove_dir_all(entry.path()) {
-                tracing::warn!(directory = name, error = %error, "orphaned logs not removed");
+                tracing::warn!(directory = name, error = %error, "cannot remove orphaned logs");
             }
         }
     }
@@ -439,7 +441,7 @@ impl PodManager {
             if millis != Some(now) {
                 match groups.share_burstable(now) {
                     Ok(()) => millis = Some(now),
-                    Err(error) => tracing::warn!(%error, "share of burstable pods not set"),
+                    Err(error) => tracing::warn!(%error, "cannot set the CPU shares of the Burstable cgroup"),
                 }
             }
             if !is_new {
@@ -453,7 +455,7 @@ impl PodManager {
                     |name: &str| own.iter().any(|one| one.container == name && !one.cpus.is_empty());
                 for record in shown.observed.running().filter(|record| !has_own(&record.name)) {
                     if let Err(error) = groups.place(&groups.of_container(&group, &record.id), &cpus) {
-                        tracing::warn!(container = record.id, %error, "container not moved to other processors");
+                        tracing::warn!(container = record.id, %error, "cannot update a container's cpuset");
                     }
                 }
             }

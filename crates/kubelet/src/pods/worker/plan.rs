@@ -126,7 +126,7 @@ pub fn plan(pod: &Pod, observed: &Observed, probes: &ProbeResults, now: Timestam
     plan.prune_sandboxes = others.map(|other| other.id.clone()).collect();
     let view = View { pod, observed, probes, sandbox: &sandbox.id, now };
     if let Some(cause) = asks_for_all(pod, observed) {
-        let message = format!("Container {cause} asked for all containers of the pod to be restarted");
+        let message = format!("Container {cause} triggered RestartAllContainers");
         let own = observed.running().filter(|record| record.role != Role::Ephemeral);
         plan.kill = own.map(|record| kill(record, &message, Some(0))).collect();
         let mut latest: Vec<_> =

@@ -374,7 +374,11 @@ impl Worker {
                 let grace = pod::grace_seconds(pod);
                 let stopped = self.stop_one(pod, id, &container.name, grace, std::future::ready(())).await;
                 if let Err(Trouble(error)) = stopped {
-                    tracing::warn!(container = id, error, "container with a failed start hook not stopped");
+                    tracing::warn!(
+                        container = id,
+                        error,
+                        "cannot stop a container after its postStart hook failed"
+                    );
                 }
                 Err(waits("PostStartHookError", why, Duration::ZERO))
             }
@@ -384,7 +388,7 @@ impl Worker {
     /// Waits for a container's end: its hook need not be waited for then.
     async fn ended(&self, id: &str) {
         if let Err(error) = self.tools.runtime.wait(id).await {
-            tracing::debug!(container = id, error = %error, "end of a container not waited for");
+            tracing::debug!(container = id, error = %error, "cannot wait for a container to exit");
             std::future::pending::<()>().await;
         }
     }

@@ -158,7 +158,7 @@ impl Worker {
         };
         if let Err(why) = outcome {
             // What a hook says may be a secret, and an event is none.
-            tracing::warn!(container = name, pod = %self.id, why, "stop hook failed");
+            tracing::warn!(container = name, pod = %self.id, why, "preStop hook failed");
             self.tell(pod, true, "FailedPreStopHook", "PreStopHook failed".to_owned(), Some(name));
         }
     }

@@ -218,7 +218,7 @@ impl Worker {
                     next
                 }
                 Err(Trouble(why)) => {
-                    tracing::warn!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, error = %why, "pod step failed");
+                    tracing::warn!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, error = %why, "Pod sync failed");
                     let pause = self.retry;
                     self.retry = (self.retry * 2).min(RETRY_LONGEST);
                     Next::Wait(pause)
@@ -248,7 +248,7 @@ impl Worker {
         self.tools.writer.forget(&self.id);
         self.tools.images.forget(&self.id.uid);
         self.tools.runtime.forget(&self.id.uid);
-        tracing::info!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, "pod is gone");
+        tracing::info!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, "Pod removed");
     }
 
     /// One round: observe, decide, report, act.

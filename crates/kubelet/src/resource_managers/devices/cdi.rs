@@ -147,7 +147,7 @@ fn read(directories: &[&Path]) -> Vec<Specification> {
                 parsed.and_then(|value| serde_json::from_value(value).map_err(|error| error.to_string()));
             match parsed {
                 Ok(specification) => all.push(specification),
-                Err(error) => tracing::warn!(file = %path.display(), error, "CDI file not understood"),
+                Err(error) => tracing::warn!(file = %path.display(), error, "invalid CDI spec"),
             }
         }
     }

@@ -154,7 +154,7 @@ async fn listen(health: Arc<Health>, name: String, channel: Channel) {
             }
             Err(status) if status.code() == Code::Unimplemented => return,
             Err(status) => {
-                tracing::debug!(driver = name, error = status.message(), "health of devices not told");
+                tracing::debug!(driver = name, error = status.message(), "cannot watch device health");
             }
         }
         tokio::time::sleep(RETRY).await;

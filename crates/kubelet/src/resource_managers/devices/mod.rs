@@ -145,7 +145,7 @@ impl DeviceManager {
             old.task.abort();
         }
         if let Err(error) = self.remember(name) {
-            tracing::warn!(resource = name, %error, "resource of a device plugin not written down");
+            tracing::warn!(resource = name, %error, "cannot checkpoint a device plugin's resource");
         }
         tracing::info!(resource = name, "device plugin registered");
         Ok(())
@@ -206,7 +206,11 @@ impl DeviceManager {
                     preferred.insert(name, answers.flat_map(|one| one.device_i_ds).collect());
                 }
                 Err(status) => {
-                    tracing::warn!(resource = name, error = status.message(), "plugin has no preference");
+                    tracing::warn!(
+                        resource = name,
+                        error = status.message(),
+                        "GetPreferredAllocation failed"
+                    );
                 }
             }
         }
@@ -233,7 +237,9 @@ impl DeviceManager {
     ) -> Result<(), String> {
         let (channel, options) = {
             let resources = self.resources.lock();
-            let resource = resources.get(name).ok_or_else(|| format!("no plugin for {name} any more"))?;
+            let resource = resources
+                .get(name)
+                .ok_or_else(|| format!("the device plugin of {name} is no longer registered"))?;
             (resource.channel.clone(), resource.options)
         };
         let mut client = DevicePluginClient::new(channel);
@@ -302,7 +308,7 @@ async fn follow(
         }
         counts.send_replace(count(&resources, &known));
         if !matches!(next, Ok(Some(_))) {
-            tracing::warn!(resource = name, "device plugin left");
+            tracing::warn!(resource = name, "device plugin disconnected");
             return;
         }
     }
@@ -332,7 +338,7 @@ impl Registration for Front {
         // A name beside ours, and nothing else.
         if request.endpoint.is_empty() || request.endpoint.contains('/') {
             return Err(tonic::Status::invalid_argument(
-                "the endpoint must be a name in the kubelet's directory",
+                "the endpoint must be a file name in the device plugin directory",
             ));
         }
         let devices = Arc::clone(&self.0);
@@ -340,7 +346,11 @@ impl Registration for Front {
         daemon::tasks::spawn("register-devices", async move {
             let endpoint = devices.directory.join(&request.endpoint);
             if let Err(why) = devices.take(&request.resource_name, &endpoint, &[request.version]).await {
-                tracing::warn!(resource = request.resource_name, error = why, "device plugin not registered");
+                tracing::warn!(
+                    resource = request.resource_name,
+                    error = why,
+                    "cannot register a device plugin"
+                );
             }
         });
         Ok(tonic::Response::new(pb::Empty {}))

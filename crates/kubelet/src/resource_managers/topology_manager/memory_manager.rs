@@ -129,7 +129,7 @@ impl Memory {
             }
         }
         if kept == 0 {
-            return Err("the Static memory manager policy needs memory that is reserved".to_owned());
+            return Err("the Static memory manager policy needs --reserved-memory".to_owned());
         }
         Ok(Self(nodes))
     }

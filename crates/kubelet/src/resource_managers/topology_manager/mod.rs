@@ -50,7 +50,7 @@ impl TopologyManager {
         let all = machine.topology.all();
         if machine.reserved.as_ref().is_some_and(|reserved| reserved.is_empty() || !reserved.is_subset(&all))
         {
-            return Err("the static CPU manager policy needs processors that are reserved: --reserved-cpus, or a whole CPU in --kube-reserved or --system-reserved".to_owned());
+            return Err("the static CPU manager policy needs reserved CPUs; set --reserved-cpus, or cpu in --kube-reserved or --system-reserved".to_owned());
         }
         let looks_at_nodes = machine.policy != Policy::None || machine.memory.is_some();
         let most = machine.topology_options.most_nodes;

@@ -34,7 +34,7 @@ impl Default for TopologyOptions {
 
 fn pairs(text: &str) -> impl Iterator<Item = Result<(&str, &str), String>> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-    parts.map(|part| part.split_once('=').ok_or_else(|| format!("{part:?} has no value: name=value")))
+    parts.map(|part| part.split_once('=').ok_or_else(|| format!("{part:?} is not NAME=VALUE")))
 }
 
 fn flag(name: &str, value: &str) -> Result<bool, String> {

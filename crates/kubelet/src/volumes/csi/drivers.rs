@@ -78,7 +78,7 @@ impl Drivers {
     async fn take(&self, plugin: Plugin) -> Result<(), String> {
         if !plugin.versions.iter().any(|version| version.trim_start_matches('v').starts_with("1.")) {
             return Err(format!(
-                "CSI driver {} speaks {:?}, and not version 1",
+                "CSI driver {} supports {:?}, but version 1 is required",
                 plugin.name, plugin.versions
             ));
         }
@@ -114,14 +114,14 @@ impl Drivers {
                     driver = name,
                     before = driver.most,
                     most,
-                    "a CSI driver can have other numbers of volumes"
+                    "the volume limit of a CSI driver changed"
                 );
                 if let Some(driver) = self.known.write().get_mut(name) {
                     driver.most = most;
                 }
             }
             Err(error) => {
-                tracing::warn!(driver = name, %error, "volumes that a CSI driver can have not told")
+                tracing::warn!(driver = name, %error, "cannot update a CSI driver's volume limit")
             }
         }
     }
@@ -193,7 +193,7 @@ impl Drivers {
     pub async fn introduce(&self) {
         let mut pause = Duration::from_millis(200);
         while let Err(error) = self.csi_node().await {
-            tracing::debug!(%error, "CSINode not there yet");
+            tracing::debug!(%error, "cannot initialize the CSINode; retrying");
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(Duration::from_secs(10));
         }
@@ -233,7 +233,7 @@ impl Registrar for Drivers {
         async move {
             self.known.write().remove(&name);
             if let Err(error) = self.tell(&name, None).await {
-                tracing::warn!(driver = name, %error, "end of a CSI driver not told");
+                tracing::warn!(driver = name, %error, "cannot remove a driver from the CSINode");
             }
         }
         .boxed()

@@ -162,7 +162,7 @@ impl Csi {
             let error = status.attach_error.and_then(|error| error.message);
             return Err(match error {
                 Some(why) => VolumeError::Unfit { volume, why },
-                None => VolumeError::Detached { volume, why: format!("{name} says so") },
+                None => VolumeError::Detached { volume, why: format!("waiting for VolumeAttachment {name}") },
             });
         }
         Ok(status.attachment_metadata.into_iter().flatten().collect())
@@ -344,7 +344,11 @@ impl Csi {
         for record in staged.collect::<Vec<_>>() {
             let Some(driver) = self.drivers.get(&record.driver_name) else { continue };
             if let Err(error) = self.unstage(&record, &driver).await {
-                tracing::warn!(volume = record.name, error = api::text::chain(&error), "volume not unstaged");
+                tracing::warn!(
+                    volume = record.name,
+                    error = api::text::chain(&error),
+                    "cannot unstage a volume"
+                );
             }
         }
     }

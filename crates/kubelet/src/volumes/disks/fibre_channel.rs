@@ -57,7 +57,7 @@ pub(super) fn find(devices: &Devices, unit: &Unit) -> io::Result<PathBuf> {
     }
     for host in devices.names("sys/class/scsi_host") {
         if let Err(error) = devices.scan(&host, "- - -") {
-            tracing::warn!(host, %error, "adapter did not look for disks");
+            tracing::warn!(host, %error, "cannot rescan a Fibre Channel adapter");
         }
     }
     let found = devices.best(&links(devices, unit));

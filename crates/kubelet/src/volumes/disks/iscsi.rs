@@ -142,7 +142,7 @@ impl Initiator {
     /// Changes what is only good to have.
     async fn prefer(&self, record: &[&str], key: &str, value: &str) {
         if let Err(error) = self.set(record, key, value).await {
-            tracing::warn!(key, value, %error, "iSCSI setting not changed");
+            tracing::warn!(key, value, %error, "cannot update an iSCSI setting");
         }
     }
 
@@ -186,7 +186,7 @@ impl Initiator {
         if unit.portals.len() > 1 {
             until(JOINS, || best().filter(|(_, is_above)| *is_above)).await;
         }
-        let nothing = || io::Error::other("the target has no such disk");
+        let nothing = || io::Error::other("the target has no such LUN");
         best().map(|(device, _)| device).ok_or_else(|| last.unwrap_or_else(nothing))
     }
 
@@ -213,7 +213,7 @@ impl Initiator {
             ["-m", "discoverydb", "-t", "sendtargets", "-p", portal, "-I", unit.interface.as_str()];
         if let Err(error) = self.run(&discovery, &["-o", "new"], &[]).await {
             // What matters is whether the discovery works.
-            tracing::debug!(portal, %error, "no new record of an iSCSI portal");
+            tracing::debug!(portal, %error, "cannot create an iSCSI discovery record");
         }
         if unit.discovery_has_password {
             self.authenticate(&discovery, "discovery.sendtargets.auth", secret).await?;
@@ -239,7 +239,7 @@ impl Initiator {
 
     async fn forget(&self, record: &[&str]) {
         if let Err(error) = self.run(record, &["-o", "delete"], &[NO_SESSION, NO_RECORD]).await {
-            tracing::warn!(%error, "iSCSI record not removed");
+            tracing::warn!(%error, "cannot remove an iSCSI record");
         }
     }
 
@@ -255,7 +255,7 @@ impl Initiator {
             let key = format!("{settings}.{name}");
             let Some(value) = secret.get(&key).filter(|value| !value.is_empty()) else { continue };
             // What the tool says might have the password in it.
-            let refused = |_| io::Error::other(format!("iscsiadm does not take {key} of the secret"));
+            let refused = |_| io::Error::other(format!("iscsiadm rejected {key} of the Secret"));
             self.set(record, &key, value).await.map_err(refused)?;
         }
         Ok(())

@@ -177,7 +177,7 @@ impl Disks {
             let others: Vec<Disk> = self.all().into_iter().filter(is_other).map(|one| one.disk).collect();
             let released = self.detach(&own.disk, &others).await;
             if let Err(error) = released.and_then(|()| std::fs::remove_file(self.note(uid, &own.volume))) {
-                tracing::warn!(volume = own.volume, %error, "disk not let go");
+                tracing::warn!(volume = own.volume, %error, "cannot detach a disk");
             }
         }
         // It stays while something is in it.

@@ -71,7 +71,7 @@ impl Devices {
         for disk in paths {
             let device = self.system.join("dev").join(&disk).display().to_string();
             if let Err((_, why)) = run("blockdev", &["--flushbufs", &device]).await {
-                tracing::warn!(disk, why, "disk not flushed");
+                tracing::warn!(disk, why, "cannot flush a disk");
             }
             match std::fs::write(self.system.join("sys/block").join(&disk).join("device/delete"), "1") {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -177,7 +177,7 @@ impl DraManager {
         match self.cluster.delete_all(target::<ResourceSlice>("", ""), fields.clone()).await {
             Ok(()) | Err(ClusterError::Absent | ClusterError::NotFound { .. }) => true,
             Err(error) => {
-                tracing::warn!(%error, fields, "cannot withdraw the devices of absent drivers");
+                tracing::warn!(%error, fields, "cannot delete the ResourceSlices of unregistered drivers");
                 false
             }
         }
@@ -259,7 +259,7 @@ impl DraManager {
         let one = answer
             .claims
             .get(&prepared.uid)
-            .ok_or_else(|| format!("DRA driver {driver} forgot the claim"))?;
+            .ok_or_else(|| format!("DRA driver {driver} returned no result for the ResourceClaim"))?;
         if !one.error.is_empty() {
             return Err(format!("DRA driver {driver}: {}", one.error));
         }
@@ -443,7 +443,10 @@ impl Registrar for DraManager {
             let known =
                 VERSIONS.into_iter().find(|known| plugin.versions.iter().any(|version| version == known));
             let version = known.ok_or_else(|| {
-                format!("DRA driver {} speaks {:?}, and none of {VERSIONS:?}", plugin.name, plugin.versions)
+                format!(
+                    "DRA driver {} supports {:?}, but one of {VERSIONS:?} is required",
+                    plugin.name, plugin.versions
+                )
             })?;
             let channel = connect(&plugin.endpoint).await?;
             self.health.follow(plugin.name.clone(), channel.clone());
