@@ -34,3 +34,20 @@ pub(super) fn copy_annotations(pod: &mut Object) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_valid_annotation_becomes_the_field() {
+        for (value, expected) in [("unconfined", json!({"type": "Unconfined"})), ("localhost/", Value::Null)]
+        {
+            let metadata = json!({"annotations": {format!("{ANNOTATION_PREFIX}a"): value}});
+            let pod = json!({"metadata": metadata, "spec": {"containers": [{"name": "a"}]}});
+            let mut pod = Object::from_value(pod).expect("an object");
+            copy_annotations(&mut pod);
+            assert_eq!(pod.field("spec")["containers"][0]["securityContext"]["appArmorProfile"], expected);
+        }
+    }
+}

@@ -293,6 +293,11 @@ fn addresses(status: &Value, list: &str, path: &Path<'_>, errors: &mut ErrorList
 /// A container that ended for good stays ended.
 fn transitions(new: &Object, old: &Object, list: &str, path: &Path<'_>, errors: &mut ErrorList) {
     let spec = old.field("spec");
+    let containers = spec.list("initContainers").iter().chain(spec.list("containers"));
+    let mut rules = containers.flat_map(|container| container.list("restartPolicyRules"));
+    if rules.any(|rule| rule.text("action") == "RestartAllContainers") {
+        return;
+    }
     let declared = if list == "containerStatuses" { "containers" } else { "initContainers" };
     for (index, was) in old.field("status").list(list).iter().enumerate() {
         let ended = was.below(&["state", "terminated"]);
@@ -438,4 +443,27 @@ fn same_containers(after: &Value, before: &Value, path: &Path<'_>, errors: &mut 
         }
     }
     errors.len() == count
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn restart_all_containers_revives_containers_without_rules() {
+        for (action, is_allowed) in [("RestartAllContainers", true), ("Restart", false)] {
+            let containers =
+                json!([{"name": "a", "restartPolicyRules": [{"action": action}]}, {"name": "b"}]);
+            let [old, new] = ["terminated", "running"].map(|state| {
+                let status = json!({"containerStatuses": [{"name": "b", "state": {state: {}}}]});
+                let spec = json!({"restartPolicy": "Never", "containers": containers});
+                Object::from_value(json!({"spec": spec, "status": status})).expect("an object")
+            });
+            let mut errors = ErrorList::new();
+            transitions(&new, &old, "containerStatuses", &Path::new("status"), &mut errors);
+            assert_eq!(errors.is_empty(), is_allowed, "{action}");
+        }
+    }
 }
