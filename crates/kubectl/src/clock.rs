@@ -30,7 +30,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, Error> {
     if text.is_empty() {
         return Ok(Duration::ZERO);
     }
-    api::duration::parse_lenient_flag(text).map_err(Error::message)
+    text.parse().map(Duration::from_secs).or_else(|_| api::duration::parse_flag(text)).map_err(Error::message)
 }
 
 /// Waits for a condition. A zero timeout is unlimited.
@@ -49,6 +49,17 @@ pub(crate) async fn within(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_are_read() {
+        for (text, millis) in
+            [("30s", 30_000), ("1m30s", 90_000), ("2h", 7_200_000), ("5", 5_000), ("1.5s", 1_500)]
+        {
+            assert_eq!(parse_duration(text).expect(text).as_millis(), millis);
+        }
+        assert!(parse_duration("soon").is_err());
+        assert!(parse_duration("3y").is_err());
+    }
 
     #[test]
     fn ages_are_told() {

@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn comments_do_not_count() {
-        assert_eq!(stripped("# a\nx: 1\n  # b\n\n"), "x: 1\n");
+        assert_eq!(stripped("# a\nx: |\n  # b\n# c\n\n"), "x: |\n  # b\n");
         assert_eq!(stripped(HEADER), "");
         assert_eq!(commented("a\nb"), "# a\n# b\n#\n");
     }

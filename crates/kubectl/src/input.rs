@@ -153,7 +153,7 @@ pub(crate) fn read_text(name: &str) -> Result<String, Error> {
 
 /// The `KEY=VALUE` lines of an env file. A key without a value takes it from the environment.
 pub(crate) fn read_env_file(name: &str) -> Result<Vec<(String, String)>, Error> {
-    let text = read_text(name)?;
+    let text = read_text(name)?.replace("\r\n", "\n").replace('\r', "\n");
     let lines = text
         .lines()
         .map(str::trim_start)
@@ -183,7 +183,8 @@ fn parse(source: &str, bytes: &[u8], manifests: &mut Vec<Manifest>) {
     let is_utf8 = std::str::from_utf8(bytes).is_ok();
     for document in api::yaml::parse_stream(&decode_text(bytes)) {
         match document {
-            Ok(document) => {
+            Ok(mut document) => {
+                normalize_numbers(&mut document);
                 if !is_utf8 && document.to_string().contains(char::REPLACEMENT_CHARACTER) {
                     eprintln!(
                         "Warning: {source} is not valid UTF-8; invalid bytes were replaced with U+FFFD"
@@ -197,6 +198,20 @@ fn parse(source: &str, bytes: &[u8], manifests: &mut Vec<Manifest>) {
                 ))));
             }
         }
+    }
+}
+
+/// Go writes `3.0` as `3`, so upstream accepts it for an integer field.
+fn normalize_numbers(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
+        Value::Number(number) => {
+            if let Some(Ok(whole)) = number.to_string().strip_suffix(".0").map(str::parse::<i64>) {
+                *number = whole.into();
+            }
+        }
+        _ => {}
     }
 }
 

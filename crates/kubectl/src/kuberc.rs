@@ -1,6 +1,5 @@
-//! The user's preferences, `~/.kube/kuberc`: other names for commands, and
-//! other defaults for their flags. They are put into the command line before it
-//! is read, so that no verb knows of them.
+//! User preferences (`~/.kube/kuberc`): aliases and flag defaults, expanded into the command line
+//! before it is parsed, and the credential plugin policy.
 
 use std::path::PathBuf;
 
@@ -11,6 +10,8 @@ use serde_json::Value;
 use crate::error::Error;
 use crate::plugin;
 
+const VERSIONS: [&str; 2] = ["kubectl.config.k8s.io/v1beta1", "kubectl.config.k8s.io/v1alpha1"];
+
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Preferences {
@@ -19,6 +20,8 @@ struct Preferences {
     aliases: Vec<Alias>,
     credential_plugin_policy: String,
     credential_plugin_allowlist: Vec<Allowed>,
+    #[serde(flatten)]
+    other_fields: serde_json::Map<String, Value>,
 }
 
 /// A program that may be asked for credentials.
@@ -66,10 +69,22 @@ pub(crate) fn apply(args: Vec<String>, root: &Command) -> Result<Vec<String>, Er
     if args.len() < 2 || std::env::var("KUBECTL_KUBERC").as_deref() == Ok("false") {
         return Ok(args);
     }
-    match load(named.as_deref())? {
-        Some(preferences) => preferences.expand(args, root).map_err(Error::message),
-        None => Ok(args),
+    let Some(preferences) = load(named.as_deref())? else {
+        if let Some(path) = named.filter(|_| verbosity(&args) >= Some(5)) {
+            eprintln!("kuberc: no preferences found in {path}");
+        }
+        return Ok(args);
+    };
+    for field in preferences.other_fields.keys().filter(|field| *field != "apiVersion" && *field != "kind") {
+        eprintln!("kuberc: strict decoding error: unknown field {field:?}");
     }
+    preferences.expand(args, root).map_err(Error::message)
+}
+
+/// The value of `-v`, which is needed before the command line is parsed.
+fn verbosity(args: &[String]) -> Option<u8> {
+    let words = args.iter().flat_map(|arg| arg.splitn(2, '='));
+    words.skip_while(|word| !matches!(*word, "-v" | "--v")).nth(1)?.parse().ok()
 }
 
 /// Refuses a program that may not be asked for credentials.
@@ -106,11 +121,13 @@ fn load(named: Option<&str>) -> Result<Option<Preferences>, Error> {
         return Ok(None);
     }
     let read = api::yaml::read_text(&path).map_err(|error| error.to_string()).and_then(|text| {
-        let value = api::yaml::parse(&text).map_err(|error| api::text::chain(&error))?;
-        Preferences::parse(value).map_err(|error| error.to_string())
+        let mut documents = api::yaml::parse_all(&text).map_err(|error| api::text::chain(&error))?;
+        // A file may hold one document per API version.
+        documents.sort_by_key(|document| !VERSIONS.iter().any(|version| document["apiVersion"] == *version));
+        documents.into_iter().next().map(Preferences::parse).transpose().map_err(|error| error.to_string())
     });
     match read {
-        Ok(preferences) => Ok(Some(preferences)),
+        Ok(preferences) => Ok(preferences),
         Err(why) if is_asked_for => {
             Err(Error::message(format!("kuberc error kuberc: open {}: {why}", path.display())))
         }

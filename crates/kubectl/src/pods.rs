@@ -1,4 +1,4 @@
-//! From what a command line names to one pod, and to one of its containers.
+//! Finds the Pod and container that a command refers to.
 
 use futures::TryStreamExt as _;
 use std::time::Duration;
@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(container(&pod, Some("i"), true).expect("named"), "i");
         assert_eq!(
             container(&pod, Some("z"), true).expect_err("absent").to_string(),
-            "error: container z not found in pod p"
+            "error: container z is not valid for pod p out of: i, x, y"
         );
         pod.set_at(&["metadata", "annotations", "kubectl.kubernetes.io/default-container"], "y");
         assert_eq!(container(&pod, None, true).expect("annotated"), "y");

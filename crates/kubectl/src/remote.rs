@@ -1,7 +1,6 @@
 //! Exec and attach sessions, connected to the terminal or to a caller's streams.
 
 use futures::TryStreamExt as _;
-use std::io::Read as _;
 use wire::node::exec_input::Input;
 use wire::node::exec_output::Output;
 

@@ -16,6 +16,12 @@ pub(crate) fn is_input() -> bool {
     io::stdin().is_terminal()
 }
 
+/// Whether the command line names standard input as a file, so that nothing else may read it.
+pub(crate) fn is_input_reserved() -> bool {
+    let mut arguments = std::env::args_os().take_while(|argument| argument != "--");
+    arguments.any(|argument| ["-", "-f-", "-f=-", "--filename=-"].iter().any(|form| argument == *form))
+}
+
 /// The terminal in raw mode; as it was before once this is dropped, or when
 /// the program panics, which may not unwind.
 pub(crate) struct Raw(());

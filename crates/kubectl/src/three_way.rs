@@ -173,7 +173,8 @@ fn diff_list(
     }
 }
 
-fn without_nulls(value: &Value) -> Value {
+/// In a manifest, null means that a field is unset.
+pub(crate) fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(map) => Value::Object(
             map.iter()
@@ -181,6 +182,7 @@ fn without_nulls(value: &Value) -> Value {
                 .map(|(key, value)| (key.clone(), without_nulls(value)))
                 .collect(),
         ),
+        Value::Array(items) => items.iter().map(without_nulls).collect(),
         other => other.clone(),
     }
 }

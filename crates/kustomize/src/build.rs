@@ -83,7 +83,7 @@ impl<'a> Target<'a> {
                     loader.root()
                 ));
             }
-            [(file, content)] => (*file, String::from_utf8_lossy(content).into_owned()),
+            [(file, content)] => (*file, yaml::decode_text(content).into_owned()),
             _ => return Err(format!("Found multiple kustomization files under: {}\n", loader.root())),
         };
         let document = yaml::nodes_v1_1(&content).map_err(|why| format!("invalid Kustomization: {why}"))?;
@@ -159,7 +159,7 @@ impl<'a> Target<'a> {
             Failure::Refused(why) => Failure::Refused(blame(why)),
             other => Failure::Other(blame(other.into_text())),
         })?;
-        let text = String::from_utf8_lossy(&content);
+        let text = yaml::decode_text(&content);
         let resources = documents::resources(&text).map_err(|failure| match failure {
             malformed @ Failure::Malformed(_) => Failure::Malformed(blame(malformed.in_file(path))),
             other => Failure::Other(blame(other.into_text())),
@@ -208,7 +208,7 @@ impl<'a> Target<'a> {
     fn configure(&self, config: &mut Config) -> Result<(), String> {
         config.add(&Config::built_in())?;
         let value = |path: &String| {
-            let text = String::from_utf8_lossy(&self.read(path)?).into_owned();
+            let text = yaml::decode_text(&self.read(path)?).into_owned();
             api::yaml::parse(&text).map_err(|error| api::text::chain(&error))
         };
         for path in &self.asked.configurations {

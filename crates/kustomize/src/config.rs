@@ -1,5 +1,4 @@
-//! Where names, labels, images and the like are in objects: what is known of
-//! built-in kinds (`places.tsv`), and what `configurations` and `crds` add.
+//! Transformer configurations: the field specs for names, labels, images and the like.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The objects that a text describes.
+//! Parses manifests into resources.
 
 use super::resource::Resource;
 use api::yaml::{self, Node};

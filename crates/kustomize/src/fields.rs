@@ -1,4 +1,4 @@
-//! Places in objects, told by a path and the kinds that have it.
+//! Field specs: a path, and the kinds that have it.
 
 use serde::Deserialize;
 

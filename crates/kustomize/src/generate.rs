@@ -1,4 +1,4 @@
-//! Config maps and secrets, made of files, lists of variables and single values.
+//! `configMapGenerator` and `secretGenerator`.
 
 use std::collections::BTreeMap;
 
@@ -164,8 +164,10 @@ fn file_source(source: &str) -> Result<(&str, &str), String> {
 
 /// The variables of a file with a line for each.
 fn variables(content: &[u8]) -> Result<Vec<(String, Vec<u8>)>, String> {
-    let text = std::str::from_utf8(content).map_err(|_| "a line has invalid utf8 bytes".to_owned())?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = api::yaml::decode_text(content);
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        return Err("a line has invalid utf8 bytes".to_owned());
+    }
     let lines = text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let pair = |line: &str| {
         let (key, text) = line.split_once('=').unwrap_or((line, ""));

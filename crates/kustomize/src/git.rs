@@ -67,7 +67,7 @@ impl Remote {
         };
         self.reference = value("ref").or_else(|| value("version")).unwrap_or_default();
         if let Some(text) = value("timeout") {
-            let duration = api::duration::parse_lenient_flag(&text).ok();
+            let duration = text.parse().map(Duration::from_secs).ok().or_else(|| api::duration::parse(&text));
             self.timeout = duration.filter(|duration| !duration.is_zero()).unwrap_or(TIMEOUT);
         }
         match value("submodules").as_deref() {

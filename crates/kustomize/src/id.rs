@@ -1,10 +1,8 @@
-//! How objects are named among each other.
+//! Resource IDs: group, version, kind, namespace and name.
 
 use std::fmt;
 
 use serde::Deserialize;
-
-use super::known;
 
 /// Group, version and kind; what is empty stands for all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -31,11 +29,6 @@ impl Gvk {
         fits(&self.group, &other.group)
             && fits(&self.version, &other.version)
             && fits(&self.kind, &other.kind)
-    }
-
-    /// Whether its objects certainly belong to no namespace.
-    pub(crate) fn is_cluster_scoped(&self) -> bool {
-        known::is_cluster_scoped(self)
     }
 }
 

@@ -1,5 +1,4 @@
-//! What is known of kinds without a server: where their objects belong, and
-//! which of their lists merge. The data is in `kinds.tsv` and `merge_keys.tsv`.
+//! The scope and merge keys of built-in kinds, from `kinds.tsv` and `merge_keys.tsv`.
 
 use std::sync::LazyLock;
 
@@ -52,9 +51,11 @@ fn kinds_of(gvk: &Gvk) -> Option<&'static Kinds> {
     KINDS.iter().find(|line| line.api_version == api_version && line.kinds.contains(&gvk.kind.as_str()))
 }
 
-/// Whether a kind's objects certainly belong to no namespace.
-pub(super) fn is_cluster_scoped(gvk: &Gvk) -> bool {
-    kinds_of(gvk).is_some_and(|line| line.cluster_scoped)
+impl Gvk {
+    /// False for unknown kinds.
+    pub(crate) fn is_cluster_scoped(&self) -> bool {
+        kinds_of(self).is_some_and(|line| line.cluster_scoped)
+    }
 }
 
 /// The type of a part of an object.
@@ -133,9 +134,9 @@ mod tests {
 
     #[test]
     fn kinds_are_known() {
-        assert!(is_cluster_scoped(&Gvk::new("v1", "Node")));
-        assert!(!is_cluster_scoped(&Gvk::new("v1", "Pod")));
-        assert!(!is_cluster_scoped(&Gvk::new("example.com/v1", "Node")));
+        assert!(Gvk::is_cluster_scoped(&Gvk::new("v1", "Node")));
+        assert!(!Gvk::is_cluster_scoped(&Gvk::new("v1", "Pod")));
+        assert!(!Gvk::is_cluster_scoped(&Gvk::new("example.com/v1", "Node")));
     }
 
     #[test]

@@ -1,13 +1,13 @@
-//! What a kustomization file can say.
+//! The schema of `kustomization.yaml`.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::entries::{Image, Patch, Replacement, Replica};
 use super::fields::FieldSpec;
 use super::generate::{GeneratorOptions, Source};
-use super::transform::{Image, Patch, Replacement, Replica};
 use super::variables::Variable;
 
 /// The names of a kustomization file.

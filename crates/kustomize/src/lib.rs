@@ -18,6 +18,7 @@ mod build;
 mod config;
 mod documents;
 pub mod download;
+mod entries;
 mod fields;
 mod generate;
 mod git;

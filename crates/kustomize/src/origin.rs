@@ -1,4 +1,4 @@
-//! Where an object comes from, and what changed it, for `buildMetadata`.
+//! Origin and transformer annotations, for `buildMetadata`.
 
 use super::git::Remote;
 use super::paths;

@@ -1,4 +1,4 @@
-//! Names of other objects, put right after those have been renamed.
+//! Updates name references after objects are renamed.
 
 use super::config::References;
 use super::fields::{self, FieldSpec};

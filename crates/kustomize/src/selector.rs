@@ -1,4 +1,4 @@
-//! Which objects are meant: patterns for names and kinds, selectors for labels.
+//! Target selectors of patches and replacements.
 
 use api::selector::LabelSelector as Labels;
 use regex::Regex;

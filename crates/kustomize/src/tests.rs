@@ -59,25 +59,25 @@ async fn what_is_wrong_is_said_as_upstream_says_it() {
     for (files, expected) in [
         (
             vec![(top, "resources: [nope.yaml]")],
-            "error: accumulating resources: accumulation err='accumulating resources from 'nope.yaml': evalsymlink \
+            "accumulating resources: accumulation err='accumulating resources from 'nope.yaml': evalsymlink \
              failure on 'ROOT/top/nope.yaml' : lstat ROOT/top/nope.yaml: no such file or directory': must build at \
              directory: not a valid directory: evalsymlink failure on 'ROOT/top/nope.yaml' : lstat \
              ROOT/top/nope.yaml: no such file or directory",
         ),
         (
             vec![(top, "resources: [a.yaml, a.yaml]"), ("top/a.yaml", POD)],
-            "error: accumulating resources: accumulation err='merging resources from 'a.yaml': may not add resource \
+            "accumulating resources: accumulation err='merging resources from 'a.yaml': may not add resource \
              with an already registered id: Pod.v1.[noGrp]/a.[noNs]': must build at directory: 'ROOT/top/a.yaml': file \
              is not directory",
         ),
         (
             vec![(top, "helmCharts: [{name: x}]")],
-            "error: trouble configuring builtin HelmChartInflationGenerator with config: `\nname: x\n`: must specify \
+            "trouble configuring builtin HelmChartInflationGenerator with config: `\nname: x\n`: must specify \
              --enable-helm",
         ),
         (
             vec![(top, "transformers: ['{apiVersion: x/v1, kind: Foo, metadata: {name: a}}']")],
-            "error: external plugins disabled; unable to load external plugin 'Foo'",
+            "external plugins disabled; unable to load external plugin 'Foo'",
         ),
         (
             vec![(top, "resources: [../base]"), ("base/kustomization.yaml", "resources: [../top]")],
@@ -95,7 +95,7 @@ async fn what_is_wrong_is_said_as_upstream_says_it() {
                 ),
                 ("top/a.yaml", POD),
             ],
-            "error: no resource matches strategic merge patch \"Pod.v1.[noGrp]/b.[noNs]\": no matches for Id \
+            "no resource matches strategic merge patch \"Pod.v1.[noGrp]/b.[noNs]\": no matches for Id \
              Pod.v1.[noGrp]/b.[noNs]; failed to find unique target for patch Pod.v1.[noGrp]/b.[noNs]",
         ),
     ] {

@@ -33,14 +33,17 @@ pub(super) fn usage_error(path: &str, error: &clap::Error) -> Error {
     let flag = arg.split([' ', '[']).next().unwrap_or_default();
     let message = match error.kind() {
         ErrorKind::InvalidSubcommand => {
+            let suggested = match (path, context(ContextKind::InvalidSubcommand).as_str()) {
+                ("kubectl", "list" | "ps") => "get".to_owned(),
+                ("kubectl", "rm") => "delete".to_owned(),
+                _ => context(ContextKind::SuggestedSubcommand),
+            };
             let message =
                 format!("unknown command {:?} for {path:?}", context(ContextKind::InvalidSubcommand));
-            return Error::message(
-                match context(ContextKind::SuggestedSubcommand).replace(", ", "\n\t").as_str() {
-                    "" => message,
-                    similar => format!("{message}\n\nDid you mean this?\n\t{similar}"),
-                },
-            );
+            return Error::message(match suggested.replace(", ", "\n\t").as_str() {
+                "" => message,
+                similar => format!("{message}\n\nDid you mean this?\n\t{similar}"),
+            });
         }
         ErrorKind::MissingRequiredArgument if flag.starts_with("--") => {
             return Error::message(format!("required flag(s) {:?} not set", &flag[2..]));

@@ -1,6 +1,5 @@
 //! Shell completion of resource types, object names, containers, contexts and files.
 
-use futures::TryStreamExt as _;
 use std::ffi::OsStr;
 use std::ffi::OsString;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What an argument stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Meaning {
+enum Candidates {
     /// TYPE NAME..., or TYPE/NAME...
     Objects,
     /// TYPE
@@ -75,34 +74,34 @@ pub(super) fn respond(mut args: Vec<OsString>) -> Result<bool, Error> {
 }
 
 /// The meaning of the verbs' arguments that are no flags; the rest are new names.
-fn meaning(verb: &[String], id: &str) -> Option<Meaning> {
+fn meaning(verb: &[String], id: &str) -> Option<Candidates> {
     let verb: Vec<&str> = verb.iter().map(String::as_str).collect();
     Some(match (verb.as_slice(), id) {
-        (["logs"], "words") => Meaning::Pod,
-        (["exec" | "attach" | "port-forward"], "words") | (["debug"], "names") => Meaning::OnlyPod,
-        (["cordon" | "uncordon" | "drain"], "nodes") | (["top", "node"], "name") => Meaning::Of("nodes"),
-        (["top", "pod"], "name") => Meaning::Of("pods"),
-        (["certificate", _], "names") => Meaning::Of("certificatesigningrequests"),
-        (["explain"], "words") => Meaning::Type,
+        (["logs"], "words") => Candidates::Pod,
+        (["exec" | "attach" | "port-forward"], "words") | (["debug"], "names") => Candidates::OnlyPod,
+        (["cordon" | "uncordon" | "drain"], "nodes") | (["top", "node"], "name") => Candidates::Of("nodes"),
+        (["top", "pod"], "name") => Candidates::Of("pods"),
+        (["certificate", _], "names") => Candidates::Of("certificatesigningrequests"),
+        (["explain"], "words") => Candidates::Type,
         (["config", "use-context" | "delete-context" | "set-context"], "name")
         | (["config", "rename-context"], "old")
-        | (["config", "get-contexts"], "names") => Meaning::Context,
-        (["config", "delete-cluster" | "set-cluster"], "name") => Meaning::Cluster,
-        (["config", "delete-user" | "set-credentials"], "name") => Meaning::User,
+        | (["config", "get-contexts"], "names") => Candidates::Context,
+        (["config", "delete-cluster" | "set-cluster"], "name") => Candidates::Cluster,
+        (["config", "delete-user" | "set-credentials"], "name") => Candidates::User,
         (["cp" | "run"] | ["auth", _], _) => return None,
-        (_, "words") => Meaning::Objects,
+        (_, "words") => Candidates::Objects,
         _ => return None,
     })
 }
 
 /// The meaning of flags, wherever they are.
-fn meaning_of_flag(long: &str) -> Option<Meaning> {
+fn meaning_of_flag(long: &str) -> Option<Candidates> {
     Some(match long {
-        "namespace" => Meaning::Of("namespaces"),
-        "container" => Meaning::Container,
-        "context" => Meaning::Context,
-        "cluster" => Meaning::Cluster,
-        "user" => Meaning::User,
+        "namespace" => Candidates::Of("namespaces"),
+        "container" => Candidates::Container,
+        "context" => Candidates::Context,
+        "cluster" => Candidates::Cluster,
+        "user" => Candidates::User,
         _ => return None,
     })
 }
@@ -145,7 +144,7 @@ fn with_words(arg: Arg, verb: &[String], before: &Arc<[String]>) -> Arg {
     }))
 }
 
-fn find(meaning: Meaning, before: &[String], current: &str) -> Result<Vec<String>, Error> {
+fn find(meaning: Candidates, before: &[String], current: &str) -> Result<Vec<String>, Error> {
     let typed = tree::command().ignore_errors(true).try_get_matches_from(before);
     let typed = typed.map_err(|error| Error::message(error.to_string()))?;
     let kube = global_flags::kube(tree::command(), &typed)?;
@@ -166,29 +165,34 @@ fn positional(typed: &ArgMatches) -> Vec<String> {
     ["words", "names", "nodes"].iter().find_map(|id| all(id)).into_iter().flatten().cloned().collect()
 }
 
-async fn ask(kube: &Kube, meaning: Meaning, typed: &[String], current: &str) -> Result<Vec<String>, Error> {
+async fn ask(
+    kube: &Kube,
+    meaning: Candidates,
+    typed: &[String],
+    current: &str,
+) -> Result<Vec<String>, Error> {
     let config = || kube.config().cloned();
     match meaning {
-        Meaning::Context => Ok(config()?.contexts.into_iter().map(|one| one.name).collect()),
-        Meaning::Cluster => Ok(config()?.clusters.into_iter().map(|one| one.name).collect()),
-        Meaning::User => Ok(config()?.users.into_iter().map(|one| one.name).collect()),
-        Meaning::Type if typed.is_empty() => Ok(types(kube.discovery().await?)),
-        Meaning::Type => Ok(Vec::new()),
-        Meaning::Of(plural) => {
+        Candidates::Context => Ok(config()?.contexts.into_iter().map(|one| one.name).collect()),
+        Candidates::Cluster => Ok(config()?.clusters.into_iter().map(|one| one.name).collect()),
+        Candidates::User => Ok(config()?.users.into_iter().map(|one| one.name).collect()),
+        Candidates::Type if typed.is_empty() => Ok(types(kube.discovery().await?)),
+        Candidates::Type => Ok(Vec::new()),
+        Candidates::Of(plural) => {
             let resource = kube.discovery().await?.find(plural)?;
             Ok(without(names(kube, &resource).await?, typed))
         }
-        Meaning::Container => containers(kube, typed).await,
-        Meaning::Pod if typed.len() == 1 => containers(kube, typed).await,
-        Meaning::Pod | Meaning::OnlyPod if !typed.is_empty() => Ok(Vec::new()),
-        Meaning::Objects | Meaning::Pod | Meaning::OnlyPod => {
+        Candidates::Container => containers(kube, typed).await,
+        Candidates::Pod if typed.len() == 1 => containers(kube, typed).await,
+        Candidates::Pod | Candidates::OnlyPod if !typed.is_empty() => Ok(Vec::new()),
+        Candidates::Objects | Candidates::Pod | Candidates::OnlyPod => {
             let discovery = kube.discovery().await?;
             if let Some((kind, _)) = current.split_once('/') {
                 let found = names(kube, &*discovery.find(kind)?).await?;
                 return Ok(without(found.into_iter().map(|name| format!("{kind}/{name}")).collect(), typed));
             }
             match typed.first() {
-                None if meaning != Meaning::Objects => names(kube, &*discovery.find("pods")?).await,
+                None if meaning != Candidates::Objects => names(kube, &*discovery.find("pods")?).await,
                 None => Ok(types(discovery)),
                 Some(first) if first.contains('/') => Ok(Vec::new()),
                 Some(kind) => Ok(without(names(kube, &*discovery.find(kind)?).await?, typed)),
@@ -244,11 +248,11 @@ mod tests {
     #[test]
     fn words_have_meanings() {
         let of = |verb: &str, id: &str| meaning(&verb.split(' ').map(str::to_owned).collect::<Vec<_>>(), id);
-        assert_eq!(of("get", "words"), Some(Meaning::Objects));
-        assert_eq!(of("rollout status", "words"), Some(Meaning::Objects));
-        assert_eq!(of("logs", "words"), Some(Meaning::Pod));
-        assert_eq!(of("exec", "words"), Some(Meaning::OnlyPod), "a command follows");
-        assert_eq!(of("drain", "nodes"), Some(Meaning::Of("nodes")));
+        assert_eq!(of("get", "words"), Some(Candidates::Objects));
+        assert_eq!(of("rollout status", "words"), Some(Candidates::Objects));
+        assert_eq!(of("logs", "words"), Some(Candidates::Pod));
+        assert_eq!(of("exec", "words"), Some(Candidates::OnlyPod), "a command follows");
+        assert_eq!(of("drain", "nodes"), Some(Candidates::Of("nodes")));
         assert_eq!(of("create deployment", "name"), None, "it is new");
         assert_eq!(of("run", "words"), None, "a command");
     }
@@ -282,9 +286,9 @@ mod tests {
         std::fs::write(&file, "contexts: [{name: first, context: {}}, {name: second, context: {}}]")
             .expect("write");
         let before = ["kubectl", "--kubeconfig", &file.display().to_string()].map(str::to_owned);
-        let found = find(Meaning::Context, &before, "f").expect("found");
+        let found = find(Candidates::Context, &before, "f").expect("found");
         assert_eq!(found, ["first", "second"]);
         let missing = ["kubectl", "--kubeconfig", "/nowhere"].map(str::to_owned);
-        assert!(find(Meaning::Context, &missing, "").is_err());
+        assert!(find(Candidates::Context, &missing, "").is_err());
     }
 }

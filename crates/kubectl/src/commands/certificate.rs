@@ -22,13 +22,13 @@ pub(crate) struct Certificate {
 #[derive(Subcommand)]
 enum Action {
     /// Approve CertificateSigningRequests
-    Approve(Which),
+    Approve(Targets),
     /// Deny CertificateSigningRequests
-    Deny(Which),
+    Deny(Targets),
 }
 
 #[derive(Args)]
-struct Which {
+struct Targets {
     /// The requests
     names: Vec<String>,
     #[command(flatten)]
@@ -46,13 +46,13 @@ struct Which {
 impl Verb for Certificate {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         match self.action {
-            Action::Approve(which) => which.decide(kube, true).await,
-            Action::Deny(which) => which.decide(kube, false).await,
+            Action::Approve(targets) => targets.decide(kube, true).await,
+            Action::Deny(targets) => targets.decide(kube, false).await,
         }
     }
 }
 
-impl Which {
+impl Targets {
     async fn decide(&self, kube: &Kube, approve: bool) -> Result<(), Error> {
         if self.names.is_empty() && self.files.is_empty() {
             return Err(Error::message("one or more CSRs must be specified as <name> or -f <filename>"));

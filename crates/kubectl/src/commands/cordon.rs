@@ -59,7 +59,9 @@ impl Nodes {
     /// The nodes that are meant, as they are now.
     pub(super) async fn find(&self, kube: &Kube, verb: &str) -> Result<Vec<Info>, Error> {
         if self.nodes.is_empty() && self.selector.is_empty() {
-            return Err(Error::message(format!("USAGE: {verb} NODE [flags]")));
+            return Err(Error::message(format!(
+                "USAGE: {verb} NODE [flags]\nYou must provide one or more resources by name or --selector"
+            )));
         }
         if !self.nodes.is_empty() && !self.selector.is_empty() {
             return Err(Error::message("cannot specify both a node name and a --selector option"));

@@ -31,8 +31,7 @@ pub(crate) struct Delete {
     #[arg(short = 'A', long)]
     all_namespaces: bool,
     /// Wait until the objects are gone
-    #[arg(long, default_value_t = true,
-          action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = true)]
     wait: bool,
     /// Time to wait; 0 for no limit
     #[arg(long, default_value = "0s", value_name = "DURATION")]
@@ -95,7 +94,7 @@ impl Verb for Delete {
         if infos.is_empty() {
             return printers::line("No resources found");
         }
-        if self.interactive && dry_run == DryRun::None && !confirmed(&infos)? {
+        if self.interactive && !confirmed(&infos)? {
             return Ok(());
         }
         if kube.explicit_namespace().is_some() && infos.iter().any(|info| !info.resource.namespaced) {
@@ -209,12 +208,12 @@ impl Delete {
         }
         let how = if self.force { "force deleted" } else { "deleted" };
         let suffix = DryRun::parse(&self.dry_run)?.suffix();
-        printers::line(format!("{}{suffix}", said(info, how)))
+        printers::line(format!("{}{suffix}", deleted_message(info, how)))
     }
 }
 
 /// `pod "web" deleted from default namespace`.
-pub(super) fn said(info: &Info, how: &str) -> String {
+pub(super) fn deleted_message(info: &Info, how: &str) -> String {
     let place =
         if info.resource.namespaced { format!(" from {} namespace", info.namespace) } else { String::new() };
     format!("{} {:?} {how}{place}", info.resource.label(), info.name)

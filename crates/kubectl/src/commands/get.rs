@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers::sort::sort_by;
-use crate::printers::table::{Lines, Show, add};
+use crate::printers::table::{Lines, TableOptions, add};
 use crate::printers::{self, Format, Style};
 use crate::raw;
 use crate::resource_builder::{self, ResourceArg, Selection, Selectors};
@@ -196,8 +196,8 @@ impl Get {
         }
     }
 
-    fn show(&self, format: &Format, request: &Request, kinds: bool) -> Show {
-        Show {
+    fn show(&self, format: &Format, request: &Request, kinds: bool) -> TableOptions {
+        TableOptions {
             wide: *format == Format::Wide,
             namespace: self.all_namespaces && request.resource.namespaced,
             labels: self.show_labels,
@@ -272,7 +272,14 @@ impl Get {
 
     async fn follow(&self, kube: &Kube, format: &Format, requests: &[Request]) -> Result<(), Error> {
         let [request] = requests else {
-            return Err(Error::message("you may only specify a single resource type"));
+            return Err(Error::message(if self.files.filenames.is_empty() {
+                "you may only specify a single resource type".to_owned()
+            } else {
+                format!(
+                    "watch is only supported on individual resources and resource collections - {} resources were found",
+                    requests.len()
+                )
+            }));
         };
         if request.name.is_some() && !self.ignore_not_found {
             self.fetch(kube, request, format).await?;
@@ -291,7 +298,7 @@ impl Get {
             if table["columnDefinitions"].get(0).is_some() {
                 columns = table["columnDefinitions"].clone();
             }
-            let show = Show {
+            let show = TableOptions {
                 event: self.output_watch_events.then_some(change.as_str()),
                 ..self.show(format, request, false)
             };

@@ -1,4 +1,4 @@
-//! `history`: what changed of an object, when, and by what, as far back as the server remembers.
+//! `history`: an object's changes, as far back as the server retains revisions.
 //!
 //! Each version of an object names the revision at which it was written; just before that revision
 //! was the version before. So the past is walked backwards, one exact read for each change.
@@ -107,6 +107,10 @@ fn author(before: Option<&Value>, object: &Value) -> (String, String) {
 fn summary(before: &Value, after: &Value) -> String {
     let mut changes = Vec::new();
     compare("", before, after, &mut changes);
+    if after["kind"] == "Secret" {
+        // Values are in `data` and in the last-applied annotation.
+        changes.iter_mut().for_each(|change| change.truncate(change.find(": ").unwrap_or(change.len())));
+    }
     let more = changes.len().saturating_sub(MOST_FIELDS);
     changes.truncate(MOST_FIELDS);
     if more > 0 {
@@ -155,6 +159,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn secret_values_are_not_shown() {
+        let secret = |value| serde_json::json!({"kind": "Secret", "data": {"key": value}});
+        assert_eq!(summary(&secret("b2xk"), &secret("bmV3")), "data.key");
+    }
 
     #[test]
     fn a_summary_names_what_differs() {

@@ -100,7 +100,7 @@ impl Verb for Kustomize {
         };
         if self.enable_alpha_plugins || self.enable_helm {
             return Err(Error::message(
-                "this kubectl runs no plugins of others for kustomizations, and no helm",
+                "kustomize plugins and Helm charts are not supported; use the standalone kustomize",
             ));
         }
         let built = kustomize::build(folder, self.options()?).await?;

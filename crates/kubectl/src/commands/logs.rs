@@ -46,8 +46,7 @@ pub(crate) struct Logs {
     #[arg(long)]
     timestamps: bool,
     /// Print the logs of all containers
-    #[arg(long,
-          action = clap::ArgAction::Set)]
+    #[arg(long)]
     all_containers: bool,
     /// Print the logs of all Pods of a workload; implies --prefix
     #[arg(long)]

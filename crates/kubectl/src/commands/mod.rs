@@ -137,7 +137,7 @@ pub(crate) const TABLE: &[Entry] = &[
     verb::<cluster_info::ClusterInfo>(CLUSTER, "cluster-info", "Show the addresses of the control plane"),
     verb::<api_resources::ApiResources>(OTHER, "api-resources", "List the server's resource types"),
     verb::<api_versions::ApiVersions>(OTHER, "api-versions", "List the server's API group versions"),
-    verb::<config::Config>(OTHER, "config", "View and edit kubeconfig files"),
+    verb::<config::Config>(OTHER, "config", "Modify kubeconfig files"),
     verb::<kuberc::Kuberc>(OTHER, "kuberc", "View and edit kubectl preferences"),
     verb::<completion::Completion>(OTHER, "completion", "Print a shell completion script"),
     verb::<plugin::Plugin>(OTHER, "plugin", "Inspect kubectl plugins"),

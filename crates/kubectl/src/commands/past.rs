@@ -1,6 +1,5 @@
 //! Reads at an earlier revision, for `get --at` and `history`.
 
-use futures::TryStreamExt as _;
 use std::str::FromStr;
 use std::time::Duration;
 

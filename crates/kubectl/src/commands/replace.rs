@@ -136,7 +136,7 @@ impl Replace {
         for (info, new, old) in replacements {
             match kube.delete(info.target(), &options).await {
                 Ok(_) if self.how.output.is_empty() => {
-                    errors.extend(printers::line(super::delete::said(info, "deleted")).err());
+                    errors.extend(printers::line(super::delete::deleted_message(info, "deleted")).err());
                 }
                 Err(error) if !error.is_not_found() => {
                     errors.push(info.add_source("deleting", error));

@@ -159,7 +159,7 @@ impl Run {
         };
         let deleted = kube.delete(info.target(), &options).await?;
         if !self.quiet {
-            printers::line(super::delete::said(info, "deleted"))?;
+            printers::line(super::delete::deleted_message(info, "deleted"))?;
         }
         if !self.wait {
             return Ok(());

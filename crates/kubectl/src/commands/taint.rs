@@ -29,13 +29,13 @@ pub(crate) struct Taint {
 
 /// What identifies a taint; an empty effect is any.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct One {
+struct TaintSpec {
     key: String,
     value: String,
     effect: String,
 }
 
-impl One {
+impl TaintSpec {
     fn parse(text: &str) -> Result<Self, String> {
         let bad = || format!("invalid taint spec: {text}");
         let (key, value, effect) = match text.split(':').collect::<Vec<_>>().as_slice() {
@@ -78,24 +78,24 @@ impl One {
 }
 
 /// What the words after the nodes ask for.
-fn split(words: &[String]) -> Result<(Vec<String>, Vec<One>, Vec<One>), String> {
+fn split(words: &[String]) -> Result<(Vec<String>, Vec<TaintSpec>, Vec<TaintSpec>), String> {
     let is_taint = |word: &str| word.contains('=') || word.contains(':') || word.ends_with('-');
     let first = words.iter().position(|word| is_taint(word)).unwrap_or(words.len());
-    let (mut added, mut removed): (Vec<One>, Vec<One>) = (Vec::new(), Vec::new());
+    let (mut added, mut removed): (Vec<TaintSpec>, Vec<TaintSpec>) = (Vec::new(), Vec::new());
     for word in &words[first..] {
         if !is_taint(word) {
             return Err(format!("all resources must be specified before taint changes: {word}"));
         }
         if let Some(word) = word.strip_suffix('-') {
-            removed.push(One::parse(word)?);
+            removed.push(TaintSpec::parse(word)?);
             continue;
         }
-        let taint = One::parse(word)?;
+        let taint = TaintSpec::parse(word)?;
         if taint.effect.is_empty() {
             return Err(format!("invalid taint spec: {word}"));
         }
         if added.iter().any(|one| one.key == taint.key && one.effect == taint.effect) {
-            let One { key, value, effect } = taint;
+            let TaintSpec { key, value, effect } = taint;
             return Err(format!(
                 "duplicated taints with the same key and effect: {{{key} {value} {effect} <nil>}}"
             ));
@@ -124,7 +124,12 @@ fn split(words: &[String]) -> Result<(Vec<String>, Vec<One>, Vec<One>), String> 
 }
 
 /// Changes a node's taints, and gives the word for what was done.
-fn change(node: &mut Value, added: &[One], removed: &[One], overwrite: bool) -> Result<&'static str, String> {
+fn change(
+    node: &mut Value,
+    added: &[TaintSpec],
+    removed: &[TaintSpec],
+    overwrite: bool,
+) -> Result<&'static str, String> {
     let old = node["spec"]["taints"].as_array().cloned().unwrap_or_default();
     let known: Vec<&str> = added
         .iter()
@@ -138,7 +143,7 @@ fn change(node: &mut Value, added: &[One], removed: &[One], overwrite: bool) -> 
             known.join(",")
         ));
     }
-    let mut taints: Vec<Value> = added.iter().map(One::to_json).collect();
+    let mut taints: Vec<Value> = added.iter().map(TaintSpec::to_json).collect();
     taints.extend(old.iter().filter(|taint| !added.iter().any(|one| one.is(taint))).cloned());
     let grew = taints.len() != old.len();
     let mut shrank = false;

@@ -71,8 +71,8 @@ impl Until {
         }
         if let Some(rest) = text.strip_prefix("jsonpath=") {
             let rest = rest.trim_matches('\'');
-            // An equal sign may be in the path too: the value is behind the last brace.
-            let end = rest.rfind('}').map_or(0, |at| at + 1);
+            // Filters contain equal signs too, so the value starts after the path's closing bracket.
+            let end = rest.rfind('}').or_else(|| rest.rfind(")]")).map_or(0, |at| at + 1);
             let (path, value) = match rest[end..].find('=') {
                 Some(at) => (&rest[..end + at], Some(rest[end + at + 1..].trim_matches(['\'', '"']))),
                 None => (rest, None),

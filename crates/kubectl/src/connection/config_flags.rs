@@ -233,3 +233,15 @@ impl ConfigFlags {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_entry_of_a_name_wins() {
+        let merged = "current-context: a\ncontexts: [{name: a, context: {cluster: one}}, {name: a, context: {cluster: two}}]";
+        let config = api::yaml::from_value(api::yaml::parse(merged).expect("YAML")).expect("a kubeconfig");
+        assert_eq!(ConfigFlags::default().context(&config).expect("a context").cluster, "one");
+    }
+}

@@ -89,7 +89,11 @@ impl Plugin {
     fn is_interactive(&self) -> Result<bool, Error> {
         match self.interactive_mode.as_deref().unwrap_or("IfAvailable") {
             "Never" => Ok(false),
-            "IfAvailable" => Ok(terminal::is_input()),
+            "IfAvailable" => Ok(terminal::is_input() && !terminal::is_input_reserved()),
+            "Always" if terminal::is_input_reserved() => Err(Error::message(
+                "exec plugin cannot support interactive mode: standard input is unavailable: \
+                 used by stdin resource manifest reader",
+            )),
             "Always" if terminal::is_input() => Ok(true),
             "Always" => Err(Error::message(
                 "exec plugin cannot support interactive mode: standard input is not a terminal",
@@ -126,12 +130,14 @@ impl Plugin {
                 self.command
             )));
         }
-        // What it says may be a secret, and is in no message.
+        // The output may hold a secret, so errors never quote it.
         let answer: Value = api::yaml::parse(&api::yaml::decode_text(&output.stdout))
             .ok()
             .filter(Value::is_object)
             .ok_or_else(|| {
-                Error::message("getting credentials: the exec plugin's output is not an ExecCredential")
+                Error::message(
+                    "getting credentials: decoding stdout: json parse error: expected an ExecCredential",
+                )
             })?;
         self.read(&answer).map_err(|why| Error::message(format!("getting credentials: exec plugin {why}")))
     }

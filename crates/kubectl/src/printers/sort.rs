@@ -1,4 +1,4 @@
-//! `--sort-by`: numbers and quantities by value, other strings in natural order.
+//! `--sort-by`: numbers and quantities by value, other strings bytewise.
 
 use api::Quantity;
 use api::jsonpath::{Template, plain};
@@ -10,14 +10,7 @@ use crate::error::Error;
 enum Key {
     Missing,
     Quantity(Quantity),
-    Text(Vec<Token>),
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Token {
-    /// Significant digits, after their count.
-    Number(usize, Vec<u8>),
-    Byte(u8),
+    Text(String),
 }
 
 /// Sorts by a JSONPath into the object that `object` finds in each item.
@@ -48,17 +41,13 @@ fn key(text: &str) -> Key {
     {
         return Key::Quantity(quantity);
     }
-    let token = |run: &[u8]| {
-        let digits: Vec<u8> = run.iter().copied().skip_while(|digit| *digit == b'0').collect();
-        if run[0].is_ascii_digit() { Token::Number(digits.len(), digits) } else { Token::Byte(run[0]) }
-    };
-    Key::Text(text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit()).map(token).collect())
+    Key::Text(text.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn quantities_and_numbered_names_sort_by_value() {
-        assert!(["-1", "100m", "500Mi", "2Gi", "10Gi", "web-2", "web-10"].map(super::key).is_sorted());
+    fn quantities_sort_by_value_and_names_bytewise() {
+        assert!(["-1", "100m", "500Mi", "2Gi", "10Gi", "web-10", "web-2"].map(super::key).is_sorted());
     }
 }

@@ -50,7 +50,7 @@ impl Lines {
 
 /// What is shown of a server's table beside its cells.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Show {
+pub(crate) struct TableOptions {
     pub(crate) wide: bool,
     pub(crate) namespace: bool,
     pub(crate) labels: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Show {
 }
 
 /// Adds a server-side table.
-pub(crate) fn add(lines: &mut Lines, table: &Value, columns: &Value, show: &Show, headers: bool) {
+pub(crate) fn add(lines: &mut Lines, table: &Value, columns: &Value, show: &TableOptions, headers: bool) {
     let columns = columns.as_array().map(Vec::as_slice).unwrap_or_default();
     let shown: Vec<(usize, &str)> = columns
         .iter()
@@ -144,7 +144,7 @@ mod tests {
                 {"cells": ["longer-name", 2, "10.0.0.2"], "object": {"metadata": {"namespace": "d"}}}]})
     }
 
-    fn print(show: &Show) -> String {
+    fn print(show: &TableOptions) -> String {
         let table = sample();
         let mut lines = Lines::default();
         add(&mut lines, &table, &table["columnDefinitions"], show, true);
@@ -153,22 +153,27 @@ mod tests {
 
     #[test]
     fn tables_print_as_kubectls() {
-        assert_eq!(print(&Show::default()), "NAME          READY\na             1\nlonger-name   2\n");
         assert_eq!(
-            print(&Show { wide: true, namespace: true, ..Show::default() }),
+            print(&TableOptions::default()),
+            "NAME          READY\na             1\nlonger-name   2\n"
+        );
+        assert_eq!(
+            print(&TableOptions { wide: true, namespace: true, ..TableOptions::default() }),
             "NAMESPACE   NAME          READY   IP\nd           a             1       10.0.0.1\n\
              d           longer-name   2       10.0.0.2\n"
         );
         assert_eq!(
-            print(&Show {
+            print(&TableOptions {
                 labels: true,
                 label_columns: vec!["x/app".into()],
                 no_headers: true,
-                ..Show::default()
+                ..TableOptions::default()
             }),
             "a             1     w     x/app=w\nlonger-name   2           <none>\n"
         );
-        assert!(print(&Show { kind: Some("pod".into()), ..Show::default() }).contains("\npod/a"));
+        assert!(
+            print(&TableOptions { kind: Some("pod".into()), ..TableOptions::default() }).contains("\npod/a")
+        );
     }
 
     #[test]

@@ -87,7 +87,7 @@ impl Transform for Affix {
                 fields::change(resource, place, Some(fields::no_text), &mut |node| {
                     match node {
                         Node::Scalar { text, .. } => *text = format!("{}{text}{}", self.prefix, self.suffix),
-                        _ => return Err("a name must be a text".to_owned()),
+                        _ => return Err("a name must be a string".to_owned()),
                     }
                     Ok(())
                 })?;

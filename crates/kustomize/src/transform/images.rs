@@ -7,21 +7,11 @@ use serde_json::Value;
 use super::{Transform, Work, settings};
 use crate::Read;
 use crate::config::Config;
+use crate::entries::Image;
 use crate::fields::{self, FieldSpec};
 use crate::kustomization::Kustomization;
 use crate::set::Set;
 use api::yaml::Node;
-
-/// What becomes of the images of a name.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct Image {
-    name: String,
-    new_name: String,
-    tag_suffix: String,
-    new_tag: String,
-    digest: String,
-}
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

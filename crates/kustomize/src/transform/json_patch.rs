@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::patch::{Patch, operate, operations};
+use super::patch::{operate, operations};
 use super::{Transform, Work, read_text, settings, trouble};
 use crate::Read;
 use crate::config::Config;
+use crate::entries::Patch;
 use crate::kustomization::Kustomization;
 use crate::selector::Selector;
 use crate::set::Set;

@@ -1,15 +1,15 @@
-//! What changes objects: pure, one file each, in the order of [`TABLE`].
+//! The built-in transformers, which run in the order of [`TABLE`].
 
 mod affix;
 pub(crate) mod hash;
 mod images;
 mod json_patch;
+mod labels;
 mod namespace;
 mod patch;
 mod replacement;
 mod replicas;
 mod strategic_patch;
-mod texts;
 mod value_add;
 
 use serde::de::DeserializeOwned;
@@ -22,10 +22,6 @@ use super::set::Set;
 use super::{Read, VERSION};
 
 pub(crate) use hash::Hash;
-pub(crate) use images::Image;
-pub(crate) use patch::Patch;
-pub(crate) use replacement::Replacement;
-pub(crate) use replicas::Replica;
 
 /// A change of all objects of a kustomization, or of some.
 pub(crate) trait Transform {
@@ -60,11 +56,11 @@ pub(crate) const TABLE: &[Entry] = &[
     Entry { kind: "NamespaceTransformer", wanted: namespace::wanted, configured: namespace::configured },
     Entry { kind: "PrefixTransformer", wanted: affix::prefix, configured: affix::configured_prefix },
     Entry { kind: "SuffixTransformer", wanted: affix::suffix, configured: affix::configured_suffix },
-    Entry { kind: "LabelTransformer", wanted: texts::labels, configured: texts::configured_labels },
+    Entry { kind: "LabelTransformer", wanted: labels::labels, configured: labels::configured_labels },
     Entry {
         kind: "AnnotationsTransformer",
-        wanted: texts::annotations,
-        configured: texts::configured_annotations,
+        wanted: labels::annotations,
+        configured: labels::configured_annotations,
     },
     Entry {
         kind: "PatchJson6902Transformer",
@@ -85,7 +81,7 @@ pub(crate) const TABLE: &[Entry] = &[
 
 /// The label that tells who made the objects.
 pub(crate) fn managed_by_label() -> impl Transform {
-    texts::Texts {
+    labels::MetadataTransformer {
         texts: [("app.kubernetes.io/managed-by".to_owned(), format!("kustomize-{VERSION}"))].into(),
         places: vec![FieldSpec::everywhere("metadata/labels")],
     }
@@ -98,7 +94,7 @@ fn settings<T: DeserializeOwned>(config: Value) -> Result<T, String> {
 
 /// Reads a file that is text.
 fn read_text(read: Read<'_>, path: &str) -> Result<String, String> {
-    String::from_utf8(read(path)?).map_err(|_| format!("{path} is no text"))
+    Ok(api::yaml::decode_text(&read(path)?).into_owned())
 }
 
 /// A setting that is wrong, with the settings as upstream shows them.

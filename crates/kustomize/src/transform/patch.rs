@@ -1,34 +1,17 @@
 //! `patches`: strategic merge patches and JSON patches.
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Transform, Work, read_text, settings, trouble};
 use crate::Read;
 use crate::config::Config;
 use crate::documents::{self, Failure};
+use crate::entries::Patch;
 use crate::kustomization::Kustomization;
 use crate::resource::Resource;
 use crate::selector::Selector;
 use crate::set::Set;
 use api::yaml::{self, Node};
-
-/// A patch, or the path of one, and what it is for.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Patch {
-    pub(super) path: String,
-    pub(super) patch: String,
-    pub(super) target: Option<Selector>,
-    pub(super) options: Options,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Options {
-    allow_name_change: bool,
-    allow_kind_change: bool,
-}
 
 enum Content {
     /// Objects to merge into others.

@@ -6,18 +6,11 @@ use serde_json::Value;
 use super::{Transform, Work, settings};
 use crate::Read;
 use crate::config::Config;
+use crate::entries::Replica;
 use crate::fields::{self, FieldSpec};
 use crate::kustomization::Kustomization;
 use crate::set::Set;
 use api::yaml::Node;
-
-/// How many there are to be of a workload.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Replica {
-    name: String,
-    count: i64,
-}
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

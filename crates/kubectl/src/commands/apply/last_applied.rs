@@ -1,4 +1,4 @@
-//! What was applied last to an object, as its annotation has it.
+//! Commands for the last-applied-configuration annotation.
 
 use api::Object;
 use clap::Args;

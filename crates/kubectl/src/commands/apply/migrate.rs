@@ -21,14 +21,18 @@ pub(super) async fn take_ownership(kube: &Kube, info: &Info, applied: &Object) -
     if upgraded(applied, manager).is_none() {
         return Ok(false);
     }
-    // A manager of its own keeps the annotation, so that client-side apply still works.
-    let metadata =
-        json!({"name": info.name, "annotations": {LAST_APPLIED: applied.annotation(LAST_APPLIED)}});
-    let annotation = Patch::Apply(
-        json!({"apiVersion": applied.api_version(), "kind": applied.kind(), "metadata": metadata}),
-    );
-    let options = WriteOptions { field_manager: "kubectl-last-applied".into(), ..WriteOptions::default() };
-    let mut live = kube.patch(info.target(), &annotation, &options).await?;
+    let mut live = applied.clone();
+    if manager == "kubectl" {
+        // A manager of its own keeps the annotation, so that client-side apply still works.
+        let metadata =
+            json!({"name": info.name, "annotations": {LAST_APPLIED: applied.annotation(LAST_APPLIED)}});
+        let annotation = Patch::Apply(
+            json!({"apiVersion": applied.api_version(), "kind": applied.kind(), "metadata": metadata}),
+        );
+        let options =
+            WriteOptions { field_manager: "kubectl-last-applied".into(), ..WriteOptions::default() };
+        live = kube.patch(info.target(), &annotation, &options).await?;
+    }
     let mut attempts = 1..ATTEMPTS;
     while let Some(entries) = upgraded(&live, manager) {
         let patch = Patch::Merge(

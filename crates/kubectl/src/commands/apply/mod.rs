@@ -268,7 +268,8 @@ impl Apply {
 
     async fn create(&self, kube: &Kube, info: &Info, object: &Object) -> Result<Object, Error> {
         let target = info.resource.target(&info.namespace, "");
-        kube.create(target, object, &self.how.options()?).await
+        let object = crate::kube::object(crate::three_way::without_nulls(&object.clone().into_value()))?;
+        kube.create(target, &object, &self.how.options()?).await
     }
 
     /// Deletes an object and creates it as it is wanted, or as it was if that fails.

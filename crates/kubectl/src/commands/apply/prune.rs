@@ -1,4 +1,4 @@
-//! `--prune`: what was applied once and is in no file any more goes.
+//! `--prune`: deletes applied objects that are no longer in the manifests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `auth`: who one is, and what one may do.
+//! `auth`: authentication and authorization checks.
 
 mod can_i;
 mod reconcile;

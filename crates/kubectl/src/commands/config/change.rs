@@ -1,4 +1,4 @@
-//! What changes kubeconfig files.
+//! The `config` commands that edit clusters, contexts and single properties.
 
 use std::path::Path;
 
@@ -254,6 +254,7 @@ impl Set {
                     let value = match (is_data, self.set_raw_bytes == Some(true)) {
                         (true, true) => json!(base64::engine::general_purpose::STANDARD.encode(value)),
                         (true, false) => {
+                            let value = &value.replace(char::is_whitespace, "");
                             base64::engine::general_purpose::STANDARD.decode(value).map_err(|error| {
                                 Error::message(format!("error decoding input value: {error}"))
                             })?;

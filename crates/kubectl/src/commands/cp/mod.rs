@@ -2,7 +2,6 @@
 
 mod archive;
 
-use futures::TryStreamExt as _;
 use std::io::Read;
 use std::path::Path;
 use wire::node::exec_input::Input;
@@ -154,7 +153,7 @@ impl Cp {
         let hint =
             format!("kubectl exec -n {:?} {:?} -- tar cf - {shown:?} | tar xf -", pod.namespace, pod.name);
         let unpacking = tokio::task::spawn_blocking(move || {
-            archive::unpack(Pieces { receiver, rest: Bytes::new() }, &prefix, &target, &hint)
+            archive::unpack(ChunkReader { receiver, rest: Bytes::new() }, &prefix, &target, &hint)
         });
         let ended = self.stream(kube, &pod, &source.path, &sender).await;
         drop(sender);
@@ -235,12 +234,12 @@ impl std::io::Write for Sink<'_> {
 }
 
 /// Output of a remote command, for one who reads and may block.
-struct Pieces {
+struct ChunkReader {
     receiver: mpsc::Receiver<Bytes>,
     rest: Bytes,
 }
 
-impl Read for Pieces {
+impl Read for ChunkReader {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         while self.rest.is_empty() {
             match self.receiver.blocking_recv() {

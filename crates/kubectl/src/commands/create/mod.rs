@@ -30,7 +30,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "PATH")]
     raw: Option<String>,
     /// Edit each object before it is created
-    #[arg(long, conflicts_with = "raw")]
+    #[arg(long)]
     edit: bool,
     #[command(flatten)]
     editor: EditorFlags,
@@ -102,6 +102,9 @@ enum Kind {
 impl Verb for Create {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
         if let Some(path) = &self.raw {
+            if self.edit {
+                return Err(Error::message("--raw and --edit are mutually exclusive"));
+            }
             return raw::send(kube, http::Method::POST, path, &self.files).await;
         }
         let Some(kind) = self.kind else {

@@ -42,8 +42,7 @@ pub(super) struct PriorityClass {
     #[arg(long, default_value_t = 0)]
     value: i32,
     /// Apply to Pods without a priorityClassName
-    #[arg(long,
-          action = clap::ArgAction::Set)]
+    #[arg(long)]
     global_default: bool,
     /// Description of the class
     #[arg(long, default_value = "", value_name = "TEXT")]

@@ -1,4 +1,4 @@
-//! What a user adds to a profile: a part of a container, in a file.
+//! Custom profiles: `--custom`.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ pub(super) fn read(path: &Path) -> Result<Value, Error> {
         Error::message(format!("{} does not contain a valid container spec: {why}", path.display()))
     };
     let custom = api::yaml::parse(&text).map_err(|error| invalid(api::text::chain(&error)))?;
-    let fields = custom.as_object().ok_or_else(|| invalid("it is no map".to_owned()))?;
+    let fields = custom.as_object().ok_or_else(|| invalid("expected a YAML mapping".to_owned()))?;
     if FIXED.iter().any(|field| fields.contains_key(*field)) {
         return Err(Error::message(
             "name, command, image, lifecycle and volume devices are not modifiable via custom profile",

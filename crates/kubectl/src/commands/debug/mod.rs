@@ -1,9 +1,7 @@
-//! `debug`: a container with tools beside, or instead of, one that has none.
-//!
-//! [`made`] says what is created, [`profile`] what it may do.
+//! `debug`: ephemeral containers, Pod copies and Node debugging Pods.
 
 mod custom;
-mod made;
+mod generate;
 mod profile;
 
 use std::path::PathBuf;
@@ -16,7 +14,7 @@ use clap::Args;
 use client::{DeleteOptions, Patch};
 use serde_json::{Value, json};
 
-use self::made::Made;
+use self::generate::DebugPod;
 use self::profile::Profile;
 use super::exec::Streams;
 use super::{Verb, attach};
@@ -114,6 +112,9 @@ impl Verb for Debug {
         self.check()?;
         self.custom = self.custom_file.as_deref().map(custom::read).transpose()?;
         if self.profile == Profile::Legacy {
+            // This profile ignores the --keep flags: a copy loses its labels and nothing else.
+            (self.keep_labels, self.keep_annotations, self.keep_init_containers) = (false, true, true);
+            (self.keep_liveness, self.keep_readiness, self.keep_startup) = (true, true, true);
             eprintln!(
                 "--profile=legacy is deprecated and planned to be removed in v1.39. It is recommended to specify other \
                  profile, for example \"--profile=general\"."
@@ -170,17 +171,17 @@ impl Debug {
     }
 
     /// Makes what is to be debugged in.
-    async fn start(&self, kube: &Kube, word: &str) -> Result<Made, Error> {
+    async fn start(&self, kube: &Kube, word: &str) -> Result<DebugPod, Error> {
         let discovery = kube.discovery().await?;
         let namespace = kube.namespace()?;
         let pods = discovery.of_kind("v1", "Pod")?;
         let word = if word.contains('/') { word.to_owned() } else { format!("pods/{word}") };
         let wanted = resource_builder::parse_args(discovery, std::slice::from_ref(&word))?.remove(0);
         let object = kube.get(wanted.resource.target(&namespace, &wanted.name.unwrap_or_default())).await?;
-        let create = async |made: Made| {
+        let create = async |made: DebugPod| {
             let target = pods.target(made.pod.namespace(), "");
             let pod = kube.create(target, &made.pod, &WriteOptions::default()).await?;
-            Ok(Made { pod, ..made })
+            Ok(DebugPod { pod, ..made })
         };
         if object.kind() == "Node" {
             let made = self.on_node(object.name(), &namespace, &name_part(&rand::random::<[u8; 5]>()))?;
@@ -202,13 +203,16 @@ impl Debug {
             warn_of_user(&made);
             let containers = made.pod.at(&["spec", "ephemeralContainers"]).cloned().unwrap_or_default();
             let last = containers.as_array().and_then(|all| all.last()).cloned().unwrap_or_default();
-            let patch = Patch::Strategic(json!({"spec": {"ephemeralContainers": [last]}}));
+            let order: Vec<_> =
+                containers.as_array().into_iter().flatten().map(|one| json!({"name": one["name"]})).collect();
+            let spec = json!({"ephemeralContainers": [last], "$setElementOrder/ephemeralContainers": order});
+            let patch = Patch::Strategic(json!({"spec": spec}));
             let target = client::Target {
                 subresource: "ephemeralcontainers".to_owned(),
                 ..pods.target(object.namespace(), object.name())
             };
             let pod = kube.patch(target, &patch, &WriteOptions::default()).await?;
-            return Ok(Made { pod, ..made });
+            return Ok(DebugPod { pod, ..made });
         }
         let is_new = !self.image.is_empty() || !self.container.is_empty();
         let name = if is_new { self.name_in(&object)? } else { String::new() };
@@ -238,7 +242,7 @@ impl Debug {
 
     /// Waits until the container runs and joins its streams; if it is done already, what
     /// it said is printed.
-    async fn join(&self, kube: &Kube, made: &Made) -> Result<(), Error> {
+    async fn join(&self, kube: &Kube, made: &DebugPod) -> Result<(), Error> {
         let pod = self.until_started(kube, made).await?;
         if state_of(&pod, &made.container).is_some_and(|state| state["running"].is_object()) {
             let streams = Streams {
@@ -253,7 +257,7 @@ impl Debug {
         pods::print_log(kube, &pod, &made.container, false).await
     }
 
-    async fn until_started(&self, kube: &Kube, made: &Made) -> Result<Object, Error> {
+    async fn until_started(&self, kube: &Kube, made: &DebugPod) -> Result<Object, Error> {
         let pods = kube.discovery().await?.of_kind("v1", "Pod")?;
         let mut told = String::new();
         loop {
@@ -273,7 +277,7 @@ impl Debug {
 }
 
 /// Says so where the pod's user makes the container's rights worthless.
-fn warn_of_user(made: &Made) {
+fn warn_of_user(made: &DebugPod) {
     let user = |context: Option<&Value>| context.and_then(|context| context["runAsUser"].as_i64());
     let mut pod = made.pod.clone();
     let of_pod = user(pod.at(&["spec", "securityContext"])).unwrap_or_default();

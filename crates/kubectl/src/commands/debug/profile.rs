@@ -1,4 +1,4 @@
-//! What a debugging container may do: upstream's profiles, as changes of a pod.
+//! Security profiles of debugging containers.
 
 use api::Object;
 use clap::ValueEnum;
@@ -19,7 +19,7 @@ pub(super) enum Profile {
 
 /// What the container is added to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum DebugStyle {
     /// A pod that runs.
     Running,
     /// A copy of one.
@@ -30,11 +30,11 @@ pub(super) enum Place {
 
 impl Profile {
     /// Gives the container of a pod its rights, and the pod what they need.
-    pub(super) fn apply(self, pod: &mut Object, container: &str, place: Place) {
-        if place == Place::Node && matches!(self, Self::General | Self::Sysadmin | Self::Legacy) {
+    pub(super) fn apply(self, pod: &mut Object, container: &str, place: DebugStyle) {
+        if place == DebugStyle::Node && matches!(self, Self::General | Self::Sysadmin | Self::Legacy) {
             show_root(pod, container);
         }
-        if place == Place::Node
+        if place == DebugStyle::Node
             && matches!(self, Self::General | Self::Netadmin | Self::Sysadmin | Self::Legacy)
         {
             for field in ["hostNetwork", "hostPID", "hostIPC"] {
@@ -44,12 +44,12 @@ impl Profile {
         if self == Self::Legacy {
             return;
         }
-        if place == Place::Copy && pod.at(&["spec", "shareProcessNamespace"]).is_none() {
+        if place == DebugStyle::Copy && pod.at(&["spec", "shareProcessNamespace"]).is_none() {
             pod.set_at(&["spec", "shareProcessNamespace"], true);
         }
         let Some(container) = find(pod, container) else { return };
         let context = match (self, place) {
-            (Self::General, Place::Node) | (Self::Baseline | Self::Legacy, _) => Value::Null,
+            (Self::General, DebugStyle::Node) | (Self::Baseline | Self::Legacy, _) => Value::Null,
             (Self::General, _) => with_capability(&container["securityContext"], "SYS_PTRACE"),
             (Self::Netadmin, _) => {
                 with_capability(&with_capability(&container["securityContext"], "NET_ADMIN"), "NET_RAW")

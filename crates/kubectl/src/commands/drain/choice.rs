@@ -1,5 +1,4 @@
-//! Which of a node's pods are evicted, which stay, and which stand in the way.
-//! Pure.
+//! Selects the Pods that a drain evicts.
 
 use std::collections::BTreeMap;
 

@@ -103,7 +103,7 @@ fn read(path: &Path) -> Result<Option<Value>, Error> {
     };
     match api::yaml::parse(&text) {
         Ok(value) if value.is_object() => Ok(Some(value)),
-        Ok(_) => Err(Error::message("error parsing kuberc file: it is no map")),
+        Ok(_) => Err(Error::message("error parsing kuberc file: expected a YAML mapping")),
         Err(error) => Err(Error::message(format!("error parsing kuberc file: {}", api::text::chain(&error)))),
     }
 }

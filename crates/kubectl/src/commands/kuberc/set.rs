@@ -24,13 +24,13 @@ pub(super) struct Set {
     #[arg(long, default_value = "")]
     policy: String,
     /// Default value of a flag
-    #[arg(long = "option", value_name = "FLAG=VALUE")]
+    #[arg(long = "option", value_name = "FLAG=VALUE", allow_hyphen_values = true)]
     options: Vec<String>,
     /// Argument that the alias inserts before the user's
-    #[arg(long = "prependarg", value_name = "ARGUMENT")]
+    #[arg(long = "prependarg", value_name = "ARGUMENT", allow_hyphen_values = true)]
     prepended: Vec<String>,
     /// Argument that the alias adds after the user's
-    #[arg(long = "appendarg", value_name = "ARGUMENT")]
+    #[arg(long = "appendarg", value_name = "ARGUMENT", allow_hyphen_values = true)]
     appended: Vec<String>,
     /// Credential plugin to allow
     #[arg(long = "allowlist-entry", value_name = "command=PLUGIN")]
@@ -72,7 +72,7 @@ impl Set {
             ("Allowlist", true) => format!("--allowlist-entry is required {with_list}"),
             ("AllowAll" | "DenyAll" | "Allowlist", _) => return Ok(()),
             (other, _) => {
-                format!("--policy must be \"AllowAll\", \"DenyAll\", or \"Allowlist\", got: {other}")
+                format!("--policy must be  \"AllowAll\", \"DenyAll\", or \"Allowlist\", got: {other}")
             }
         };
         Err(Error::message(wrong))

@@ -1,4 +1,4 @@
-//! Which requests the proxy takes.
+//! The proxy's request filter.
 
 use regex::Regex;
 

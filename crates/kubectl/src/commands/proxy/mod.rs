@@ -187,7 +187,7 @@ impl ProxyServer {
         if is_grpc(request.headers()) {
             return self.call(request).await;
         }
-        let path = request.uri().path().to_owned();
+        let path = format!("/{}", request.uri().path().trim_start_matches('/'));
         let files = self.files.as_ref().filter(|(prefix, _)| path.starts_with(prefix.as_str()));
         if let Some((prefix, folder)) = files.filter(|(prefix, _)| prefix.len() > self.api_prefix.len()) {
             return files::serve(folder, &path[prefix.len()..]);

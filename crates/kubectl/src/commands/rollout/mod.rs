@@ -53,7 +53,7 @@ struct Workloads {
 #[derive(Args)]
 struct Status {
     #[command(flatten)]
-    which: Workloads,
+    targets: Workloads,
     /// Wait until the rollout is done
     #[arg(short = 'w', long, default_value_t = true, default_missing_value = "true")]
     watch: bool,
@@ -68,7 +68,7 @@ struct Status {
 #[derive(Args)]
 struct History {
     #[command(flatten)]
-    which: Workloads,
+    targets: Workloads,
     /// Restrict to this revision; 0 for any
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     revision: i64,
@@ -82,7 +82,7 @@ struct History {
 #[derive(Args)]
 struct Undo {
     #[command(flatten)]
-    which: Workloads,
+    targets: Workloads,
     /// Revision to roll back to; 0 is the previous one
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     to_revision: i64,
@@ -93,7 +93,7 @@ struct Undo {
 #[derive(Args)]
 struct Change {
     #[command(flatten)]
-    which: Workloads,
+    targets: Workloads,
     #[command(flatten)]
     how: WriteFlags,
 }
@@ -128,7 +128,7 @@ impl Status {
             return Err(Error::message(format!("revision must be a positive integer: {}", self.revision)));
         }
         let limit = parse_duration(&self.timeout)?;
-        let infos = self.which.infos(kube).await?;
+        let infos = self.targets.infos(kube).await?;
         if infos.is_empty() {
             eprintln!("No resources found in {} namespace.", kube.namespace()?);
         }
@@ -146,9 +146,14 @@ impl History {
             return Err(Error::message(format!("revision must be a positive integer: {}", self.revision)));
         }
         let format = self.style.format(&self.output)?;
-        for info in self.which.infos(kube).await? {
-            let object = kube.get(info.target()).await?;
-            let revisions = history::revisions(kube, &object.into_value()).await?;
+        for info in self.targets.infos(kube).await? {
+            let object = kube.get(info.target()).await?.into_value();
+            // As upstream, --template without --output prints the workload, not its revisions.
+            if self.output.is_empty() && !format.is_table() {
+                self.style.print(&format, object, true)?;
+                continue;
+            }
+            let revisions = history::revisions(kube, &object).await?;
             let of_number = || revisions.iter().find(|one| one.number == self.revision);
             if !format.is_table() {
                 let wanted: Vec<&history::Revision> = match self.revision {
@@ -180,7 +185,7 @@ impl History {
 
 impl Undo {
     async fn run(&self, kube: &Kube) -> Result<(), Error> {
-        for info in self.which.infos(kube).await? {
+        for info in self.targets.infos(kube).await? {
             let object = kube.get(info.target()).await?;
             let value = object.clone().into_value();
             if !["Deployment", "DaemonSet", "StatefulSet"].contains(&object.kind()) {
@@ -226,7 +231,7 @@ impl Change {
         done: &'static str,
         change: fn(&mut Value) -> Result<(), String>,
     ) -> Result<(), Error> {
-        let infos = self.which.infos(kube).await?;
+        let infos = self.targets.infos(kube).await?;
         if infos.is_empty() {
             eprintln!("No resources found in {} namespace.", kube.namespace()?);
         }

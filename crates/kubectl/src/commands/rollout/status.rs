@@ -1,4 +1,4 @@
-//! How far a rollout is, in kubectl's words.
+//! `rollout status`: progress messages for each workload kind.
 
 use futures::TryStreamExt as _;
 use serde_json::Value;

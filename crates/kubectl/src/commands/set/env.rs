@@ -6,7 +6,7 @@ use base64::Engine as _;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Which, containers, spec_of, split};
+use super::{Targets, containers, spec_of, split};
 use crate::changes;
 use crate::error::Error;
 use crate::kube::Kube;
@@ -18,7 +18,7 @@ pub(super) struct Env {
     /// TYPE NAME, or TYPE/NAME, and KEY=VALUE, KEY-, or - for standard input
     words: Vec<String>,
     #[command(flatten)]
-    which: Which,
+    targets: Targets,
     /// Containers to change; * is a wildcard
     #[arg(short = 'c', long, default_value = "*", value_name = "PATTERN")]
     containers: String,
@@ -57,7 +57,8 @@ impl Env {
         let is_change = |word: &str| word.contains('=') || word == "-" || word.ends_with('-');
         let (words, mut rest) = split(&self.words, is_change);
         rest.extend(self.env.iter().cloned());
-        if rest.iter().any(|word| word == "-") && self.which.files.filenames.iter().any(|name| name == "-") {
+        if rest.iter().any(|word| word == "-") && self.targets.files.filenames.iter().any(|name| name == "-")
+        {
             return Err(Error::message("standard input cannot be used for multiple arguments"));
         }
         let mut wanted = read(&rest)?;
@@ -69,11 +70,11 @@ impl Env {
         if !self.from.is_empty() {
             wanted.extend(self.referred(kube).await?);
         }
-        let infos = self.which.infos(kube, &words).await?;
+        let infos = self.targets.infos(kube, &words).await?;
         if self.list {
             return self.print(kube, &infos).await;
         }
-        changes::change_each(kube, &infos, &self.which.how(), |object, info| {
+        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
             let spec = spec_of(object, info)?;
             let before = spec.clone();
             let meant = containers(spec, &["containers", "initContainers"], &self.containers);
@@ -116,7 +117,7 @@ impl Env {
 
     async fn print(&self, kube: &Kube, infos: &[Info]) -> Result<(), Error> {
         for info in infos {
-            let mut object = self.which.how().current(kube, info).await?.into_value();
+            let mut object = self.targets.how().current(kube, info).await?.into_value();
             let owner = object.clone();
             let spec = spec_of(&mut object, info)?;
             for container in containers(spec, &["containers", "initContainers"], &self.containers) {

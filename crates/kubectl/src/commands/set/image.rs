@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::{Which, containers, spec_of, split};
+use super::{Targets, containers, spec_of, split};
 use crate::changes;
 use crate::error::Error;
 use crate::kube::Kube;
@@ -13,7 +13,7 @@ pub(super) struct Image {
     /// TYPE NAME, or TYPE/NAME, and CONTAINER=IMAGE; * is every container
     words: Vec<String>,
     #[command(flatten)]
-    which: Which,
+    targets: Targets,
 }
 
 impl Image {
@@ -38,8 +38,8 @@ impl Image {
                 "all containers are already specified by *, but saw more than one container_name=container_image pairs",
             ));
         }
-        let infos = self.which.infos(kube, &words).await?;
-        changes::change_each(kube, &infos, &self.which.how(), |object, info| {
+        let infos = self.targets.infos(kube, &words).await?;
+        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
             Ok(change(spec_of(object, info)?, &images)?.then(|| "image updated".to_owned()))
         })
         .await

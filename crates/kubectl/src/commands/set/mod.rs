@@ -44,7 +44,7 @@ enum Action {
 
 /// Which objects, and how they are written.
 #[derive(Args)]
-struct Which {
+struct Targets {
     #[command(flatten)]
     files: Files,
     /// Label selector, such as app=web,tier!=cache
@@ -60,7 +60,7 @@ struct Which {
     how: WriteFlags,
 }
 
-impl Which {
+impl Targets {
     fn how(&self) -> WriteFlags {
         WriteFlags { is_local: self.local, ..self.how.clone() }
     }

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::{Which, containers, spec_of};
+use super::{Targets, containers, spec_of};
 use crate::changes;
 use crate::error::Error;
 use crate::kube::Kube;
@@ -13,7 +13,7 @@ pub(super) struct Resources {
     /// TYPE NAME, or TYPE/NAME
     words: Vec<String>,
     #[command(flatten)]
-    which: Which,
+    targets: Targets,
     /// Containers to change; * is a wildcard
     #[arg(short = 'c', long, default_value = "*", value_name = "PATTERN")]
     containers: String,
@@ -33,8 +33,8 @@ impl Resources {
             ));
         }
         let (limits, requests) = (read(&self.limits)?, read(&self.requests)?);
-        let infos = self.which.infos(kube, &self.words).await?;
-        changes::change_each(kube, &infos, &self.which.how(), |object, info| {
+        let infos = self.targets.infos(kube, &self.words).await?;
+        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
             let spec = spec_of(object, info)?;
             let before = spec.clone();
             let meant = containers(spec, &["containers", "initContainers"], &self.containers);

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::{Which, split};
+use super::{Targets, split};
 use crate::changes;
 use crate::error::Error;
 use crate::kube::Kube;
@@ -14,7 +14,7 @@ pub(super) struct SetSelector {
     /// TYPE NAME, or TYPE/NAME, and KEY=VALUE,...
     words: Vec<String>,
     #[command(flatten)]
-    which: Which,
+    targets: Targets,
     /// Fail unless the object has this resourceVersion
     #[arg(long, default_value = "", value_name = "VERSION")]
     resource_version: String,
@@ -27,8 +27,8 @@ impl SetSelector {
             return Err(Error::message("one selector is required"));
         };
         let labels = pods::pairs(pairs)?;
-        let infos = self.which.infos(kube, &words).await?;
-        changes::change_each(kube, &infos, &self.which.how(), |object, info| {
+        let infos = self.targets.infos(kube, &words).await?;
+        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
             if info.resource.kind != "Service" {
                 return Err(Error::message(format!(
                     "setting a selector is only supported for Services, not for {}",

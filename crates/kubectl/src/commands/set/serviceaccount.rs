@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{Which, spec_of};
+use super::{Targets, spec_of};
 use crate::changes;
 use crate::error::Error;
 use crate::kube::Kube;
@@ -12,7 +12,7 @@ pub(super) struct ServiceAccount {
     /// TYPE NAME, or TYPE/NAME, and the account
     words: Vec<String>,
     #[command(flatten)]
-    which: Which,
+    targets: Targets,
 }
 
 impl ServiceAccount {
@@ -20,8 +20,8 @@ impl ServiceAccount {
         let Some((account, words)) = self.words.split_last() else {
             return Err(Error::message("serviceaccount is required"));
         };
-        let infos = self.which.infos(kube, words).await?;
-        changes::change_each(kube, &infos, &self.which.how(), |object, info| {
+        let infos = self.targets.infos(kube, words).await?;
+        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
             let spec = spec_of(object, info)?;
             spec["serviceAccountName"] = account.clone().into();
             if spec.get("serviceAccount").is_some() {

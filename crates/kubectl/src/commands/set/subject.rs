@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::Which;
+use super::Targets;
 use crate::changes;
 use crate::error::Error;
 use crate::kube::Kube;
@@ -22,7 +22,7 @@ pub(super) struct Subject {
     #[arg(long, value_name = "NAMESPACE:NAME")]
     serviceaccount: Vec<String>,
     #[command(flatten)]
-    which: Which,
+    targets: Targets,
 }
 
 impl Subject {
@@ -33,8 +33,8 @@ impl Subject {
                 "you must specify at least one value of user, group or serviceaccount",
             ));
         }
-        let infos = self.which.infos(kube, &self.words).await?;
-        changes::change_each(kube, &infos, &self.which.how(), |object, info| {
+        let infos = self.targets.infos(kube, &self.words).await?;
+        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
             if !["RoleBinding", "ClusterRoleBinding"].contains(&info.resource.kind.as_str()) {
                 return Err(Error::message(
                     "setting subjects is only supported for RoleBinding/ClusterRoleBinding",

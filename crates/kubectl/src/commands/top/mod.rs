@@ -169,7 +169,7 @@ impl Pod {
             }
             return Ok(());
         }
-        let shown = usage::Shown {
+        let shown = usage::PodColumns {
             namespaces: self.all_namespaces,
             containers: self.containers,
             headers: !self.no_headers,

@@ -9,13 +9,13 @@ use crate::printers::table::Lines;
 
 /// Processors and memory.
 #[derive(Clone, Copy, Default)]
-struct Used {
+struct Usage {
     cpu: Quantity,
     memory: Quantity,
     swap: Quantity,
 }
 
-impl Used {
+impl Usage {
     fn read(usage: &Value) -> Self {
         let amount = |name: &str| match &usage[name] {
             Value::Null => Quantity::default(),
@@ -48,7 +48,7 @@ fn text(value: &Value) -> String {
 }
 
 /// Greatest use first, or by name.
-fn sort<T>(rows: &mut [T], by: &str, used: impl Fn(&T) -> Used, name: impl Fn(&T) -> String) {
+fn sort<T>(rows: &mut [T], by: &str, used: impl Fn(&T) -> Usage, name: impl Fn(&T) -> String) {
     match by {
         "cpu" => rows.sort_by_key(|row| std::cmp::Reverse(used(row).cpu)),
         "memory" => rows.sort_by_key(|row| std::cmp::Reverse(used(row).memory)),
@@ -69,22 +69,22 @@ pub(super) fn of_nodes(
     headers: bool,
     swap: bool,
 ) -> String {
-    let mut available: BTreeMap<String, Used> = nodes
+    let mut available: BTreeMap<String, Usage> = nodes
         .iter()
         .map(|node| {
             (
                 text(&node["metadata"]["name"]),
-                Used {
+                Usage {
                     swap: Quantity::from_bytes(
                         node["status"]["nodeInfo"]["swap"]["capacity"].as_i64().unwrap_or(0),
                     ),
-                    ..Used::read(&node["status"][field])
+                    ..Usage::read(&node["status"][field])
                 },
             )
         })
         .collect();
-    let mut rows: Vec<(String, Used)> =
-        used.iter().map(|one| (text(&one["metadata"]["name"]), Used::read(&one["usage"]))).collect();
+    let mut rows: Vec<(String, Usage)> =
+        used.iter().map(|one| (text(&one["metadata"]["name"]), Usage::read(&one["usage"]))).collect();
     sort(&mut rows, by, |row| row.1, |row| row.0.clone());
     let mut lines = Lines::default();
     let columns = if swap { 7 } else { 5 };
@@ -120,7 +120,7 @@ pub(super) fn of_nodes(
 }
 
 /// What is shown of pods.
-pub(super) struct Shown {
+pub(super) struct PodColumns {
     pub(super) namespaces: bool,
     pub(super) containers: bool,
     pub(super) headers: bool,
@@ -128,13 +128,13 @@ pub(super) struct Shown {
     pub(super) swap: bool,
 }
 
-pub(super) fn of_pods(pods: &[Value], by: &str, shown: &Shown) -> String {
-    let containers = |pod: &Value| -> Vec<(String, Used)> {
+pub(super) fn of_pods(pods: &[Value], by: &str, shown: &PodColumns) -> String {
+    let containers = |pod: &Value| -> Vec<(String, Usage)> {
         let list = pod["containers"].as_array();
-        list.into_iter().flatten().map(|one| (text(&one["name"]), Used::read(&one["usage"]))).collect()
+        list.into_iter().flatten().map(|one| (text(&one["name"]), Usage::read(&one["usage"]))).collect()
     };
     let total = |pod: &Value| {
-        let mut total = Used::default();
+        let mut total = Usage::default();
         containers(pod).into_iter().for_each(|(_, used)| total.add(used));
         total
     };
@@ -163,7 +163,7 @@ pub(super) fn of_pods(pods: &[Value], by: &str, shown: &Shown) -> String {
         cells.extend(shown.swap.then(|| "SWAP(bytes)".to_owned()));
         push(&mut lines, cells);
     }
-    let mut sum = Used::default();
+    let mut sum = Usage::default();
     for pod in pods {
         let (namespace, name) = (metadata(pod, "namespace"), metadata(pod, "name"));
         sum.add(total(pod));
@@ -217,7 +217,8 @@ mod tests {
                 {"name": "x", "usage": {"cpu": cpu, "memory": "1Mi"}}, {"name": "y", "usage": {"cpu": "1m", "memory": "2Mi"}}]})
         };
         let pods = [pod("a", "1m"), pod("b", "9m")];
-        let plain = Shown { swap: false, namespaces: false, containers: false, headers: true, sum: true };
+        let plain =
+            PodColumns { swap: false, namespaces: false, containers: false, headers: true, sum: true };
         assert_eq!(
             of_pods(&pods, "cpu", &plain),
             "NAME   CPU(cores)   MEMORY(bytes)   \n\
@@ -226,7 +227,7 @@ mod tests {
              \u{20}      ________     ________        \n\
              \u{20}      12m          6Mi             \n"
         );
-        let all = Shown { swap: false, namespaces: true, containers: true, headers: false, sum: false };
+        let all = PodColumns { swap: false, namespaces: true, containers: true, headers: false, sum: false };
         assert_eq!(
             of_pods(&pods[..1], "", &all),
             "d     a     x     1m    1Mi   \nd     a     y     1m    2Mi   \n"

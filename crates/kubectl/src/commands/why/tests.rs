@@ -1,4 +1,4 @@
-//! What is said of objects that are not as they should be.
+//! Diagnoses of unhealthy objects.
 
 use api::types::core::v1::Event;
 use serde_json::{Value, json};

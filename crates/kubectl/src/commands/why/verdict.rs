@@ -1,4 +1,4 @@
-//! What the scheduler said of a pod that has no node.
+//! The scheduler's reasons for an unschedulable Pod.
 
 use super::finding::Finding;
 use crate::typed::{at, is_true, items, text};

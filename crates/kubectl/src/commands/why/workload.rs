@@ -1,4 +1,4 @@
-//! What has pods: whether they are there, and why they are not ready.
+//! Diagnoses workloads with missing or unready Pods.
 
 use api::metav1::{LabelSelector, ObjectMeta};
 use api::types::apps::v1::{Deployment, ReplicaSet};

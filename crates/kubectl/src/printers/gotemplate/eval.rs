@@ -1,4 +1,4 @@
-//! From nodes and a value to text.
+//! Evaluates Go templates.
 
 use std::cmp::Ordering;
 

@@ -62,6 +62,8 @@ impl GoTemplate {
     /// The text that the template makes of a value.
     pub(crate) fn print(&self, root: &Value, allow_missing_keys: bool) -> Result<String, Error> {
         eval::run(&self.nodes, root, allow_missing_keys).map_err(|why| {
+            // Upstream reports this on standard output too. If that is closed, the error below remains.
+            super::line(format!("Error executing template: template: output: {why}")).ok();
             Error::message(format!("error executing template {:?}: template: output: {why}", self.source))
         })
     }

@@ -1,4 +1,4 @@
-//! From text to nodes.
+//! Parses Go templates.
 
 use std::iter::Peekable;
 

@@ -8,55 +8,14 @@ use serde_json::Value;
 use super::{Transform, Work, read_text, settings};
 use crate::Read;
 use crate::config::Config;
+use crate::entries::{Replacement, Source, Target};
 use crate::fields;
 use crate::id::{Gvk, Id};
 use crate::kustomization::Kustomization;
 use crate::paths;
 use crate::resource::Resource;
-use crate::selector::Selector;
 use crate::set::Set;
 use api::yaml::Node;
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct Replacement {
-    source: Option<Source>,
-    source_value: Option<String>,
-    targets: Vec<Target>,
-    /// A file with replacements.
-    path: String,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-struct Source {
-    group: String,
-    version: String,
-    kind: String,
-    name: String,
-    namespace: String,
-    field_path: String,
-    options: Options,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-struct Target {
-    select: Option<Selector>,
-    reject: Vec<Selector>,
-    field_paths: Vec<String>,
-    options: Options,
-}
-
-/// Which part of a text is meant, and whether a missing field is made.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Options {
-    delimiter: String,
-    index: i64,
-    encoding: String,
-    create: bool,
-}
 
 struct Replacements(Vec<Replacement>);
 

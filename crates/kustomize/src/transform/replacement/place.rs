@@ -1,5 +1,4 @@
-//! Where a path of a replacement leads: to none, one or several fields, also
-//! inside of texts that hold YAML or JSON.
+//! Resolves the field paths of replacements, including paths into embedded YAML and JSON.
 
 use regex::Regex;
 

@@ -1,4 +1,4 @@
-//! What it takes for a role or a binding to allow what a file says: pure.
+//! Plans the changes that reconcile an RBAC object.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

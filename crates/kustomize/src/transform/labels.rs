@@ -13,8 +13,8 @@ use crate::kustomization::{Kustomization, LabelRule};
 use crate::set::Set;
 use api::yaml::Node;
 
-/// Texts that are set in some maps.
-pub(crate) struct Texts {
+/// MetadataTransformer that are set in some maps.
+pub(crate) struct MetadataTransformer {
     pub(crate) texts: BTreeMap<String, String>,
     pub(crate) places: Vec<FieldSpec>,
 }
@@ -35,9 +35,9 @@ pub(super) fn labels(of: &Kustomization, config: &Config, _: Read<'_>) -> Result
     let mut work: Vec<Work> = Vec::new();
     for rule in &of.labels {
         let places = label_places(rule, config).map_err(|why| format!("failed to merge labels: {why}"))?;
-        work.push(Box::new(Texts { texts: rule.pairs.clone(), places }));
+        work.push(Box::new(MetadataTransformer { texts: rule.pairs.clone(), places }));
     }
-    work.push(Box::new(Texts { texts: common, places: config.common_labels.clone() }));
+    work.push(Box::new(MetadataTransformer { texts: common, places: config.common_labels.clone() }));
     Ok(work)
 }
 
@@ -62,20 +62,20 @@ pub(super) fn annotations(of: &Kustomization, config: &Config, _: Read<'_>) -> R
         return Ok(Vec::new());
     }
     let places = config.common_annotations.clone();
-    Ok(vec![Box::new(Texts { texts: of.common_annotations.clone(), places })])
+    Ok(vec![Box::new(MetadataTransformer { texts: of.common_annotations.clone(), places })])
 }
 
 pub(super) fn configured_labels(config: Value, _: Read<'_>) -> Result<Work, String> {
     let Settings { labels: texts, field_specs: places, .. } = settings(config)?;
-    Ok(Box::new(Texts { texts, places }))
+    Ok(Box::new(MetadataTransformer { texts, places }))
 }
 
 pub(super) fn configured_annotations(config: Value, _: Read<'_>) -> Result<Work, String> {
     let Settings { annotations: texts, field_specs: places, .. } = settings(config)?;
-    Ok(Box::new(Texts { texts, places }))
+    Ok(Box::new(MetadataTransformer { texts, places }))
 }
 
-impl Transform for Texts {
+impl Transform for MetadataTransformer {
     fn apply(&self, set: &mut Set) -> Result<(), String> {
         for resource in &mut set.0 {
             for (key, text) in &self.texts {

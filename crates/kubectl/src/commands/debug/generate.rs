@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use api::Object;
 use serde_json::{Value, json};
 
-use super::profile::{Place, find};
+use super::profile::{DebugStyle, find};
 use super::{Debug, custom};
 use crate::error::Error;
 
 /// A pod, and the container in it that is for debugging; empty where there is none.
 #[derive(Debug)]
-pub(super) struct Made {
+pub(super) struct DebugPod {
     pub(super) pod: Object,
     pub(super) container: String,
 }
@@ -48,7 +48,7 @@ impl Debug {
     }
 
     /// Gives the container its rights, and what the user's own file says.
-    fn allow(&self, pod: &mut Object, name: &str, place: Place) {
+    fn allow(&self, pod: &mut Object, name: &str, place: DebugStyle) {
         self.profile.apply(pod, name, place);
         if let (Some(custom), Some(container)) = (&self.custom, find(pod, name)) {
             custom::apply(container, custom);
@@ -56,7 +56,7 @@ impl Debug {
     }
 
     /// A running pod with one more ephemeral container.
-    pub(super) fn joined(&self, pod: &Object, name: &str) -> Result<Made, Error> {
+    pub(super) fn joined(&self, pod: &Object, name: &str) -> Result<DebugPod, Error> {
         let mut container = json!({"name": name, "terminationMessagePolicy": "File"});
         self.fill(&mut container)?;
         if !self.target.is_empty() {
@@ -67,12 +67,12 @@ impl Debug {
             pod.at(&["spec", "ephemeralContainers"]).and_then(Value::as_array).cloned().unwrap_or_default();
         all.push(container);
         pod.set_at(&["spec", "ephemeralContainers"], all);
-        self.allow(&mut pod, name, Place::Running);
-        Ok(Made { pod, container: name.to_owned() })
+        self.allow(&mut pod, name, DebugStyle::Running);
+        Ok(DebugPod { pod, container: name.to_owned() })
     }
 
     /// A copy of a pod with one container more, or with one that is changed.
-    pub(super) fn copied(&self, pod: &Object, name: &str) -> Result<Made, Error> {
+    pub(super) fn copied(&self, pod: &Object, name: &str) -> Result<DebugPod, Error> {
         let mut metadata = json!({"name": self.copy_to, "namespace": pod.namespace()});
         for (field, is_kept) in [("labels", self.keep_labels), ("annotations", self.keep_annotations)] {
             if let Some(value) = pod.at(&["metadata", field]).filter(|_| is_kept) {
@@ -111,7 +111,7 @@ impl Debug {
         let copy = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
         let mut copy = crate::kube::object(copy)?;
         if name.is_empty() {
-            return Ok(Made { pod: copy, container: String::new() });
+            return Ok(DebugPod { pod: copy, container: String::new() });
         }
         if find(&mut copy, name).is_none() {
             if self.image.is_empty() {
@@ -125,12 +125,12 @@ impl Debug {
         if let Some(container) = find(&mut copy, name) {
             self.fill(container)?;
         }
-        self.allow(&mut copy, name, Place::Copy);
-        Ok(Made { pod: copy, container: name.to_owned() })
+        self.allow(&mut copy, name, DebugStyle::Copy);
+        Ok(DebugPod { pod: copy, container: name.to_owned() })
     }
 
     /// A pod on a node, which it sees as far as the profile allows.
-    pub(super) fn on_node(&self, node: &str, namespace: &str, suffix: &str) -> Result<Made, Error> {
+    pub(super) fn on_node(&self, node: &str, namespace: &str, suffix: &str) -> Result<DebugPod, Error> {
         let name = if self.container.is_empty() { "debugger" } else { &self.container };
         let mut container = json!({"name": name, "terminationMessagePolicy": "File"});
         self.fill(&mut container)?;
@@ -146,8 +146,8 @@ impl Debug {
             },
         });
         let mut pod = crate::kube::object(pod)?;
-        self.allow(&mut pod, name, Place::Node);
-        Ok(Made { pod, container: name.to_owned() })
+        self.allow(&mut pod, name, DebugStyle::Node);
+        Ok(DebugPod { pod, container: name.to_owned() })
     }
 }
 
