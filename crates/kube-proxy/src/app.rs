@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context as _;
+use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
 use client::{Client, Informer, Scope, Session};
@@ -25,9 +26,9 @@ use crate::nftables::programmer::Programmer;
 use crate::pod_network::routes::Routes;
 use crate::pod_network::{backend, iptables};
 use crate::proxier::{BY_SERVICE, Caches, Proxier, ProxierOptions, ProxierParts, service_terms};
-use crate::services::endpoints::NodeTopology;
-use crate::services::health_check;
+use crate::services::endpoints::{NodeTopology, OTHER_PROXY};
 use crate::services::rules::NodeContext;
+use crate::services::{health_check, local_dns};
 
 /// Headless Services are not proxied.
 const NOT_HEADLESS: &str = "!service.kubernetes.io/headless";
@@ -91,9 +92,9 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
 
 /// Starts the informers, which drop the largest fields that nothing here reads.
 fn start_informers(client: &Client, flags: &Flags) -> Caches {
-    let trim_service = |service: &mut Service| service.metadata.annotations = None;
     let trim_slice = |slice: &mut EndpointSlice| {
         slice.metadata.owner_references = None;
+        slice.ports.iter_mut().for_each(Vec::shrink_to_fit);
         slice.endpoints.iter_mut().for_each(Vec::shrink_to_fit);
         slice.endpoints.iter_mut().flatten().for_each(|endpoint| endpoint.target_ref = None);
     };
@@ -106,6 +107,17 @@ fn start_informers(client: &Client, flags: &Flags) -> Caches {
             .follow(client, slices),
         nodes: Informer::empty(Vec::new()).lightened(trim_node).follow(client, Scope::default()),
         policies: (!flags.no_network_policies).then(|| PolicyInformers::start(client)),
+    }
+}
+
+fn trim_service(service: &mut Service) {
+    let is_dns = ObjectKey::of(service) == local_dns::service_key();
+    service.metadata.annotations = None;
+    service.metadata.labels.take_if(|labels| !labels.contains_key(OTHER_PROXY));
+    if let Some(spec) = &mut service.spec {
+        spec.selector.take_if(|_| !is_dns);
+        spec.ip_families = None;
+        spec.ports.iter_mut().for_each(Vec::shrink_to_fit);
     }
 }
 

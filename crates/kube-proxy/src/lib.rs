@@ -13,6 +13,7 @@ pub mod flags;
 mod host;
 mod ip_family;
 mod kubelet_sync;
+pub mod memory;
 pub mod metrics;
 pub mod network_policy;
 pub mod nftables;

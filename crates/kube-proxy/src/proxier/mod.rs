@@ -210,7 +210,11 @@ impl Proxier {
             while let Ok(event) = self.events.try_recv() {
                 self.record(event);
             }
+            let is_full_sync = !self.programmed.load(Ordering::Relaxed);
             self.sync().await;
+            if is_full_sync {
+                crate::memory::release_unused();
+            }
             let retries = !self.programmed.load(Ordering::Relaxed)
                 || self.dirty.sandboxes
                 || !self.health_checks.unbound().is_empty();

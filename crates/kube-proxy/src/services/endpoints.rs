@@ -72,7 +72,7 @@ pub struct NodeTopology {
 }
 
 /// The label that hands a service to another proxy.
-const OTHER_PROXY: &str = "service.kubernetes.io/service-proxy-name";
+pub(crate) const OTHER_PROXY: &str = "service.kubernetes.io/service-proxy-name";
 
 /// Whether this proxy serves a service at all.
 #[must_use]
