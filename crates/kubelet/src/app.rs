@@ -143,7 +143,16 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         let network = network.with_uplink(&pods.tools().addresses);
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
-    let served = server::serve(&flags, figures, shell.clone()).await?;
+    serve_until_shutdown(&flags, figures, shell, tasks).await
+}
+
+async fn serve_until_shutdown(
+    flags: &Flags,
+    stats: Arc<StatsProvider>,
+    shell: Shell,
+    tasks: Vec<tokio::task::JoinHandle<()>>,
+) -> anyhow::Result<()> {
+    let served = server::serve(flags, stats, shell.clone()).await?;
     shell.ready();
     shell.shutdown.begun().await;
     for task in tasks {

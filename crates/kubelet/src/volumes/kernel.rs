@@ -145,7 +145,7 @@ mod tests {
         let loops = ["loop".to_owned()];
         for bad in ["x/../../bin/sh", "-o", "ext4 x"] {
             let refused = device(&image, &target, bad, false, &loops).await.expect_err("no file system");
-            assert!(refused.to_string().ends_with("is no file system"), "{refused}");
+            assert!(refused.to_string().ends_with("is not a valid file system type"), "{refused}");
         }
         device(&image, &target, "ext4", false, &loops).await.expect("made and mounted (needs root)");
         std::fs::write(target.join("kept"), "data").expect("write");

@@ -81,7 +81,7 @@ mod tests {
             ("K=a", Err("the value in line 1 is not in single quotes")),
             ("K=\"a\"", Err("the value in line 1 is not in single quotes")),
             ("K='a\nb", Err("the quote of line 1 is never closed")),
-            ("K='a'b", Err("something follows the value that began in line 1")),
+            ("K='a'b", Err("unexpected text after the value that starts in line 1")),
         ] {
             let expected = expected.map(|value| value.map(str::to_owned)).map_err(str::to_owned);
             assert_eq!(value(text, "K"), expected, "{text}");

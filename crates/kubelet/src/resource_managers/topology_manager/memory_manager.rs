@@ -307,7 +307,7 @@ mod tests {
             (&["0:memory=1Gi"], 2 * GIB, "not equal to the value 2147483648"),
             (&["2:memory=1Gi"], GIB, "NUMA node 2 that does not exist"),
             (&["0:memory=1Gi,hugepages-2Mi=2Mi"], GIB, "\"hugepages-2Mi\" is not equal to the value 0"),
-            (&[], 0, "needs memory that is reserved"),
+            (&[], 0, "needs --reserved-memory"),
             (&["memory=1Gi"], GIB, "is not NODE:RESOURCE=AMOUNT"),
             (&["0:memory=-1"], GIB, "cannot be negative"),
         ];
