@@ -57,7 +57,7 @@ impl Plugin {
         }
         if version == Some("v1") && plugin.interactive_mode.is_none() {
             return Err(Error::message(format!(
-                "invalid configuration: interactiveMode must be specified for {user} to use exec authentication plugin"
+                "interactiveMode must be specified for {user} to use exec authentication plugin"
             )));
         }
         Ok(plugin)
@@ -243,7 +243,7 @@ mod tests {
         for (plugin, expected) in [
             (missing, "install it"),
             (plugin("exit 3"), "failed with exit code 3"),
-            (plugin("echo secret"), "not an ExecCredential"),
+            (plugin("echo secret"), "expected an ExecCredential"),
             (plugin("echo '{\"apiVersion\": \"x\"}'"), "plugin returned version x"),
             (answering("{}"), "didn't return a token"),
             (answering(r#"{"clientKeyData": "k"}"#), "not both"),

@@ -214,11 +214,17 @@ impl Rest {
     ) -> Result<Response<Incoming>, Error> {
         let (log, path) = (&self.http.log, format!("{}{path}", self.http.prefix));
         let mut retries = 0..MAX_RETRIES;
+        // A read is repeated once if the connection fails. An upgrade may have started a command.
+        let mut may_repeat =
+            request.method() == Method::GET && !request.headers().contains_key(http::header::UPGRADE);
         loop {
             let log_response = log.request("REST", request.method(), &format!("{}{path}", self.http.origin));
             log.headers(request.headers());
             let response = self.http.send(&path, request.clone().map(body)).await;
             log_response(response.as_ref().ok().map(Response::status));
+            if matches!(response, Err(Error::Connection(_))) && std::mem::take(&mut may_repeat) {
+                continue;
+            }
             let response = response?;
             log.headers(response.headers());
             let code = response.status();
@@ -229,7 +235,7 @@ impl Rest {
                 response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
             match delay.filter(|_| code.is_server_error() || code == StatusCode::TOO_MANY_REQUESTS) {
                 Some(seconds) if retries.next().is_some() => {
-                    tokio::time::sleep(Duration::from_secs(seconds)).await
+                    tokio::time::sleep(Duration::from_secs(seconds)).await;
                 }
                 _ => return Err(failure(code, &content(response).await?).into()),
             }
