@@ -52,11 +52,11 @@ def prepare(programs):
         Path(program.name).write_text(f'#!/bin/sh\nexec "{program}" "$@" {EXTRA_ARGS.get(program.name, "")}\n')
         Path(program.name).chmod(0o755)
     shutil.copy(programs / "kubeadm", "kubeadm")
-    files = {}
-    for program in map(shutil.which, ["traefik", "prometheus"]):
-        libraries = re.findall(r"(/lib\S+) \(", subprocess.getoutput(f"ldd {program}"))
-        files |= {path[1:]: Path(path).read_bytes() for path in libraries}
-        files[f"bin/{Path(program).name}"] = Path(program).read_bytes()
+    # Traefik needs the dynamic loader.
+    files = {path[1:]: Path(path).read_bytes() for path in re.findall(r"(/lib\S+) \(", output("ldd", "/bin/true"))}
+    for name in ["traefik", "prometheus"]:
+        output("strip", "-o", name, shutil.which(name))
+        files[f"bin/{name}"] = Path(name).read_bytes()
     Path("images").mkdir()
     Path("images/tools.tar").write_bytes(images.archive({"tools": ([images.busybox(), images.tar(files)], {})}))
     crds = [json.dumps(schemaless_crd(*names.split(":"))) for names in GATEWAY_KINDS.split()]
@@ -141,7 +141,10 @@ def write_reference(prometheus):
 
 def check_monitoring(options):
     prometheus = Prometheus()
-    wait("all targets are up", lambda: prometheus.query("sum(up) == 13") and not prometheus.query("up == 0"))
+    for job in re.findall(r"job_name: (.*)", Path("prometheus.yml").read_text()):
+        wait(f"{job} is scraped", lambda job=job: prometheus.query(f'up{{job="{job}"}} == 1'))
+    for series in ['grpc_server_handled_total{grpc_code="OK"}', "etcd_network_peer_round_trip_time_seconds_count"]:
+        wait(f"{series} counts", lambda series=series: prometheus.query(f"{series} > 0"))
     for panel in json.loads((MONITORING / "dashboard.json").read_text())["panels"]:
         wait(f"{panel['title']} has data", lambda panel=panel: prometheus.query(panel["targets"][0]["expr"]))
     wait("the Job is counted", lambda: prometheus.query("sum(job_controller_jobs_finished_total) == 1"))

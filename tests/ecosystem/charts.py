@@ -11,7 +11,9 @@ ALLOCATED = {"clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"}
 
 
 def flatten(value, path=""):
-    if isinstance(value, list) and value:
+    if isinstance(value, list) and path == ".status.conditions":
+        value = {condition["type"]: condition for condition in value}
+    elif isinstance(value, list) and value:
         value = dict(enumerate(value))
     if not isinstance(value, dict) or not value:
         return {path: value}
@@ -22,9 +24,10 @@ def flatten(value, path=""):
 def install(server, chart):
     """Returns the fields of each stored object."""
     namespace = f"--namespace={chart.name}"
-    client("helm", server, "install", chart.name, chart, namespace, "--create-namespace", "--no-hooks")
-    manifest = client("helm", server, "get", "manifest", chart.name, namespace)
+    flags = [namespace, "--create-namespace", "--no-hooks", "--output=json"]
+    manifest = json.loads(client("helm", server, "install", chart.name, chart, *flags)).get("manifest", "")
     manifest += "\n---\n" + client("helm", server, "show", "crds", chart)
+    client("kubectl", server, "wait", "crds", "--all", "--for=condition=Established")
     client("kubectl", server, "config", "set-context", "--current", namespace)
     stored = json.loads(client("kubectl", server, "get", "--filename=-", "--output=json", stdin=manifest))
     # Without their Pods, these would block the next chart.

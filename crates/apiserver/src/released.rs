@@ -78,3 +78,11 @@ pub(crate) mod in_registry {
     pub use crate::registry::FieldManagement as Owners;
     pub use crate::registry::VirtualResource as Maker;
 }
+
+impl crate::service::ApiService {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn doors(&self) -> &crate::filters::limits::RequestFilters {
+        self.filters()
+    }
+}

@@ -156,5 +156,16 @@ impl ServerMetrics {
         );
         registry.register("coredns_dns_request_size_bytes", "Size of queries", self.request_size.clone());
         registry.register("coredns_dns_response_size_bytes", "Size of responses", self.response_size.clone());
+        self.register_former_names(registry);
+    }
+
+    /// The names before CoreDNS 1.7, which many dashboards still query.
+    fn register_former_names(&self, registry: &mut Registry) {
+        let help = "Name before CoreDNS 1.7";
+        registry.register("coredns_cache_size", help, self.cache_entries.clone());
+        registry.register("coredns_dns_request_count", help, self.requests.clone());
+        registry.register("coredns_dns_request_type_count", help, self.requests.clone());
+        registry.register("coredns_dns_request_do_count", help, self.dnssec_requests.clone());
+        registry.register("coredns_dns_response_rcode_count", help, self.responses.clone());
     }
 }

@@ -105,7 +105,7 @@ impl ApiService {
             metrics::update(|sample| sample.is_throttled = true);
             RejectedRequest::Busy(busy)
         };
-        let capacity = match &self.doors().limit {
+        let capacity = match &self.filters().limit {
             Limit::Fair(flow) => {
                 let seat = flow.enter(&user, ask, reading).await.map_err(throttled)?;
                 seat.map_or(Capacity::NotCounted, Capacity::Seat)

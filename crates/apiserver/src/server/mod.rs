@@ -87,10 +87,11 @@ impl Router {
         } else if request.uri().path().starts_with("/corten.verdicts.") {
             self.services.verdicts.clone().call(request).await
         } else {
-            let limit = self.api_service.doors().deadline.longest();
+            let (uri, started) = (request.uri().clone(), tokio::time::Instant::now());
+            let limit = self.api_service.filters().deadline.longest();
             let answering = tokio::time::timeout(limit, self.services.objects.clone().call(request));
             let Ok(answered) = answering.await else { return refused(&late()) };
-            answered
+            answered.map(|response| grpc::metrics::measure(uri, started, response))
         };
         match answered {
             Ok(response) if is_too_large(response.headers()) => refused(&Status::too_large(MAX_BODY)),
@@ -186,7 +187,7 @@ impl Service for Router {
     async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Arc<Peer>) -> Response<HttpResponse> {
         let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
         let is_grpc = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
-        let Some(audit) = self.api_service.doors().audit.clone() else {
+        let Some(audit) = self.api_service.filters().audit.clone() else {
             return guarded(self.route(request, &peer, is_grpc), is_grpc).await;
         };
         let headers = request.headers().clone();

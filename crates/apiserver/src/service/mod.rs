@@ -107,7 +107,7 @@ impl ApiService {
 
     /// The request filters.
     #[must_use]
-    pub const fn doors(&self) -> &RequestFilters {
+    pub const fn filters(&self) -> &RequestFilters {
         &self.doors
     }
 

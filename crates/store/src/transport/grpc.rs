@@ -6,7 +6,7 @@
 use super::{Inbound, LateInbound, Transport};
 use crate::{MemberId, Peer};
 use bytes::{Bytes, BytesMut};
-use daemon::metrics::Counters;
+use daemon::metrics::{Counters, Histograms};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -27,7 +27,13 @@ const PART: usize = 1 << 20;
 /// No message is larger: the largest are several proposals of a follower.
 const MOST_ASSEMBLED: usize = 64 << 20;
 const RETRY: Duration = Duration::from_millis(200);
+const PROBE_EVERY: Duration = Duration::from_secs(30);
 
+static ROUND_TRIP: Histograms<1> = Histograms::seconds(
+    "etcd_network_peer_round_trip_time_seconds",
+    "Round-trip time to a store member",
+    ["To"],
+);
 static SENT: Counters<1> =
     Counters::new("etcd_network_peer_sent_bytes", "Bytes sent to a store member", ["To"]);
 static RECEIVED: Counters<1> =
@@ -181,6 +187,7 @@ impl Sender {
         };
         let (batches, stream) = mpsc::channel(16);
         let mut client = RaftTransportClient::new(channel);
+        let probe = self.probe(client.clone());
         let sent = SENT.with([&format!("{:x}", self.peer.id)]);
         let count = move |batch: &RaftBatch| _ = sent.inc_by(batch.encoded_len() as u64);
         let call = client.send(futures::StreamExt::inspect(ReceiverStream::new(stream), count));
@@ -198,6 +205,18 @@ impl Sender {
                 Err(status) => Err(status.to_string()),
             },
             result = forward => result,
+            never = probe => match never {},
+        }
+    }
+
+    /// Measures the round-trip time with calls that carry no message.
+    async fn probe(&self, mut client: RaftTransportClient<Channel>) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(PROBE_EVERY).await;
+            let started = tokio::time::Instant::now();
+            if client.send(futures::stream::empty()).await.is_ok() {
+                ROUND_TRIP.with([&format!("{:x}", self.peer.id)]).observe(started.elapsed().as_secs_f64());
+            }
         }
     }
 

@@ -48,7 +48,22 @@ pub(super) fn reported<'o>(
         let message = "CustomResource deletion is in progress";
         set(&mut new, "Terminating", true, "InstanceDeletionInProgress", message, now);
     }
+    set_approval(&mut new, group, now);
     new
+}
+
+/// Reports the annotation that a CRD in one of Kubernetes' own API groups must have.
+fn set_approval(definition: &mut Object, group: &str, now: &str) {
+    let is_protected =
+        [".k8s.io", ".kubernetes.io"].iter().any(|domain| format!(".{group}").ends_with(domain));
+    let (is_approved, reason, message) = match definition.annotation("api-approved.kubernetes.io") {
+        Some(text) if is_protected && text.starts_with("unapproved") => {
+            (false, "UnapprovedAnnotation", format!("not approved: {text:?}"))
+        }
+        Some(url) if is_protected => (true, "ApprovedAnnotation", format!("approved in {url}")),
+        _ => return,
+    };
+    set(definition, "KubernetesAPIApprovalPolicyConformant", is_approved, reason, &message, now);
 }
 
 /// The names that a definition may have, and the first that somebody else has.

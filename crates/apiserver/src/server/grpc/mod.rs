@@ -1,6 +1,7 @@
 //! The gRPC services: objects, node streams and scheduler verdicts.
 
 mod aggregated;
+pub(crate) mod metrics;
 mod node;
 mod objects;
 mod verdicts;

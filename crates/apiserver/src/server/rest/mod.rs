@@ -84,7 +84,7 @@ impl Rest {
         let asked = request_info::asks(request.method(), path, &parsed, &query);
         let accept = request.headers().get(header::ACCEPT).cloned();
         let failed = |status: Status| failure_in(negotiate::of_failure(accept.as_ref()), &status);
-        let limit = match self.api_service.doors().deadline.of(&asked, query.get("timeout")) {
+        let limit = match self.api_service.filters().deadline.of(&asked, query.get("timeout")) {
             Ok(limit) => limit,
             Err(status) => return failed(status),
         };

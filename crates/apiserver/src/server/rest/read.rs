@@ -14,7 +14,7 @@ use super::list_items::{Append, append_without_type_meta};
 use super::protobuf;
 use super::response::{encoded, streamed, whole};
 use super::{Rest, RestRequest};
-use crate::registry::view::Shape;
+use crate::registry::Shape;
 use crate::registry::{Beat, Listed, MediaType, PacedWatch, View, WatchBatch};
 use crate::request::Target;
 use crate::request::body::HttpResponse;
