@@ -142,7 +142,7 @@ impl Cluster {
 
     /// Our kubectl.
     pub(crate) fn kubectl(&self) -> Kubectl {
-        Kubectl { program: binaries().join("kubectl"), kubeconfig: self.kubeconfig() }
+        Kubectl { program: binaries().join("kubectl"), kubeconfig: self.kubeconfig(), transport: "auto" }
     }
 
     /// A stock kubectl, where the machine has one.
@@ -150,7 +150,7 @@ impl Cluster {
         let paths = std::env::var_os("PATH")?;
         let mut found = std::env::split_paths(&paths).map(|folder| folder.join("kubectl"));
         let program = found.find(|path| path.exists())?;
-        Some(Kubectl { program, kubeconfig: self.kubeconfig() })
+        Some(Kubectl { program, kubeconfig: self.kubeconfig(), transport: "auto" })
     }
 
     /// Removes the cluster, and checks that nothing of it is left.
@@ -201,6 +201,7 @@ impl Drop for Cluster {
 /// One of the command lines.
 #[derive(Clone)]
 pub(crate) struct Kubectl {
+    pub(crate) transport: &'static str,
     program: PathBuf,
     kubeconfig: PathBuf,
 }
@@ -208,6 +209,7 @@ pub(crate) struct Kubectl {
 impl Kubectl {
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
+        command.env("KUBECTL_TRANSPORT", self.transport);
         command.env("KUBECONFIG", &self.kubeconfig).current_dir(workspace()).args(arguments);
         command.stdin(Stdio::null());
         command

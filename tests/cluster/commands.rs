@@ -74,6 +74,9 @@ impl Drop for Running {
 pub(crate) fn both_kubectls_work(cluster: &Cluster) {
     let ours = cluster.kubectl();
     everyday(&ours);
+    let mut over_rest = cluster.kubectl();
+    over_rest.transport = "rest";
+    everyday(&over_rest);
     let Some(stock) = cluster.stock_kubectl() else {
         println!("no stock kubectl on this machine: only ours was tried");
         return;
