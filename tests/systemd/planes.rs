@@ -144,7 +144,7 @@ impl Planes {
         ensure!(command.contains(&format!("10.211.0.{lost}:6443")), "joins elsewhere: {command}");
         self.host(NODE)?.run(&format!("{} --image-archives {IMAGES}", command.trim()))?;
         self.note(lost, "before")?;
-        let servers = "cat /var/lib/kubelet/api-servers";
+        let servers = "cat /var/cache/kubernetes/api-servers";
         wait("the node knows all servers", || Ok(self.host(NODE)?.run(servers)?.lines().count() == 3))?;
 
         self.hosts.remove(&lost).context("the leader's host")?.cut_power()?;

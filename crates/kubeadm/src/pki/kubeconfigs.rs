@@ -118,7 +118,12 @@ pub fn use_local_server(host: &Host, mut server: SocketAddr) -> anyhow::Result<(
 
 /// Moves a worker's list of API servers to where kube-dns can read it.
 pub(crate) fn share_server_list(host: &Host) -> anyhow::Result<()> {
-    let extension = failover_extension(&Path::new(SHARED_CACHE).join("api-servers"));
+    let shared = Path::new(SHARED_CACHE).join("api-servers");
+    // The server that the worker joined through may be long gone.
+    if let Some(known) = std::fs::read(host.api_servers()).ok().filter(|_| !shared.exists()) {
+        crate::host::files::write(&shared, known, 0o644)?;
+    }
+    let extension = failover_extension(&shared);
     NODE_KUBECONFIGS.iter().try_for_each(|file| {
         edit_clusters(&host.kubeconfig(file), &|cluster| {
             _ = cluster.insert("extensions".to_owned(), extension.clone())
