@@ -110,7 +110,7 @@ pub(crate) fn each_daemon_is_killed_while_the_application_serves(cluster: &Clust
     let before = pods(&kubectl);
     let probe = Probe::start(&cluster.namespace("node1"), service_targets(&kubectl));
     let names: Vec<String> = cluster.processes().into_keys().collect();
-    assert_eq!(names.len(), 11, "{names:?}");
+    assert_eq!(names.len(), 13, "{names:?}");
     let mut lost = Vec::new();
     for name in &names {
         println!("kill -9 {name}");
