@@ -42,7 +42,7 @@ pub struct Forwarder {
     pub(crate) cache: ResponseCache,
     permits: Semaphore,
     pub(crate) clock: Arc<dyn Clock>,
-    metrics: ForwardMetrics,
+    pub(crate) metrics: ForwardMetrics,
 }
 
 struct Upstream {

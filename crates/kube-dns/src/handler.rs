@@ -66,10 +66,10 @@ impl Responder {
 
 impl From<Responder> for Arc<QueryHandler> {
     fn from(Responder { zone, forwarder, metrics }: Responder) -> Self {
+        let metrics = ServerMetrics::new(metrics, forwarder.metrics.clone());
         let clock = Arc::clone(&forwarder.clock);
         let settings =
             Settings { config: DnsConfig::default(), stub_domains: Vec::new(), upstream: forwarder };
-        let metrics = ServerMetrics::new(metrics);
         Self::new(QueryHandler {
             zone,
             settings: ArcSwap::from_pointee(settings),

@@ -74,13 +74,13 @@ pub(crate) struct Exchange<'a> {
 }
 
 impl ServerMetrics {
-    pub(crate) fn new(totals: Metrics) -> Self {
+    pub(crate) fn new(totals: Metrics, forwarding: ForwardMetrics) -> Self {
         let sizes: fn() -> Histogram = || Histogram::new(exponential_buckets(32.0, 2.0, 12));
         Self {
             totals,
             refused: Counter::default(),
             config_invalid: Gauge::default(),
-            forwarding: ForwardMetrics::default(),
+            forwarding,
             cache_entries: Family::default(),
             requests: Family::default(),
             dnssec_requests: Counter::default(),
