@@ -134,7 +134,8 @@ async fn applies_and_edits() {
     kubectl.says(&["apply", "-f", changed], configured).await;
     kubectl.says(&["get", "cm", "settings", "-o", "jsonpath={.data}"], r#"{"a":"3"}"#).await;
 
-    let conflict = kubectl.fails(&["apply", "--server-side", "-f", "app.yaml"]).await;
+    // Only the manager "kubectl" takes over the fields of a client-side apply.
+    let conflict = kubectl.fails(&["apply", "--server-side", "--field-manager=ci", "-f", "app.yaml"]).await;
     assert!(
         conflict.contains(r#"conflict with "kubectl-client-side-apply" using v1: .data.a"#),
         "{conflict}"

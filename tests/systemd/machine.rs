@@ -20,8 +20,7 @@ use crate::{now, wait};
 /// How long a host may take to end.
 const GRACE: Duration = Duration::from_secs(20);
 /// How full this machine's disk is says nothing about a cluster on it.
-const KUBELET_DEFAULTS: &str =
-    "KUBELET_EXTRA_ARGS=\"--eviction-hard=nodefs.available<1%,imagefs.available<1% \
+const KUBELET_DEFAULTS: &str = "KUBELET_EXTRA_ARGS=\"--eviction-hard=nodefs.available<1%,imagefs.available<1% \
      --image-gc-high-threshold=100\"\n";
 /// Inside such a container the first version's controllers are mounted read-only.
 const WRITABLE_CGROUPS: &str = "\

@@ -74,7 +74,13 @@ fn authenticate(host: &Machine) -> anyhow::Result<()> {
 fn operate(host: &Machine) -> anyhow::Result<()> {
     follow(host, "api", "flowschemas", "dispatched")?;
     kubectl(host, "create configmap app -n default --dry-run=client -o yaml > /root/app.yaml")?;
-    wait("the add-on", || follow(host, "addons", "app.yaml", "app.yaml").map(|()| true))?;
+    // A file is applied once it has stopped changing, so only the second command is repeated.
+    let commands = block("addons", "app.yaml")?;
+    let (install, events) = commands.split_once('\n').context("two commands")?;
+    host.run(&format!("cd /root; {install}"))?;
+    wait("the add-on", || {
+        Ok(host.run(&format!("KUBECONFIG=/etc/kubernetes/admin.conf {events}"))?.contains("AddonApplied"))
+    })?;
     follow(host, "workloads", "drain", "uncordoned")?;
     follow(host, "backup", "--schedule", "")?;
     follow(host, "api", "namespace shop", "labeled")?;

@@ -275,7 +275,15 @@ async fn what_the_server_makes_is_whole() {
         };
         let path = format!("{root}/{}", kind.resource);
         let list = rest.get(&path).await.expect("answers").json();
-        for one in list["items"].as_array().expect("items") {
+        for item in list["items"].as_array().expect("items") {
+            assert_eq!((item.get("apiVersion"), item.get("kind")), (None, None), "{item}");
+            let scope = item["metadata"]["namespace"]
+                .as_str()
+                .map(|name| format!("/namespaces/{name}"))
+                .unwrap_or_default();
+            let name = item["metadata"]["name"].as_str().expect("a name");
+            let one =
+                rest.get(&format!("{root}{scope}/{}/{name}", kind.resource)).await.expect("answers").json();
             assert_eq!(
                 (&one["apiVersion"], &one["kind"]),
                 (&json!(kind.api_version()), &json!(kind.kind)),

@@ -49,7 +49,8 @@ pub(super) fn outlives_either_server(cluster: &Routed) -> anyhow::Result<()> {
 }
 
 pub(super) fn udp_flows_outlive_kube_proxy(cluster: &Routed) -> anyhow::Result<()> {
-    let (worker, server) = (&cluster.hosts[1], cluster.field("-n kube-system service/kube-dns", ".spec.clusterIP")?);
+    let (worker, server) =
+        (&cluster.hosts[1], cluster.field("-n kube-system service/kube-dns", ".spec.clusterIP")?);
     let flows = format!("-p udp -d {server}");
     worker.run(&format!("busybox nslookup {NAME} {server} && conntrack -U {flows} -t 600"))?;
     // This entry leads to no endpoint, and its removal shows that the cleanup has run.

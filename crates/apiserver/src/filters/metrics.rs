@@ -172,8 +172,10 @@ impl Sample {
                 let _until_the_body_ends = &active;
                 frame
             };
-            return response
-                .map(|body| if body.is_end_stream() { body } else { body.map_frame(held).boxed_unsync() });
+            // Wrapping a complete body would lose its Content-Length.
+            return response.map(|body| {
+                if body.size_hint().exact().is_some() { body } else { body.map_frame(held).boxed_unsync() }
+            });
         }
         DURATION.with(by_dry_run).observe(seconds);
         SLI_DURATION.with(labels).observe((seconds - self.excluded).max(0.0));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Reason;
 use api::types::core::v1::ConfigMap;
-use client::{Cache, Client, Scope, Session};
+use client::{Client, Informer, Scope, Session};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use testkit::{ControlPlane, eventually};
 
@@ -22,7 +22,7 @@ async fn a_server_without_quorum_is_not_ready_and_its_clients_leave() -> anyhow:
     let file = first.folder().join("api-servers");
     let session =
         Session { servers_file: Some(file.clone()), ..first.session("admin", &["system:masters"])? };
-    let informer = Cache::<ConfigMap>::start(&Client::new(&session, "test")?, Scope::default());
+    let informer = Informer::<ConfigMap>::start(&Client::new(&session, "test")?, Scope::default());
     informer.synced().await;
     std::fs::write(file, format!("{}\n{}\n", first.server(), healthy.server()))?;
 
