@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use client::election::Election;
+use client::leader_election::LeaderElection;
 use client::{Client, Kubeconfig, Recorder, Session};
 use daemon::{Clock, Shell};
 use reconcile::{Loop, Metrics, Runtime};
@@ -39,7 +39,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         return Ok(());
     }
     let identity = format!("{}_{:x}", host_name(), shell.clock.now().as_nanosecond());
-    let election = Election::new("kube-controller-manager", &identity);
+    let election = LeaderElection::new("kube-controller-manager", &identity);
     let (runtime, context) = prepare(flags, root_ca.into(), client.clone(), &shell, metrics);
     campaign(&election, &client, &runtime, &context, &shell).await;
     Ok(())
@@ -49,7 +49,13 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
 ///
 /// Each term gets new controllers over the same caches: what a controller remembers, such as when
 /// it last saw a Node's heartbeat, would be wrong after a pause.
-async fn campaign(election: &Election, client: &Client, runtime: &Runtime, context: &Context, shell: &Shell) {
+async fn campaign(
+    election: &LeaderElection,
+    client: &Client,
+    runtime: &Runtime,
+    context: &Context,
+    shell: &Shell,
+) {
     loop {
         let clock = Arc::clone(&shell.clock);
         let mut leadership = tokio::select! {

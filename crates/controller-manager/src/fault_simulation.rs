@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::{Object, ObjectKey};
 use clap::Parser as _;
 use client::Target;
-use client::cached::Cached;
+use client::informer::Cached;
 use reconcile::Action;
 use reconcile::simulation::{Change, Dice, Replica, Simulation, World};
 use serde::Serialize;

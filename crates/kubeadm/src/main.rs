@@ -92,7 +92,8 @@ fn run() -> anyhow::Result<()> {
         }
         Command::Kubeconfig(command) => cli::kubeconfig::run(command),
         Command::Version { output } => {
-            let json = serde_json::json!({"clientVersion": {"gitVersion": daemon::metrics::GIT_VERSION}}).to_string();
+            let json = serde_json::json!({"clientVersion": {"gitVersion": daemon::metrics::GIT_VERSION}})
+                .to_string();
             println!("{}", if output == "json" { &json } else { daemon::metrics::GIT_VERSION });
             Ok(())
         }
@@ -109,7 +110,7 @@ fn run() -> anyhow::Result<()> {
 
 #[expect(clippy::print_stderr, reason = "the edge prints the error once")]
 fn main() -> ExitCode {
-match run() {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");

@@ -421,7 +421,7 @@ fn cluster(flags: &Flags, name: &str) -> anyhow::Result<Arc<dyn Cluster>> {
         client::Client::new(&session, "kubelet").map_err(|status| anyhow::anyhow!(status.message))?;
     if let Some(file) = session.servers_file {
         let client = client.clone();
-        let keeping = async move { client::servers::keep(&client, &file).await };
+        let keeping = async move { client::failover::keep(&client, &file).await };
         daemon::tasks::spawn("api-servers", keeping);
     }
     Ok(Arc::new(ApiServer::new(client, name)))

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use api::metav1::ObjectMeta;
 use api::{ObjectKey, metav1};
-use client::cached::Cached;
-use client::{Cache, Change, Client};
+use client::informer::Cached;
+use client::{Change, Client, Informer};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -35,7 +35,7 @@ pub(crate) trait Followed: Send + Sync {
     fn revision(&self) -> u64;
 }
 
-impl<K: Cached> Followed for Cache<K> {
+impl<K: Cached> Followed for Informer<K> {
     fn reached(&self, revision: u64) -> BoxFuture<'_, ()> {
         Box::pin(Self::reached(self, revision))
     }
@@ -117,7 +117,7 @@ impl Loop {
     /// Waits for this cache before the first run, and for its progress after a
     /// write of its kind. The triggers imply it.
     #[must_use]
-    pub fn reads<K: Cached>(mut self, cache: &Arc<Cache<K>>) -> Self {
+    pub fn reads<K: Cached>(mut self, cache: &Arc<Informer<K>>) -> Self {
         let name = (K::GROUP.to_owned(), K::URL_PATH_SEGMENT.to_owned());
         self.caches.insert(name, Arc::clone(cache) as Arc<dyn Followed>);
         self
@@ -125,13 +125,13 @@ impl Loop {
 
     /// Wakes an object's own key at each of its changes.
     #[must_use]
-    pub fn own<K: Cached>(self, cache: &Arc<Cache<K>>) -> Self {
+    pub fn own<K: Cached>(self, cache: &Arc<Informer<K>>) -> Self {
         self.mapped(cache, |change| vec![change.key.clone()])
     }
 
     /// Wakes the controllers, of one kind, of the objects that change.
     #[must_use]
-    pub fn owned<K: Cached>(self, cache: &Arc<Cache<K>>, kind: &'static str) -> Self {
+    pub fn owned<K: Cached>(self, cache: &Arc<Informer<K>>, kind: &'static str) -> Self {
         self.mapped(cache, move |change| {
             let owners = [change.old, change.new].into_iter().flatten();
             let mut keys: Vec<ObjectKey> = owners
@@ -148,7 +148,7 @@ impl Loop {
     #[must_use]
     pub fn mapped<K: Cached>(
         self,
-        cache: &Arc<Cache<K>>,
+        cache: &Arc<Informer<K>>,
         keys: impl Fn(&Change<'_, K>) -> Vec<ObjectKey> + Send + Sync + 'static,
     ) -> Self {
         let waker = self.waker();

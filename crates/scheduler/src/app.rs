@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use client::election::Election;
-use client::{Cache, Client, Recorder, Session};
+use client::leader_election::LeaderElection;
+use client::{Client, Informer, Recorder, Session};
 use daemon::{Shell, tasks};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -38,7 +38,7 @@ pub async fn assemble(settings: &Settings, shell: &Shell) -> anyhow::Result<Runn
     let reviewer = client.clone();
     let review = move |token, path| reviewer.clone().review_bearer(token, path);
     settings.flags.serving.serve(&settings.flags.common, shell, review).await?;
-    let audience = ApiServers { servers: client::servers::follow(&client), session };
+    let audience = ApiServers { servers: client::failover::follow(&client), session };
     start(client, audience, settings.election(), &settings.file, shell)
 }
 
@@ -50,12 +50,12 @@ pub async fn assemble(settings: &Settings, shell: &Shell) -> anyhow::Result<Runn
 pub fn start(
     client: Client,
     mut audience: ApiServers,
-    election: Option<Election>,
+    election: Option<LeaderElection>,
     configuration: &Configuration,
     shell: &Shell,
 ) -> anyhow::Result<Running> {
     let mut profiles = profiles(configuration)?;
-    let extenders = extenders(configuration, || Cache::start(&client, living_pods()))?;
+    let extenders = extenders(configuration, || Informer::start(&client, living_pods()))?;
     for profile in &mut profiles {
         profile.has_extenders = !extenders.is_empty();
     }
@@ -106,7 +106,7 @@ pub fn start(
 /// Schedules whenever this process holds the Lease, until shutdown. Each term has its own queue and
 /// assumed Pods; the caches are kept.
 async fn campaign(
-    election: &Election,
+    election: &LeaderElection,
     mut parts: Parts,
     backoff: Backoff,
     caches: &Informers,

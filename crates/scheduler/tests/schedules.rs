@@ -9,8 +9,8 @@ use api::types::core::v1::{Event, Node, Pod, ServiceAccount};
 use api::types::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
 use api::types::scheduling::v1::PriorityClass;
 use api::types::scheduling::v1alpha2::PodGroup;
-use client::election::Election;
-use client::{Cache, Client, ListOptions, Patch, Scope};
+use client::leader_election::LeaderElection;
+use client::{Client, Informer, ListOptions, Patch, Scope};
 use daemon::Shell;
 use scheduler::app::Running;
 use scheduler::config::Configuration;
@@ -55,7 +55,7 @@ fn start(
 ) -> anyhow::Result<Running> {
     let session = plane.session("system:kube-scheduler", &[])?;
     let client = Client::new(&session, "kube-scheduler")?;
-    let election = Election::new("kube-scheduler", identity);
+    let election = LeaderElection::new("kube-scheduler", identity);
     let audience = ApiServers { session, servers };
     scheduler::app::start(client, audience, Some(election), configuration, shell)
 }
@@ -220,7 +220,7 @@ async fn gives_devices_and_tells_verdicts() -> anyhow::Result<()> {
     let device = |name: &str, model: &str| json!({"name": name, "attributes": {"model": {"string": model}}});
     offer(client, json!([device("b-0", "b"), device("a-0", "a")])).await?;
     let nominated = Arc::new(AtomicBool::new(false));
-    let (seen, pods) = (Arc::clone(&nominated), Cache::<Pod>::start(client, Scope::default()));
+    let (seen, pods) = (Arc::clone(&nominated), Informer::<Pod>::start(client, Scope::default()));
     pods.subscribe(move |change| {
         let status = change.new.and_then(|pod| pod.status.as_ref());
         if status.and_then(|status| status.nominated_node_name.as_deref()) == Some("n1") {
@@ -268,7 +268,7 @@ async fn gives_devices_back_that_do_not_become_ready() -> anyhow::Result<()> {
     )
     .await?;
     let was_freed = Arc::new(AtomicBool::new(false));
-    let (seen, claims) = (Arc::clone(&was_freed), Cache::<ResourceClaim>::start(client, Scope::default()));
+    let (seen, claims) = (Arc::clone(&was_freed), Informer::<ResourceClaim>::start(client, Scope::default()));
     claims.subscribe(move |change| {
         let has_devices = |claim: Option<&Arc<ResourceClaim>>| {
             claim.and_then(|claim| claim.status.as_ref()?.allocation.as_ref()).is_some()
@@ -315,7 +315,7 @@ async fn every_api_server_is_told_verdicts_by_the_leader_alone() -> anyhow::Resu
     assert!(verdict(here, "large").await.is_ok());
     // It may also learn by itself where they are.
     let scheduler = Client::new(&working.plane.session("system:kube-scheduler", &[])?, "kube-scheduler")?;
-    let mut published = client::servers::follow(&scheduler);
+    let mut published = client::failover::follow(&scheduler);
     tokio::time::timeout(std::time::Duration::from_secs(10), published.changed()).await??;
     assert!(published.borrow()[0].starts_with("https://192.0.2.1:"), "{:?}", *published.borrow());
     shell.shutdown.begin();

@@ -211,7 +211,8 @@ impl<'a> Translator<'a> {
             None if gate.is_empty() => return,
             None => "Unknown in Kubernetes v1.36",
             Some(_) if state.is_empty() => "Expected NAME=true or NAME=false",
-            Some(row) if matches!(&row.class, Class::Accepted(states) if states.contains(&state.to_lowercase().as_str())) => {
+            Some(row) if matches!(&row.class, Class::Accepted(states) if states.contains(&state.to_lowercase().as_str())) =>
+            {
                 return;
             }
             Some(row) => row.reason,

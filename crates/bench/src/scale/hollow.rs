@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use api::types::core::v1::{Node, Pod};
+use client::reflector::{Step, Watched, follow};
 use client::verbs::target;
-use client::watch::{Step, Watched, follow};
 use client::{Client, DeleteOptions, Patch};
 use daemon::{Clock as _, SystemClock, tasks};
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::Object;
 use api::metav1::OwnerReference;
-use client::watch::{Step, Watched, follow};
+use client::reflector::{Step, Watched, follow};
 use client::{Client, Target};
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;

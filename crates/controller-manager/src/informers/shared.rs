@@ -22,8 +22,8 @@ use api::types::scheduling::v1alpha2::PodGroup;
 use api::types::storage::v1::{CSIDriver, StorageClass, VolumeAttachment, VolumeAttributesClass};
 use api::types::storagemigration::v1beta1::StorageVersionMigration;
 use api::{LabelSelector, Metadata, ObjectKey, metav1};
-use client::cached::{Cached, IndexTerms};
-use client::{Cache, Change, Client, Scope};
+use client::informer::{Cached, IndexTerms};
+use client::{Change, Client, Informer, Scope};
 use reconcile::wiring::controller_of;
 
 use crate::informers::trimmed_crd::Crd;
@@ -52,7 +52,7 @@ pub const CLUSTER_INFO: (&str, &str) = ("kube-public", "cluster-info");
 /// The namespace of the leases by which nodes say that they live.
 const NODE_LEASES: &str = "kube-node-lease";
 
-type Shared<K> = OnceLock<Arc<Cache<K>>>;
+type Shared<K> = OnceLock<Arc<Informer<K>>>;
 
 /// The caches.
 #[derive(Default)]
@@ -112,7 +112,7 @@ fn orphans_in(namespace: &str) -> String {
 
 /// The objects that an owner controls, and those of its namespace that nobody controls.
 pub fn claimable<O: Cached>(
-    cache: &Cache<O>,
+    cache: &Informer<O>,
     owner: &impl Metadata<Ty = ObjectMeta>,
     namespace: &str,
 ) -> Vec<Arc<O>> {
@@ -123,7 +123,7 @@ pub fn claimable<O: Cached>(
 
 /// The keys of those in a namespace that may want an object without controller.
 pub fn adopters<O: Cached, K: Cached>(
-    adopting: &Cache<O>,
+    adopting: &Informer<O>,
     change: &Change<'_, K>,
     selector: impl Fn(&O) -> LabelSelector,
 ) -> Vec<ObjectKey> {
@@ -198,16 +198,16 @@ impl SharedInformers {
         shared: &Shared<K>,
         scope: Scope,
         indexes: Vec<(&'static str, IndexTerms<K>)>,
-    ) -> Arc<Cache<K>> {
-        self.filled(shared, scope, || Cache::empty(indexes))
+    ) -> Arc<Informer<K>> {
+        self.filled(shared, scope, || Informer::empty(indexes))
     }
 
     fn filled<K: Cached>(
         &self,
         shared: &Shared<K>,
         scope: Scope,
-        empty: impl FnOnce() -> Cache<K>,
-    ) -> Arc<Cache<K>> {
+        empty: impl FnOnce() -> Informer<K>,
+    ) -> Arc<Informer<K>> {
         let cache = shared.get_or_init(|| {
             let cache = match &self.client {
                 Some(client) => empty().follow(client, scope),
@@ -222,21 +222,21 @@ impl SharedInformers {
 
     /// The config maps that hold the root CA, one in each namespace.
     #[must_use]
-    pub fn root_ca_config_maps(&self) -> Arc<Cache<ConfigMap>> {
+    pub fn root_ca_config_maps(&self) -> Arc<Informer<ConfigMap>> {
         let scope = Scope { fields: format!("metadata.name={ROOT_CA}"), ..Scope::default() };
         self.of(&self.config_maps, scope, vec![])
     }
 
     /// Tokens of service accounts that are kept as secrets.
     #[must_use]
-    pub fn service_account_tokens(&self) -> Arc<Cache<Secret>> {
+    pub fn service_account_tokens(&self) -> Arc<Informer<Secret>> {
         let fields = "type=kubernetes.io/service-account-token".to_owned();
         self.of(&self.service_account_tokens, Scope { fields, ..Scope::default() }, vec![])
     }
 
     /// The config map that says since when the use of such tokens is noted.
     #[must_use]
-    pub fn token_tracking(&self) -> Arc<Cache<ConfigMap>> {
+    pub fn token_tracking(&self) -> Arc<Informer<ConfigMap>> {
         let scope = Scope {
             namespace: "kube-system".to_owned(),
             fields: "metadata.name=kube-apiserver-legacy-service-account-token-tracking".to_owned(),
@@ -247,7 +247,7 @@ impl SharedInformers {
 
     /// Bootstrap tokens.
     #[must_use]
-    pub fn bootstrap_tokens(&self) -> Arc<Cache<Secret>> {
+    pub fn bootstrap_tokens(&self) -> Arc<Informer<Secret>> {
         let scope = Scope {
             namespace: "kube-system".to_owned(),
             fields: "type=bootstrap.kubernetes.io/token".to_owned(),
@@ -258,7 +258,7 @@ impl SharedInformers {
 
     /// The public description of the cluster.
     #[must_use]
-    pub fn cluster_info(&self) -> Arc<Cache<ConfigMap>> {
+    pub fn cluster_info(&self) -> Arc<Informer<ConfigMap>> {
         let scope = Scope {
             namespace: CLUSTER_INFO.0.to_owned(),
             fields: format!("metadata.name={}", CLUSTER_INFO.1),
@@ -269,154 +269,154 @@ impl SharedInformers {
 
     /// Cluster roles.
     #[must_use]
-    pub fn cluster_roles(&self) -> Arc<Cache<ClusterRole>> {
+    pub fn cluster_roles(&self) -> Arc<Informer<ClusterRole>> {
         self.of(&self.cluster_roles, Scope::default(), vec![])
     }
 
     /// Certificate signing requests.
     #[must_use]
-    pub fn signing_requests(&self) -> Arc<Cache<CertificateSigningRequest>> {
+    pub fn signing_requests(&self) -> Arc<Informer<CertificateSigningRequest>> {
         self.of(&self.signing_requests, Scope::default(), vec![])
     }
 
     /// Controller revisions.
     #[must_use]
-    pub fn controller_revisions(&self) -> Arc<Cache<ControllerRevision>> {
+    pub fn controller_revisions(&self) -> Arc<Informer<ControllerRevision>> {
         self.of(&self.controller_revisions, Scope::default(), vec![(CONTROLLER, controller)])
     }
 
     /// Horizontal pod autoscalers.
     #[must_use]
-    pub fn autoscalers(&self) -> Arc<Cache<HorizontalPodAutoscaler>> {
+    pub fn autoscalers(&self) -> Arc<Informer<HorizontalPodAutoscaler>> {
         self.of(&self.autoscalers, Scope::default(), vec![])
     }
 
     /// Cron jobs.
     #[must_use]
-    pub fn cron_jobs(&self) -> Arc<Cache<CronJob>> {
+    pub fn cron_jobs(&self) -> Arc<Informer<CronJob>> {
         self.of(&self.cron_jobs, Scope::default(), vec![])
     }
 
     /// What drivers of volumes say of themselves.
     #[must_use]
-    pub fn csi_drivers(&self) -> Arc<Cache<CSIDriver>> {
+    pub fn csi_drivers(&self) -> Arc<Informer<CSIDriver>> {
         self.of(&self.csi_drivers, Scope::default(), vec![])
     }
 
     /// Attachments of volumes to nodes.
     #[must_use]
-    pub fn volume_attachments(&self) -> Arc<Cache<VolumeAttachment>> {
+    pub fn volume_attachments(&self) -> Arc<Informer<VolumeAttachment>> {
         self.of(&self.volume_attachments, Scope::default(), vec![])
     }
 
     /// Daemon sets.
     #[must_use]
-    pub fn daemon_sets(&self) -> Arc<Cache<DaemonSet>> {
+    pub fn daemon_sets(&self) -> Arc<Informer<DaemonSet>> {
         self.of(&self.daemon_sets, Scope::default(), vec![(NAMESPACE, namespace)])
     }
 
     /// Definitions of custom resources, as far as their versions go.
     #[must_use]
-    pub fn definitions(&self) -> Arc<Cache<Crd>> {
+    pub fn definitions(&self) -> Arc<Informer<Crd>> {
         self.of(&self.definitions, Scope::default(), vec![])
     }
 
     /// Deployments.
     #[must_use]
-    pub fn deployments(&self) -> Arc<Cache<Deployment>> {
+    pub fn deployments(&self) -> Arc<Informer<Deployment>> {
         self.of(&self.deployments, Scope::default(), vec![(NAMESPACE, namespace)])
     }
 
     /// Disruption budgets.
     #[must_use]
-    pub fn disruption_budgets(&self) -> Arc<Cache<PodDisruptionBudget>> {
+    pub fn disruption_budgets(&self) -> Arc<Informer<PodDisruptionBudget>> {
         self.of(&self.disruption_budgets, Scope::default(), vec![(NAMESPACE, namespace)])
     }
 
     /// Migrations of what is stored.
     #[must_use]
-    pub fn storage_migrations(&self) -> Arc<Cache<StorageVersionMigration>> {
+    pub fn storage_migrations(&self) -> Arc<Informer<StorageVersionMigration>> {
         self.of(&self.storage_migrations, Scope::default(), vec![])
     }
 
     /// Groups of pods that are placed together.
     #[must_use]
-    pub fn pod_groups(&self) -> Arc<Cache<PodGroup>> {
+    pub fn pod_groups(&self) -> Arc<Informer<PodGroup>> {
         self.of(&self.pod_groups, Scope::default(), vec![])
     }
 
     /// Policies that refuse requests.
     #[must_use]
-    pub fn admission_policies(&self) -> Arc<Cache<ValidatingAdmissionPolicy>> {
+    pub fn admission_policies(&self) -> Arc<Informer<ValidatingAdmissionPolicy>> {
         self.of(&self.admission_policies, Scope::default(), vec![])
     }
 
     /// Endpoints.
     #[must_use]
-    pub fn endpoints(&self) -> Arc<Cache<Endpoints>> {
+    pub fn endpoints(&self) -> Arc<Informer<Endpoints>> {
         self.of(&self.endpoints, Scope::default(), vec![])
     }
 
     /// Addresses of services.
     #[must_use]
-    pub fn ip_addresses(&self) -> Arc<Cache<IPAddress>> {
+    pub fn ip_addresses(&self) -> Arc<Informer<IPAddress>> {
         self.of(&self.ip_addresses, Scope::default(), vec![])
     }
 
     /// Ranges of addresses of services.
     #[must_use]
-    pub fn service_cidrs(&self) -> Arc<Cache<ServiceCIDR>> {
+    pub fn service_cidrs(&self) -> Arc<Informer<ServiceCIDR>> {
         self.of(&self.service_cidrs, Scope::default(), vec![])
     }
 
     /// Jobs.
     #[must_use]
-    pub fn jobs(&self) -> Arc<Cache<Job>> {
+    pub fn jobs(&self) -> Arc<Informer<Job>> {
         self.of(&self.jobs, Scope::default(), vec![(CONTROLLER, controller), (NAMESPACE, namespace)])
     }
 
     /// The leases by which nodes say that they live.
     #[must_use]
-    pub fn node_leases(&self) -> Arc<Cache<Lease>> {
+    pub fn node_leases(&self) -> Arc<Informer<Lease>> {
         let scope = Scope { namespace: NODE_LEASES.to_owned(), ..Scope::default() };
         self.of(&self.leases, scope, vec![])
     }
 
     /// Namespaces.
     #[must_use]
-    pub fn namespaces(&self) -> Arc<Cache<Namespace>> {
+    pub fn namespaces(&self) -> Arc<Informer<Namespace>> {
         self.of(&self.namespaces, Scope::default(), vec![])
     }
 
     /// Nodes.
     #[must_use]
-    pub fn nodes(&self) -> Arc<Cache<Node>> {
+    pub fn nodes(&self) -> Arc<Informer<Node>> {
         self.of(&self.nodes, Scope::default(), vec![])
     }
 
     /// Pods.
     #[must_use]
-    pub fn pods(&self) -> Arc<Cache<Pod>> {
+    pub fn pods(&self) -> Arc<Informer<Pod>> {
         let indexes: Vec<(&'static str, IndexTerms<Pod>)> =
             vec![(CONTROLLER, controller), (NAMESPACE, namespace), (TIED_TO, node), (TRACKED, tracking_job)];
-        self.filled(&self.pods, Scope::default(), || Cache::empty(indexes).lightened(pods::lighten))
+        self.filled(&self.pods, Scope::default(), || Informer::empty(indexes).lightened(pods::lighten))
     }
 
     /// Classes of volume attributes.
     #[must_use]
-    pub fn attributes_classes(&self) -> Arc<Cache<VolumeAttributesClass>> {
+    pub fn attributes_classes(&self) -> Arc<Informer<VolumeAttributesClass>> {
         self.of(&self.attributes_classes, Scope::default(), vec![])
     }
 
     /// Persistent volumes.
     #[must_use]
-    pub fn volumes(&self) -> Arc<Cache<PersistentVolume>> {
+    pub fn volumes(&self) -> Arc<Informer<PersistentVolume>> {
         self.of(&self.volumes, Scope::default(), vec![(TIED_TO, claim)])
     }
 
     /// Claims of persistent volumes.
     #[must_use]
-    pub fn claims(&self) -> Arc<Cache<PersistentVolumeClaim>> {
+    pub fn claims(&self) -> Arc<Informer<PersistentVolumeClaim>> {
         let indexes: Vec<(&'static str, IndexTerms<PersistentVolumeClaim>)> =
             vec![(NAMESPACE, namespace), (TIED_TO, volume), (UNBOUND, unbound)];
         self.of(&self.claims, Scope::default(), indexes)
@@ -424,7 +424,7 @@ impl SharedInformers {
 
     /// Resource claims.
     #[must_use]
-    pub fn resource_claims(&self) -> Arc<Cache<ResourceClaim>> {
+    pub fn resource_claims(&self) -> Arc<Informer<ResourceClaim>> {
         self.of(
             &self.resource_claims,
             Scope::default(),
@@ -434,37 +434,37 @@ impl SharedInformers {
 
     /// Classes of devices.
     #[must_use]
-    pub fn device_classes(&self) -> Arc<Cache<DeviceClass>> {
+    pub fn device_classes(&self) -> Arc<Informer<DeviceClass>> {
         self.of(&self.device_classes, Scope::default(), vec![])
     }
 
     /// Templates of resource claims.
     #[must_use]
-    pub fn resource_claim_templates(&self) -> Arc<Cache<ResourceClaimTemplate>> {
+    pub fn resource_claim_templates(&self) -> Arc<Informer<ResourceClaimTemplate>> {
         self.of(&self.resource_claim_templates, Scope::default(), vec![])
     }
 
     /// The devices that drivers offer.
     #[must_use]
-    pub fn resource_slices(&self) -> Arc<Cache<ResourceSlice>> {
+    pub fn resource_slices(&self) -> Arc<Informer<ResourceSlice>> {
         self.of(&self.resource_slices, Scope::default(), vec![])
     }
 
     /// Resource quotas.
     #[must_use]
-    pub fn resource_quotas(&self) -> Arc<Cache<ResourceQuota>> {
+    pub fn resource_quotas(&self) -> Arc<Informer<ResourceQuota>> {
         self.of(&self.resource_quotas, Scope::default(), vec![(NAMESPACE, namespace)])
     }
 
     /// Replica sets.
     #[must_use]
-    pub fn replica_sets(&self) -> Arc<Cache<ReplicaSet>> {
+    pub fn replica_sets(&self) -> Arc<Informer<ReplicaSet>> {
         self.of(&self.replica_sets, Scope::default(), vec![(CONTROLLER, controller), (NAMESPACE, namespace)])
     }
 
     /// Replication controllers.
     #[must_use]
-    pub fn replication_controllers(&self) -> Arc<Cache<ReplicationController>> {
+    pub fn replication_controllers(&self) -> Arc<Informer<ReplicationController>> {
         self.of(
             &self.replication_controllers,
             Scope::default(),
@@ -474,31 +474,31 @@ impl SharedInformers {
 
     /// Service accounts.
     #[must_use]
-    pub fn service_accounts(&self) -> Arc<Cache<ServiceAccount>> {
+    pub fn service_accounts(&self) -> Arc<Informer<ServiceAccount>> {
         self.of(&self.service_accounts, Scope::default(), vec![])
     }
 
     /// Services.
     #[must_use]
-    pub fn services(&self) -> Arc<Cache<Service>> {
+    pub fn services(&self) -> Arc<Informer<Service>> {
         self.of(&self.services, Scope::default(), vec![(NAMESPACE, namespace)])
     }
 
     /// Stateful sets.
     #[must_use]
-    pub fn stateful_sets(&self) -> Arc<Cache<StatefulSet>> {
+    pub fn stateful_sets(&self) -> Arc<Informer<StatefulSet>> {
         self.of(&self.stateful_sets, Scope::default(), vec![(NAMESPACE, namespace)])
     }
 
     /// Storage classes.
     #[must_use]
-    pub fn storage_classes(&self) -> Arc<Cache<StorageClass>> {
+    pub fn storage_classes(&self) -> Arc<Informer<StorageClass>> {
         self.of(&self.storage_classes, Scope::default(), vec![])
     }
 
     /// Endpoint slices.
     #[must_use]
-    pub fn slices(&self) -> Arc<Cache<EndpointSlice>> {
+    pub fn slices(&self) -> Arc<Informer<EndpointSlice>> {
         self.of(&self.slices, Scope::default(), vec![(TIED_TO, service)])
     }
 }

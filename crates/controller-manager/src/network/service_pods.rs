@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::{ObjectReference, Service, ServicePort};
 use api::{IntOrString, LabelSelector, ObjectKey};
-use client::{Cache, Change};
+use client::{Change, Informer};
 
 use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::Pod;
@@ -122,7 +122,7 @@ pub fn triggered(
 
 /// The pods that a service selects and that may serve.
 #[must_use]
-pub fn selected(service: &Service, cache: &Cache<Pod>) -> Vec<Arc<Pod>> {
+pub fn selected(service: &Service, cache: &Informer<Pod>) -> Vec<Arc<Pod>> {
     let Some(selector) = selector(service) else { return Vec::new() };
     let mut found = cache.indexed(NAMESPACE, owners::namespace(service));
     found.retain(|pod| selector.matches(&pod.metadata.labels) && !pods::has_ended(pod));
@@ -131,7 +131,7 @@ pub fn selected(service: &Service, cache: &Cache<Pod>) -> Vec<Arc<Pod>> {
 
 /// The services that selected a pod before a change, or select it after.
 #[must_use]
-pub fn selecting(services: &Cache<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
+pub fn selecting(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let candidates = services.indexed(NAMESPACE, &change.key.namespace);
     let selects = |service: &Service| {
         let selector = selector(service);

@@ -32,6 +32,13 @@ pub(crate) struct ExtraArgFlags {
 
 impl ExtraArgFlags {
     pub(crate) fn collect(&self) -> ExtraArgs {
-        ExtraArgs::default().with("kube-apiserver", &self.kube_apiserver).with("kube-controller-manager", &self.kube_controller_manager).with("kube-scheduler", &self.kube_scheduler).with("kubelet", &self.kubelet).with("kube-proxy", &self.kube_proxy).with("kube-dns", &self.kube_dns).with(THIS_KUBELET, &self.node_kubelet)
-}
+        ExtraArgs::default()
+            .with("kube-apiserver", &self.kube_apiserver)
+            .with("kube-controller-manager", &self.kube_controller_manager)
+            .with("kube-scheduler", &self.kube_scheduler)
+            .with("kubelet", &self.kubelet)
+            .with("kube-proxy", &self.kube_proxy)
+            .with("kube-dns", &self.kube_dns)
+            .with(THIS_KUBELET, &self.node_kubelet)
+    }
 }

@@ -119,9 +119,9 @@ impl Flags {
 }
 
 pub(crate) fn run(mut flags: Flags) -> anyhow::Result<()> {
-let extra_args = flags.extra_args.collect();
-let node_ips = extra_args.node_ips();
-flags.apiserver_advertise_address = flags.apiserver_advertise_address.or(node_ips.first().copied());
+    let extra_args = flags.extra_args.collect();
+    let node_ips = extra_args.node_ips();
+    flags.apiserver_advertise_address = flags.apiserver_advertise_address.or(node_ips.first().copied());
     let address = flags.apiserver_advertise_address.or_else(|| host::own_address().ok());
     let (pods, services) = network::complete_cidrs(&flags.pod_network_cidr, &flags.service_cidr, address)?;
     let (host, options) = (flags.host.host()?, flags.options(pods[0], services[0])?);
@@ -134,7 +134,8 @@ flags.apiserver_advertise_address = flags.apiserver_advertise_address.or(node_ip
             options.address,
             flags.node.secondary_node_ip.or(node_ips.get(1).copied()),
         )?,
-        pins_address: flags.apiserver_advertise_address.is_some(), extra_args,
+        pins_address: flags.apiserver_advertise_address.is_some(),
+        extra_args,
     };
     if flags.dry_run {
         return dry_run(&host, &options, &setup);
@@ -144,8 +145,11 @@ flags.apiserver_advertise_address = flags.apiserver_advertise_address.or(node_ip
     println!("{next}");
     if flags.upload_certs {
         let key = flags.certificate_key.unwrap_or_else(CertificateKey::generate);
-        block_on(async { init::upload_certificates(&host, &init::admin(&host)?, &key, SystemClock.now()).await })?;
-        let shown = if flags.skip_certificate_key_print { "<value withheld>".to_owned() } else { key.reveal() };
+        block_on(async {
+            init::upload_certificates(&host, &init::admin(&host)?, &key, SystemClock.now()).await
+        })?;
+        let shown =
+            if flags.skip_certificate_key_print { "<value withheld>".to_owned() } else { key.reveal() };
         println!("\nTo join as a control plane, add:\n\n  --control-plane --certificate-key {shown}");
     }
     Ok(())
@@ -153,8 +157,8 @@ flags.apiserver_advertise_address = flags.apiserver_advertise_address.or(node_ip
 
 fn dry_run(host: &host::Host, options: &Options, setup: &Setup) -> anyhow::Result<()> {
     init::check(host, options, &say)?;
-let installation = options.installation(host, setup);
-installation.check(&setup.extra_args)?;
+    let installation = options.installation(host, setup);
+    installation.check(&setup.extra_args)?;
     say("[dryrun] Would write keys, certificates and kubeconfigs, and these units, and start them:");
     for unit in installation.units().iter().rev() {
         println!("\n# {}", host.units.join(&unit.name).display());

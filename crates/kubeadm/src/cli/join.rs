@@ -45,9 +45,9 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
     let host = flags.host.host()?;
-let extra_args = flags.extra_args.collect();
-let node_ips = extra_args.node_ips();
-let secondary_ip = flags.node.secondary_node_ip.or(node_ips.get(1).copied());
+    let extra_args = flags.extra_args.collect();
+    let node_ips = extra_args.node_ips();
+    let secondary_ip = flags.node.secondary_node_ip.or(node_ips.get(1).copied());
     let options = Options {
         endpoint: flags.endpoint,
         token: flags.token,

@@ -3,14 +3,14 @@
 
 pub(crate) mod backup;
 pub(crate) mod certs;
+pub(crate) mod config;
 pub(crate) mod dev;
 pub(crate) mod examples;
-pub(crate) mod config;
 mod extra_args;
-pub(crate) mod kubeconfig;
 mod ingress;
 pub(crate) mod init;
 pub(crate) mod join;
+pub(crate) mod kubeconfig;
 pub(crate) mod members;
 pub(crate) mod migrate;
 pub(crate) mod reconfigure;

@@ -50,7 +50,8 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         enable: flags.enable,
         disable: flags.disable,
         backend: flags.pod_network_backend,
-        secondary_address: flags.secondary_node_ip, extra_args: flags.extra_args.collect(),
+        secondary_address: flags.secondary_node_ip,
+        extra_args: flags.extra_args.collect(),
     };
     let host = HostFlags::default().host()?;
     let is_control_plane = host.units.join("kube-apiserver.service").exists();

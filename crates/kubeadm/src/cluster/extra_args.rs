@@ -48,7 +48,8 @@ impl FromStr for ExtraArg {
             (None, Some(name)) => (name, None),
             (None, None) => (text, Some("true")),
         };
-        let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
+        let is_name =
+            !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
         if !is_name || text.contains(char::is_control) || matches!(name, "help" | "version") {
             return Err("expected a flag of the daemon as NAME=VALUE, on one line");
         }
@@ -79,17 +80,24 @@ impl ExtraArgs {
 
     pub(crate) fn from_config_map(map: &ConfigMap) -> anyhow::Result<Self> {
         let text = map.data.as_ref().and_then(|data| data.get(CONFIG_MAP_KEY));
-        serde_json::from_str(text.map_or("{}", String::as_str)).with_context(|| format!("cannot read {CONFIG_MAP_KEY} of kubeadm-config"))
+        serde_json::from_str(text.map_or("{}", String::as_str))
+            .with_context(|| format!("cannot read {CONFIG_MAP_KEY} of kubeadm-config"))
     }
 
     pub(crate) fn to_config_map_value(&self) -> serde_json::Result<String> {
-        serde_json::to_string(&BTreeMap::from_iter(self.0.iter().filter(|(daemon, _)| *daemon != THIS_KUBELET)))
+        serde_json::to_string(&BTreeMap::from_iter(
+            self.0.iter().filter(|(daemon, _)| *daemon != THIS_KUBELET),
+        ))
     }
 
     pub(crate) fn read(directory: &Path) -> anyhow::Result<Self> {
         let path = directory.join(FILE);
         let parse = || anyhow::Ok(serde_json::from_str(&api::yaml::read_text(&path)?)?);
-        if path.exists() { parse().with_context(|| format!("cannot read {}", path.display())) } else { Ok(Self::default()) }
+        if path.exists() {
+            parse().with_context(|| format!("cannot read {}", path.display()))
+        } else {
+            Ok(Self::default())
+        }
     }
 
     pub(crate) fn merged(mut self, changes: &Self) -> Self {
@@ -108,8 +116,11 @@ impl ExtraArgs {
 
     /// Replaces kubeadm's flags of the same names.
     pub(crate) fn configure(&self, daemon: &mut Daemon) {
-        for (name, values) in self.of(daemon.name).filter(|(name, _)| managed_by(daemon.name, name).is_none()) {
-            daemon.flags.retain(|(flag, _)| flag != name && (name != "authorization-config" || flag != "authorization-mode"));
+        for (name, values) in self.of(daemon.name).filter(|(name, _)| managed_by(daemon.name, name).is_none())
+        {
+            daemon.flags.retain(|(flag, _)| {
+                flag != name && (name != "authorization-config" || flag != "authorization-mode")
+            });
             daemon.flags.extend(values.iter().map(|value| (name.clone(), value.clone())));
         }
     }
@@ -119,18 +130,34 @@ impl ExtraArgs {
         if self.of(daemon.name).next().is_none() {
             return Ok(());
         }
-        for (name, value) in self.of(daemon.name).flat_map(|(name, values)| values.iter().map(move |value| (name, value))) {
+        for (name, value) in
+            self.of(daemon.name).flat_map(|(name, values)| values.iter().map(move |value| (name, value)))
+        {
             let differs = daemon.flag(name) != Some(value.trim_start_matches("unix://"));
             if let Some(flag) = managed_by(daemon.name, name).filter(|_| differs) {
                 bail!("{} --{name}={value}: use kubeadm's {flag} instead", daemon.name);
             }
             // kubeadm has yet to write its own files.
-            let is_input = (name.ends_with("-file") || name.ends_with("config")) && !value.starts_with("/etc/kubernetes/pki/");
-            ensure!(!is_input || Path::new("/").join(value).exists(), "{} --{name}: {value} does not exist on this host", daemon.name);
+            let is_input = (name.ends_with("-file") || name.ends_with("config"))
+                && !value.starts_with("/etc/kubernetes/pki/");
+            ensure!(
+                !is_input || Path::new("/").join(value).exists(),
+                "{} --{name}: {value} does not exist on this host",
+                daemon.name
+            );
         }
-        let output = Command::new(program).args(daemon.arguments()).arg("--help").output().with_context(|| format!("cannot run {}", program.display()))?;
+        let output = Command::new(program)
+            .args(daemon.arguments())
+            .arg("--help")
+            .output()
+            .with_context(|| format!("cannot run {}", program.display()))?;
         let message = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{} rejects its flags:\n{}", daemon.name, message.split("Usage:").next().unwrap_or_default().trim());
+        ensure!(
+            output.status.success(),
+            "{} rejects its flags:\n{}",
+            daemon.name,
+            message.split("Usage:").next().unwrap_or_default().trim()
+        );
         Ok(())
     }
 }
@@ -149,7 +176,9 @@ mod tests {
 
     #[test]
     fn a_nodes_flags_override_the_clusters_and_are_not_published() {
-        let all = flags("kubelet", "a=1 b=x-").merged(&flags(THIS_KUBELET, "--a=2 a=3 c")).merged(&flags("kubelet", "b-"));
+        let all = flags("kubelet", "a=1 b=x-")
+            .merged(&flags(THIS_KUBELET, "--a=2 a=3 c"))
+            .merged(&flags("kubelet", "b-"));
         let mut kubelet = Daemon { name: "kubelet", flags: vec![("a".into(), "0".into())] };
         all.configure(&mut kubelet);
         assert_eq!(Vec::from_iter(kubelet.arguments()), ["--a=2", "--a=3", "--c=true"]);
@@ -159,7 +188,9 @@ mod tests {
     #[test]
     fn flags_that_would_break_the_daemon_are_refused() {
         let kubelet = Daemon { name: "kubelet", flags: Vec::new() };
-        for (flag, message) in [("hostname-override=x", "--node-name"), ("config=/missing", "does not exist"), ("x", "rejects")] {
+        for (flag, message) in
+            [("hostname-override=x", "--node-name"), ("config=/missing", "does not exist"), ("x", "rejects")]
+        {
             let error = flags("kubelet", flag).check(&kubelet, Path::new("false")).unwrap_err();
             assert!(error.to_string().contains(message), "{error}");
         }

@@ -9,9 +9,9 @@ use client::{Client, Patch, Session};
 use daemon::Clock;
 use serde_json::json;
 
-use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::addons;
 use crate::cluster::configuration::CONFIG_MAP;
+use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, Backend, NetworkConfig};
 use crate::commands::init;
@@ -124,8 +124,8 @@ pub async fn reconfigure(
     let mut installation = Installation::require(host)?;
     let before = installation.daemons();
     changes.apply_to_network(&mut installation.network)?;
-installation.extra_args = installation.extra_args.merged(&changes.extra_args);
-installation.check(&changes.extra_args)?;
+    installation.extra_args = installation.extra_args.merged(&changes.extra_args);
+    installation.check(&changes.extra_args)?;
     if let Some(wanted) = changes.address {
         let address = match wanted {
             NodeAddress::Detected => {
@@ -184,9 +184,15 @@ installation.check(&changes.extra_args)?;
         );
     }
     if installation.control_plane.is_some() && changes.extra_args != ExtraArgs::default() {
-        let patch = json!({"data": {extra_args::CONFIG_MAP_KEY: installation.extra_args.to_config_map_value()?}});
-        init::admin(host)?.patch::<ConfigMap>("kube-system", CONFIG_MAP, &Patch::Merge(patch)).await.context("cannot record the daemon flags")?;
-        say("[reconfigure] Hosts that join later get the cluster's daemon flags; on existing hosts, run the same command");
+        let patch =
+            json!({"data": {extra_args::CONFIG_MAP_KEY: installation.extra_args.to_config_map_value()?}});
+        init::admin(host)?
+            .patch::<ConfigMap>("kube-system", CONFIG_MAP, &Patch::Merge(patch))
+            .await
+            .context("cannot record the daemon flags")?;
+        say(
+            "[reconfigure] Hosts that join later get the cluster's daemon flags; on existing hosts, run the same command",
+        );
     }
     if changes.changes_control_plane_features() {
         publish_features(&init::admin(host)?, &installation.node.name, changes).await?;

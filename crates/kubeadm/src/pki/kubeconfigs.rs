@@ -32,7 +32,7 @@ impl Server<'_> {
 }
 
 fn failover_extension(file: &Path) -> Value {
-    json!([{"name": client::servers::EXTENSION, "extension": {"file": file}}])
+    json!([{"name": client::failover::EXTENSION, "extension": {"file": file}}])
 }
 
 fn encode(text: &str) -> String {

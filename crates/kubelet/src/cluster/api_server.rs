@@ -8,10 +8,10 @@ use api::types::coordination::v1::Lease;
 use api::types::core::v1::{ConfigMap, Node, ObjectReference, Pod, Secret, Service};
 use bytes::Bytes;
 use client::Client;
-use client::cached::{Cache, Scope};
 use client::events::Recorder;
+use client::informer::{Informer, Scope};
+use client::reflector::{Step, Watched, follow};
 use client::verbs::{DeleteOptions, ListOptions, Patch, WriteOptions, target};
-use client::watch::{Step, Watched, follow};
 use container_runtime::pod::{self, PodId};
 use futures::FutureExt as _;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub struct ApiServer {
     client: Client,
     node: String,
     recorder: Recorder,
-    services: Arc<Cache<Service>>,
+    services: Arc<Informer<Service>>,
 }
 
 impl ApiServer {
@@ -33,7 +33,7 @@ impl ApiServer {
     #[must_use]
     pub fn new(client: Client, node: &str) -> Self {
         let recorder = Recorder::start(&client, "kubelet", Some(node), container_runtime::time::now);
-        let services = Cache::start(&client, Scope::default());
+        let services = Informer::start(&client, Scope::default());
         Self { client, node: node.to_owned(), recorder, services }
     }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ObjectKey;
-use client::Cache;
-use client::cached::Cached;
+use client::Informer;
+use client::informer::Cached;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -64,13 +64,13 @@ pub trait Fed {
     fn revision(&self) -> u64;
 }
 
-impl<K: Cached> Fed for Arc<Cache<K>> {
+impl<K: Cached> Fed for Arc<Informer<K>> {
     fn take(&self, change: &Change) {
         match &change.object {
             Some(object) => self.insert(read(object)),
             None => self.remove(&change.key),
         }
-        Cache::advance(self, change.revision);
+        Informer::advance(self, change.revision);
     }
 
     fn list(&self, objects: Vec<Value>, revision: u64) {
@@ -78,11 +78,11 @@ impl<K: Cached> Fed for Arc<Cache<K>> {
     }
 
     fn advance(&self, revision: u64) {
-        Cache::advance(self, revision);
+        Informer::advance(self, revision);
     }
 
     fn revision(&self) -> u64 {
-        Cache::revision(self)
+        Informer::revision(self)
     }
 }
 
@@ -93,7 +93,7 @@ fn read<K: Cached>(object: &Value) -> K {
 impl Feed {
     /// Fills this cache with the world's objects of its kind.
     #[must_use]
-    pub fn of<K: Cached>(cache: &Arc<Cache<K>>) -> Self {
+    pub fn of<K: Cached>(cache: &Arc<Informer<K>>) -> Self {
         let name = (K::GROUP.to_owned(), K::URL_PATH_SEGMENT.to_owned());
         Self::filling(name, Arc::clone(cache))
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Object, ObjectKey, Reason, Status};
-use client::cached::Cached;
+use client::informer::Cached;
 use client::{DeleteOptions, Patch, Target};
 use jiff::Timestamp;
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Parser;
-use client::election::Election;
+use client::leader_election::LeaderElection;
 
 pub use self::file::Configuration;
 pub use self::profiles::profiles;
@@ -58,14 +58,14 @@ impl Settings {
 
     /// The election to win before work; `None`: there is none.
     #[must_use]
-    pub fn election(&self) -> Option<Election> {
+    pub fn election(&self) -> Option<LeaderElection> {
         let file = &self.file.leader_election;
         if !self.flags.leader_elect.or(file.leader_elect).unwrap_or(true) {
             return None;
         }
         let name = file.resource_name.as_deref().unwrap_or("kube-scheduler");
-        let usual = Election::new(name, &self.flags.identity());
-        Some(Election {
+        let usual = LeaderElection::new(name, &self.flags.identity());
+        Some(LeaderElection {
             namespace: file.resource_namespace.clone().unwrap_or(usual.namespace),
             lease: file.lease_duration.unwrap_or(usual.lease),
             renew_deadline: file.renew_deadline.unwrap_or(usual.renew_deadline),

@@ -156,7 +156,7 @@ fn what_cannot_be_done_is_refused_with_what_to_do() {
         ("leaderElection: {leaseDuration: 15}".to_owned(), "invalid type"),
         ("leaderElection: {leaseDuration: soon}".to_owned(), "such as 10s"),
         (plugins("{score: {enabled: [{name: Odd}]}}"), "unknown plugin \"Odd\""),
-        (plugins("{filter: {disabled: [{name: Odd}]}}"), "to disable"),
+        (plugins("{filter: {disabled: [{name: Odd}]}}"), "cannot disable"),
         (plugins("{filter: {enabled: [{name: ImageLocality}]}}"), "does not implement"),
         (plugins("{score: {enabled: [{name: ImageLocality}, {name: ImageLocality}]}}"), "enabled twice"),
         (plugins("{score: {enabled: [{name: ImageLocality, weight: -1}]}}"), "positive"),
@@ -166,7 +166,7 @@ fn what_cannot_be_done_is_refused_with_what_to_do() {
         (plugins("{odd: {}}"), "unknown field `odd`"),
         (args("Odd", "{}"), "unknown plugin \"Odd\""),
         (args("NodePorts", "{odd: 1}"), "unknown field `odd`"),
-        (args("NodePorts", "{kind: OddArgs}"), "write NodePortsArgs"),
+        (args("NodePorts", "{kind: OddArgs}"), "use NodePortsArgs"),
         (args("DefaultPreemption", "{minCandidateNodesPercentage: 101}"), "between 0 and 100"),
         (
             args("DefaultPreemption", "{minCandidateNodesPercentage: 0, minCandidateNodesAbsolute: 0}"),
@@ -177,5 +177,5 @@ fn what_cannot_be_done_is_refused_with_what_to_do() {
     }
     let other = "apiVersion: kubescheduler.config.k8s.io/v1beta3\nkind: KubeSchedulerConfiguration\n";
     let words = format!("{:#}", Configuration::parse(other).expect_err("an old version"));
-    assert!(words.contains("write kubescheduler.config.k8s.io/v1"), "{words}");
+    assert!(words.contains("use kubescheduler.config.k8s.io/v1"), "{words}");
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use api::types::core::v1::Pod;
-use client::Cache;
+use client::Informer;
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ const BEST: i64 = 10;
 pub struct Extender {
     server: Server,
     /// Pods as the API has them: the scheduler itself keeps only what it reads.
-    pods: Arc<Cache<Pod>>,
+    pods: Arc<Informer<Pod>>,
     filter: String,
     prioritize: String,
     preempt: String,
@@ -57,7 +57,7 @@ pub struct Extender {
 /// What cannot be done, where it stands, and what to write instead.
 pub fn extenders(
     configuration: &Configuration,
-    pods: impl FnOnce() -> Arc<Cache<Pod>>,
+    pods: impl FnOnce() -> Arc<Informer<Pod>>,
 ) -> anyhow::Result<Vec<Arc<Extender>>> {
     if configuration.extenders.is_empty() {
         return Ok(Vec::new());
@@ -78,7 +78,7 @@ pub fn extenders(
 }
 
 impl Extender {
-    fn new(given: &file::Extender, pods: &Arc<Cache<Pod>>) -> anyhow::Result<Self> {
+    fn new(given: &file::Extender, pods: &Arc<Informer<Pod>>) -> anyhow::Result<Self> {
         if !given.prioritize_verb.is_empty() && given.weight <= 0 {
             bail!("a prioritizeVerb needs a positive weight");
         }

@@ -55,8 +55,8 @@ fn made(given: Value) -> anyhow::Result<Vec<Arc<Extender>>> {
 }
 
 /// The pods `p` and `v` as the API has them.
-fn whole_pods() -> Arc<Cache<Pod>> {
-    let cache = Cache::empty(vec![]);
+fn whole_pods() -> Arc<Informer<Pod>> {
+    let cache = Informer::empty(vec![]);
     for name in ["p", "v"] {
         let container = json!({"name": "c", "command": ["run"]});
         let pod = json!({"metadata": {"namespace": "ns", "name": name, "uid": name}, "spec": {"containers": [container]}});

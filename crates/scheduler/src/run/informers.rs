@@ -11,8 +11,8 @@ use api::types::policy::v1::PodDisruptionBudget;
 use api::types::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
 use api::types::scheduling::v1alpha2::PodGroup;
 use api::types::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment};
-use client::cached::Cached;
-use client::{Cache, Change, Client, Scope};
+use client::informer::Cached;
+use client::{Change, Client, Informer, Scope};
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::mpsc;
 
@@ -97,8 +97,8 @@ pub struct Bound {
 
 /// What the scheduler follows.
 pub struct Informers {
-    pods: Arc<Cache<Pod>>,
-    nodes: Arc<Cache<Node>>,
+    pods: Arc<Informer<Pod>>,
+    nodes: Arc<Informer<Node>>,
     /// In the order in which they are told of first.
     others: Vec<Box<dyn Followed>>,
 }
@@ -107,10 +107,10 @@ impl Informers {
     /// Starts to follow.
     #[must_use]
     pub fn start(client: &Client) -> Self {
-        let nodes = Cache::start(client, Scope::default());
+        let nodes = Informer::start(client, Scope::default());
         Self {
             nodes: Arc::clone(&nodes),
-            pods: Cache::empty(vec![]).lightened(Pod::lighten).follow(client, living_pods()),
+            pods: Informer::empty(vec![]).lightened(Pod::lighten).follow(client, living_pods()),
             // What says how to place pods comes before the pods.
             others: vec![
                 follow(client, LoopEvent::Namespace),
@@ -137,7 +137,7 @@ impl Informers {
 
     /// The nodes, for those who look at them beside the loop.
     #[must_use]
-    pub fn nodes(&self) -> Arc<Cache<Node>> {
+    pub fn nodes(&self) -> Arc<Informer<Node>> {
         Arc::clone(&self.nodes)
     }
 
@@ -182,7 +182,7 @@ trait Followed: Send + Sync {
 }
 
 struct Feed<K> {
-    cache: Arc<Cache<K>>,
+    cache: Arc<Informer<K>>,
     news: fn(ObjectKey, Option<Arc<K>>) -> LoopEvent,
 }
 
@@ -208,5 +208,5 @@ impl<K: Cached> Followed for Feed<K> {
 }
 
 fn follow<K: Cached>(client: &Client, news: fn(ObjectKey, Option<Arc<K>>) -> LoopEvent) -> Box<dyn Followed> {
-    Box::new(Feed { cache: Cache::start(client, Scope::default()), news })
+    Box::new(Feed { cache: Informer::start(client, Scope::default()), news })
 }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::admissionregistration::v1::ValidatingAdmissionPolicy;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 
 /// The loop's cache.
 pub struct AdmissionPolicyStatus {
-    policies: Arc<Cache<ValidatingAdmissionPolicy>>,
+    policies: Arc<Informer<ValidatingAdmissionPolicy>>,
 }
 
 /// The loop, wired.

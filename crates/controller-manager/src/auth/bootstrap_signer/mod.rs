@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Secret};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -15,8 +15,8 @@ use crate::informers::shared::CLUSTER_INFO;
 
 /// The loop's caches.
 pub struct BootstrapSigner {
-    descriptions: Arc<Cache<ConfigMap>>,
-    tokens: Arc<Cache<Secret>>,
+    descriptions: Arc<Informer<ConfigMap>>,
+    tokens: Arc<Informer<Secret>>,
 }
 
 /// What a plan is made of.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
 use api::types::core::v1::{Endpoints, Node, Service};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::auth::csr as requests;
@@ -21,10 +21,10 @@ use crate::context::Context;
 
 /// The loop's caches; its keys are requests.
 pub struct Approval {
-    requests: Arc<Cache<CertificateSigningRequest>>,
-    nodes: Arc<Cache<Node>>,
-    services: Arc<Cache<Service>>,
-    endpoints: Arc<Cache<Endpoints>>,
+    requests: Arc<Informer<CertificateSigningRequest>>,
+    nodes: Arc<Informer<Node>>,
+    services: Arc<Informer<Service>>,
+    endpoints: Arc<Informer<Endpoints>>,
 }
 
 /// What a plan is made of.

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 
 /// The loop's cache.
 pub struct Cleaner {
-    requests: Arc<Cache<CertificateSigningRequest>>,
+    requests: Arc<Informer<CertificateSigningRequest>>,
 }
 
 /// The loop, wired.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
-use client::Cache;
+use client::Informer;
 use reconcile::{Action, Loop, Moment, Plan, Reconciler};
 
 use crate::auth::csr as requests;
@@ -32,7 +32,7 @@ pub struct AuthorityFiles {
 
 /// The loop's cache.
 pub struct Signing {
-    requests: Arc<Cache<CertificateSigningRequest>>,
+    requests: Arc<Informer<CertificateSigningRequest>>,
     flags: Flags,
 }
 

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::rbac::v1::ClusterRole;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 
 /// The loop's cache.
 pub struct Aggregation {
-    roles: Arc<Cache<ClusterRole>>,
+    roles: Arc<Informer<ClusterRole>>,
 }
 
 /// What a plan is made of.

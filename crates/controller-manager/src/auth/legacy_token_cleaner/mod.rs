@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Secret, ServiceAccount};
-use client::Cache;
+use client::Informer;
 use jiff::SignedDuration;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -19,10 +19,10 @@ use crate::objects::owners;
 
 /// The loop's caches.
 pub struct LegacyTokenCleaner {
-    tokens: Arc<Cache<Secret>>,
-    accounts: Arc<Cache<ServiceAccount>>,
-    pods: Arc<Cache<Pod>>,
-    tracking: Arc<Cache<ConfigMap>>,
+    tokens: Arc<Informer<Secret>>,
+    accounts: Arc<Informer<ServiceAccount>>,
+    pods: Arc<Informer<Pod>>,
+    tracking: Arc<Informer<ConfigMap>>,
     period: SignedDuration,
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Namespace};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -15,8 +15,8 @@ use crate::informers::shared::ROOT_CA;
 
 /// The loop's caches; its keys are namespaces.
 pub struct RootCa {
-    namespaces: Arc<Cache<Namespace>>,
-    config_maps: Arc<Cache<ConfigMap>>,
+    namespaces: Arc<Informer<Namespace>>,
+    config_maps: Arc<Informer<ConfigMap>>,
     certificate: Arc<str>,
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{Namespace, ServiceAccount};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -16,8 +16,8 @@ const DEFAULT: &str = "default";
 
 /// The loop's caches; its keys are namespaces.
 pub struct ServiceAccounts {
-    namespaces: Arc<Cache<Namespace>>,
-    accounts: Arc<Cache<ServiceAccount>>,
+    namespaces: Arc<Informer<Namespace>>,
+    accounts: Arc<Informer<ServiceAccount>>,
 }
 
 /// What a plan is made of.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{Secret, ServiceAccount};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -15,15 +15,15 @@ use crate::objects::owners;
 
 /// The loop's caches.
 pub struct ServiceAccountToken {
-    secrets: Arc<Cache<Secret>>,
-    accounts: Arc<Cache<ServiceAccount>>,
+    secrets: Arc<Informer<Secret>>,
+    accounts: Arc<Informer<ServiceAccount>>,
     certificate: Arc<str>,
 }
 
 /// The caches of the loop of accounts' lists. A key names an account and a secret.
 pub struct References {
-    secrets: Arc<Cache<Secret>>,
-    accounts: Arc<Cache<ServiceAccount>>,
+    secrets: Arc<Informer<Secret>>,
+    accounts: Arc<Informer<ServiceAccount>>,
 }
 
 /// What a plan is made of.

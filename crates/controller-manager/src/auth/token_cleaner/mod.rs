@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::Secret;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 
 /// The loop's cache: bootstrap tokens only.
 pub struct TokenCleaner {
-    tokens: Arc<Cache<Secret>>,
+    tokens: Arc<Informer<Secret>>,
 }
 
 /// The loop, wired.

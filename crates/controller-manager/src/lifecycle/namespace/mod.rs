@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::Namespace;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -18,7 +18,7 @@ use crate::objects::namespaces::is_active;
 
 /// The loop's caches.
 pub struct Namespaces {
-    namespaces: Arc<Cache<Namespace>>,
+    namespaces: Arc<Informer<Namespace>>,
     inventory: Arc<MetadataInformer>,
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::Node;
-use client::Cache;
+use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -23,8 +23,8 @@ use crate::objects::{nodes, pods};
 
 /// The loop's caches.
 pub struct PodGc {
-    pods: Arc<Cache<Pod>>,
-    nodes: Arc<Cache<Node>>,
+    pods: Arc<Informer<Pod>>,
+    nodes: Arc<Informer<Node>>,
     clock: Arc<dyn Clock>,
     /// Since when a node with pods was seen to be missing.
     missing: Mutex<HashMap<String, Timestamp>>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::scheduling::v1alpha2::PodGroup;
 use client::verbs::target;
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::action::Search;
 use reconcile::{Action, Guard, Loop, Moment, Plan, Reconciler};
 
@@ -19,8 +19,8 @@ const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";
 
 /// The loop's caches.
 pub struct PodGroupProtection {
-    groups: Arc<Cache<PodGroup>>,
-    pods: Arc<Cache<Pod>>,
+    groups: Arc<Informer<PodGroup>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a plan is made of.

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use api::types::core::v1::{PersistentVolumeClaim, ResourceQuota, Service};
 use api::types::resource::v1::{DeviceClass, ResourceClaim};
 use api::{Metadata, Object, ObjectKey, metav1, quota};
-use client::Cache;
-use client::cached::Cached;
+use client::Informer;
+use client::informer::Cached;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -30,12 +30,12 @@ type Raised = Mutex<HashMap<ObjectKey, BTreeMap<String, u64>>>;
 
 /// The loop's caches.
 pub struct ResourceQuotas {
-    quotas: Arc<Cache<ResourceQuota>>,
-    pods: Arc<Cache<Pod>>,
-    services: Arc<Cache<Service>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    device_claims: Arc<Cache<ResourceClaim>>,
-    device_classes: Arc<Cache<DeviceClass>>,
+    quotas: Arc<Informer<ResourceQuota>>,
+    pods: Arc<Informer<Pod>>,
+    services: Arc<Informer<Service>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    device_claims: Arc<Informer<ResourceClaim>>,
+    device_classes: Arc<Informer<DeviceClass>>,
     inventory: Arc<MetadataInformer>,
     raised: Arc<Raised>,
 }
@@ -80,7 +80,7 @@ pub fn start(context: &Context) -> Loop {
         inventory: Arc::clone(&inventory),
         raised: Arc::clone(&raised),
     };
-    let of = |quotas: &Arc<Cache<ResourceQuota>>| {
+    let of = |quotas: &Arc<Informer<ResourceQuota>>| {
         let quotas = Arc::clone(quotas);
         move |namespace: &str| -> Vec<ObjectKey> {
             quotas.indexed(NAMESPACE, namespace).iter().map(|quota| ObjectKey::of(&**quota)).collect()
@@ -141,7 +141,7 @@ fn revision_of(metadata: &metav1::ObjectMeta) -> u64 {
     metadata.resource_version.as_deref().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-fn source<K>(cache: &Cache<K>, namespace: &str) -> Source
+fn source<K>(cache: &Informer<K>, namespace: &str) -> Source
 where
     K: Cached + serde::Serialize + Metadata<Ty = metav1::ObjectMeta>,
 {

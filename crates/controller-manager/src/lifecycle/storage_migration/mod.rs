@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::metav1::GroupResource;
 use api::types::storagemigration::v1beta1::StorageVersionMigration;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -19,8 +19,8 @@ use crate::informers::trimmed_crd::Crd;
 
 /// The loop's caches.
 pub struct StorageMigrations {
-    migrations: Arc<Cache<StorageVersionMigration>>,
-    definitions: Arc<Cache<Crd>>,
+    migrations: Arc<Informer<StorageVersionMigration>>,
+    definitions: Arc<Informer<Crd>>,
     inventory: Arc<MetadataInformer>,
 }
 

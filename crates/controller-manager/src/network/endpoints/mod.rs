@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{Endpoints as Object, Service};
-use client::Cache;
+use client::Informer;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -23,9 +23,9 @@ type Bereft = Arc<Mutex<HashMap<ObjectKey, String>>>;
 
 /// The loop's caches.
 pub struct Endpoints {
-    services: Arc<Cache<Service>>,
-    pods: Arc<Cache<Pod>>,
-    endpoints: Arc<Cache<Object>>,
+    services: Arc<Informer<Service>>,
+    pods: Arc<Informer<Pod>>,
+    endpoints: Arc<Informer<Object>>,
     bereft: Bereft,
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -24,10 +24,10 @@ use crate::objects::{nodes, pods};
 
 /// The loop's caches.
 pub struct EndpointSlices {
-    services: Arc<Cache<Service>>,
-    pods: Arc<Cache<Pod>>,
-    nodes: Arc<Cache<Node>>,
-    slices: Arc<Cache<EndpointSlice>>,
+    services: Arc<Informer<Service>>,
+    pods: Arc<Informer<Pod>>,
+    nodes: Arc<Informer<Node>>,
+    slices: Arc<Informer<EndpointSlice>>,
 }
 
 /// What a plan is made of.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Endpoints, Service};
 use api::types::discovery::v1::EndpointSlice;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -20,9 +20,9 @@ use crate::objects::owners;
 
 /// The loop's caches.
 pub struct Mirroring {
-    endpoints: Arc<Cache<Endpoints>>,
-    services: Arc<Cache<Service>>,
-    slices: Arc<Cache<EndpointSlice>>,
+    endpoints: Arc<Informer<Endpoints>>,
+    services: Arc<Informer<Service>>,
+    slices: Arc<Informer<EndpointSlice>>,
     limit: usize,
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::Node;
-use client::Cache;
+use client::Informer;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
@@ -22,7 +22,7 @@ use cidrs::Range;
 
 /// The loop's cache.
 pub struct NodeIpam {
-    nodes: Arc<Cache<Node>>,
+    nodes: Arc<Informer<Node>>,
     ranges: Vec<Range>,
     /// Ranges of services' addresses, which no node may get.
     reserved: Vec<IpNet>,

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::networking::v1::{IPAddress, ServiceCIDR};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 
 /// The loop's caches.
 pub struct ServiceCidrs {
-    ranges: Arc<Cache<ServiceCIDR>>,
-    addresses: Arc<Cache<IPAddress>>,
+    ranges: Arc<Informer<ServiceCIDR>>,
+    addresses: Arc<Informer<IPAddress>>,
 }
 
 /// What a plan is made of.
@@ -30,7 +30,7 @@ pub struct Observed {
 pub fn start(context: &Context) -> Loop {
     let (ranges, addresses) = (context.caches.service_cidrs(), context.caches.ip_addresses());
     let (by_range, by_address) = (Arc::clone(&ranges), Arc::clone(&ranges));
-    let keys = |ranges: &Cache<ServiceCIDR>| {
+    let keys = |ranges: &Informer<ServiceCIDR>| {
         ranges.list().iter().map(|range| ObjectKey::of(&**range)).collect::<Vec<_>>()
     };
     Loop::new(ServiceCidrs { ranges: Arc::clone(&ranges), addresses: Arc::clone(&addresses) }, 5)

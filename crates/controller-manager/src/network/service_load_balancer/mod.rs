@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -21,9 +21,9 @@ use crate::network::endpointslice::SERVICE_NAME;
 
 /// The loop's caches.
 pub struct NodeLoadBalancer {
-    services: Arc<Cache<Service>>,
-    nodes: Arc<Cache<Node>>,
-    slices: Arc<Cache<EndpointSlice>>,
+    services: Arc<Informer<Service>>,
+    nodes: Arc<Informer<Node>>,
+    slices: Arc<Informer<EndpointSlice>>,
     is_wanted: bool,
 }
 
@@ -47,7 +47,7 @@ pub fn start(context: &Context) -> Loop {
         slices: Arc::clone(&slices),
         is_wanted: context.flags.service_load_balancer == ServiceLoadBalancer::Nodes,
     };
-    let balanced = |services: &Cache<Service>| {
+    let balanced = |services: &Informer<Service>| {
         let all = services.list();
         let ours = all.iter().filter(|service| plan::is_ours(service) || plan::has_addresses(service));
         ours.map(|service| ObjectKey::of(&**service)).collect::<Vec<_>>()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::resource::v1::{DeviceRequestAllocationResult, DeviceTaint, ResourceClaim, ResourceSlice};
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -17,9 +17,9 @@ use crate::objects::{owners, pods};
 
 /// The loop's caches; its keys are pods.
 pub struct DeviceTaintEviction {
-    pods: Arc<Cache<Pod>>,
-    claims: Arc<Cache<ResourceClaim>>,
-    slices: Arc<Cache<ResourceSlice>>,
+    pods: Arc<Informer<Pod>>,
+    claims: Arc<Informer<ResourceClaim>>,
+    slices: Arc<Informer<ResourceSlice>>,
 }
 
 /// What a plan is made of.

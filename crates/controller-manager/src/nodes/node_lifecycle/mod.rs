@@ -16,7 +16,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::coordination::v1::Lease;
 use api::types::core::v1::Node;
-use client::Cache;
+use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -34,8 +34,8 @@ type Signs = Arc<Mutex<HashMap<String, Timestamp>>>;
 
 /// The loop's caches; its keys are nodes.
 pub struct NodeLifecycle {
-    nodes: Arc<Cache<Node>>,
-    pods: Arc<Cache<Pod>>,
+    nodes: Arc<Informer<Node>>,
+    pods: Arc<Informer<Pod>>,
     signs: Signs,
     grace: Duration,
     clock: Arc<dyn Clock>,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::Node;
-use client::Cache;
+use client::Informer;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -15,7 +15,7 @@ use crate::context::Context;
 
 /// The loop's cache.
 pub struct NodeTtl {
-    nodes: Arc<Cache<Node>>,
+    nodes: Arc<Informer<Node>>,
     /// Where among the sizes the cluster was last.
     step: Mutex<usize>,
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::resource::v1::{ResourceClaim, ResourceClaimTemplate};
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -22,9 +22,9 @@ use crate::objects::{owners, pods};
 
 /// The caches of the loop of pods.
 pub struct Pods {
-    pods: Arc<Cache<Pod>>,
-    claims: Arc<Cache<ResourceClaim>>,
-    templates: Arc<Cache<ResourceClaimTemplate>>,
+    pods: Arc<Informer<Pod>>,
+    claims: Arc<Informer<ResourceClaim>>,
+    templates: Arc<Informer<ResourceClaimTemplate>>,
 }
 
 /// What a pod's plan is made of.
@@ -53,7 +53,7 @@ pub fn start(context: &Context) -> Loop {
 }
 
 /// The pods that wait for a template.
-fn describing(pods: &Cache<Pod>, change: &Change<'_, ResourceClaimTemplate>) -> Vec<ObjectKey> {
+fn describing(pods: &Informer<Pod>, change: &Change<'_, ResourceClaimTemplate>) -> Vec<ObjectKey> {
     if change.new.is_none() {
         return Vec::new();
     }
@@ -89,8 +89,8 @@ impl Reconciler for Pods {
 
 /// The caches of the loop of claims.
 pub struct Claims {
-    claims: Arc<Cache<ResourceClaim>>,
-    pods: Arc<Cache<Pod>>,
+    claims: Arc<Informer<ResourceClaim>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a claim's plan is made of.

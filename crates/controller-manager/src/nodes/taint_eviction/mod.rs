@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::{Node, Taint};
-use client::Cache;
+use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -21,8 +21,8 @@ use crate::objects::{nodes, owners, pods};
 
 /// The loop's caches; its keys are pods.
 pub struct TaintEviction {
-    pods: Arc<Cache<Pod>>,
-    nodes: Arc<Cache<Node>>,
+    pods: Arc<Informer<Pod>>,
+    nodes: Arc<Informer<Node>>,
     clock: Arc<dyn Clock>,
     /// Pods whose time runs out: their uids, and until when they have.
     leaving: Mutex<HashMap<ObjectKey, (String, Timestamp)>>,

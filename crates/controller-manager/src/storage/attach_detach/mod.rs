@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::{CSIDriver, VolumeAttachment};
-use client::{Cache, Change};
+use client::{Change, Informer};
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -25,12 +25,12 @@ use crate::storage::pvc_protection::claims_of;
 
 /// The loop's caches.
 pub struct AttachDetach {
-    nodes: Arc<Cache<Node>>,
-    pods: Arc<Cache<Pod>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    volumes: Arc<Cache<PersistentVolume>>,
-    attachments: Arc<Cache<VolumeAttachment>>,
-    drivers: Arc<Cache<CSIDriver>>,
+    nodes: Arc<Informer<Node>>,
+    pods: Arc<Informer<Pod>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    volumes: Arc<Informer<PersistentVolume>>,
+    attachments: Arc<Informer<VolumeAttachment>>,
+    drivers: Arc<Informer<CSIDriver>>,
     clock: Arc<dyn Clock>,
     /// Since when attachments are seen to have no users, by name.
     idle: Mutex<HashMap<String, Timestamp>>,

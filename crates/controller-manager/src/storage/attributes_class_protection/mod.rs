@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::VolumeAttributesClass;
 use api::{Object, ObjectKey};
-use client::Cache;
+use client::Informer;
 use client::verbs::target;
 use reconcile::action::Search;
 use reconcile::{Action, Guard, Loop, Moment, Plan, Reconciler};
@@ -19,9 +19,9 @@ const WORKERS: usize = 1;
 
 /// The loop's caches.
 pub struct AttributesClassProtection {
-    classes: Arc<Cache<VolumeAttributesClass>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    volumes: Arc<Cache<PersistentVolume>>,
+    classes: Arc<Informer<VolumeAttributesClass>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    volumes: Arc<Informer<PersistentVolume>>,
 }
 
 /// What a plan is made of.

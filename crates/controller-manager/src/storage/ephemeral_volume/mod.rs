@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::PersistentVolumeClaim;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -16,8 +16,8 @@ use crate::objects::pods;
 
 /// The loop's caches.
 pub struct EphemeralVolumes {
-    pods: Arc<Cache<Pod>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
+    pods: Arc<Informer<Pod>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
 }
 
 /// What a plan is made of.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -25,10 +25,10 @@ const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
 /// The caches of the loop that makes volumes.
 pub struct Provisioner {
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    classes: Arc<Cache<StorageClass>>,
-    nodes: Arc<Cache<Node>>,
-    volumes: Arc<Cache<PersistentVolume>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    classes: Arc<Informer<StorageClass>>,
+    nodes: Arc<Informer<Node>>,
+    volumes: Arc<Informer<PersistentVolume>>,
     root: String,
 }
 
@@ -78,9 +78,9 @@ impl Reconciler for Provisioner {
 
 /// The caches of the loop that takes volumes away.
 pub struct Cleaner {
-    volumes: Arc<Cache<PersistentVolume>>,
-    pods: Arc<Cache<Pod>>,
-    nodes: Arc<Cache<Node>>,
+    volumes: Arc<Informer<PersistentVolume>>,
+    pods: Arc<Informer<Pod>>,
+    nodes: Arc<Informer<Node>>,
     image: String,
 }
 

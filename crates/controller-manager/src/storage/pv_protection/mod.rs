@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::PersistentVolume;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -15,7 +15,7 @@ const WORKERS: usize = 2;
 
 /// The loop's cache.
 pub struct VolumeProtection {
-    volumes: Arc<Cache<PersistentVolume>>,
+    volumes: Arc<Informer<PersistentVolume>>,
 }
 
 /// The loop, wired.

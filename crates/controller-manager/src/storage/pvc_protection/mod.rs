@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::core::v1::PersistentVolumeClaim;
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -21,8 +21,8 @@ const WORKERS: usize = 2;
 
 /// The loop's caches.
 pub struct ClaimProtection {
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    pods: Arc<Cache<Pod>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a plan is made of.

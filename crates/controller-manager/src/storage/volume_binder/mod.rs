@@ -18,7 +18,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -32,10 +32,10 @@ const BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// The loop's caches.
 pub struct Claims {
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    volumes: Arc<Cache<PersistentVolume>>,
-    classes: Arc<Cache<StorageClass>>,
-    pods: Arc<Cache<Pod>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    volumes: Arc<Informer<PersistentVolume>>,
+    classes: Arc<Informer<StorageClass>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a claim's plan is made of.
@@ -69,12 +69,15 @@ pub fn start(context: &Context) -> Loop {
         .mapped(&classes, move |_| keys(&by_class.indexed(UNBOUND, "")))
 }
 
-fn keys<K: client::cached::Cached>(objects: &[Arc<K>]) -> Vec<ObjectKey> {
+fn keys<K: client::informer::Cached>(objects: &[Arc<K>]) -> Vec<ObjectKey> {
     objects.iter().map(|one| ObjectKey::of(&**one)).collect()
 }
 
 /// The claims that a volume is for, or could be.
-fn claimants(claims: &Cache<PersistentVolumeClaim>, change: &Change<'_, PersistentVolume>) -> Vec<ObjectKey> {
+fn claimants(
+    claims: &Informer<PersistentVolumeClaim>,
+    change: &Change<'_, PersistentVolume>,
+) -> Vec<ObjectKey> {
     let mut all = keys(&claims.indexed(TIED_TO, &change.key.name));
     for volume in [change.old, change.new].into_iter().flatten() {
         all.extend(matching::claim_key(volume));
@@ -119,8 +122,8 @@ impl Reconciler for Claims {
 
 /// The loop's caches.
 pub struct Volumes {
-    volumes: Arc<Cache<PersistentVolume>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
+    volumes: Arc<Informer<PersistentVolume>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
 }
 
 /// What a volume's plan is made of.
@@ -166,9 +169,9 @@ impl Reconciler for Volumes {
 
 /// The caches of the loop that empties volumes.
 pub struct Recycler {
-    volumes: Arc<Cache<PersistentVolume>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    pods: Arc<Cache<Pod>>,
+    volumes: Arc<Informer<PersistentVolume>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    pods: Arc<Informer<Pod>>,
     image: String,
 }
 

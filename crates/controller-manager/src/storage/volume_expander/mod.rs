@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::{ObjectKey, Quantity};
-use client::Cache;
+use client::Informer;
 use client::events::reference;
 use reconcile::{Action, Loop, Moment, Plan, Reconciler};
 use serde_json::json;
@@ -18,8 +18,8 @@ const RESIZER: &str = "volume.kubernetes.io/storage-resizer";
 
 /// The loop's caches.
 pub struct VolumeExpander {
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    volumes: Arc<Cache<PersistentVolume>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    volumes: Arc<Informer<PersistentVolume>>,
 }
 
 /// What a plan is made of.

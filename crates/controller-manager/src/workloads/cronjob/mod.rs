@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::batch::v1::{CronJob, Job};
-use client::Cache;
+use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -26,8 +26,8 @@ use crate::objects::owners;
 
 /// The loop's caches.
 pub struct CronJobs {
-    cron_jobs: Arc<Cache<CronJob>>,
-    jobs: Arc<Cache<Job>>,
+    cron_jobs: Arc<Informer<CronJob>>,
+    jobs: Arc<Informer<Job>>,
     zone: TimeZone,
     clock: Arc<dyn Clock>,
     schedules: Mutex<HashMap<ObjectKey, Seen>>,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::apps::v1::{ControllerRevision, DaemonSet};
 use api::types::core::v1::Node;
-use client::Cache;
+use client::Informer;
 use daemon::Clock;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
@@ -30,10 +30,10 @@ use backoff::Failures;
 
 /// The loop's caches.
 pub struct DaemonSets {
-    sets: Arc<Cache<DaemonSet>>,
-    pods: Arc<Cache<Pod>>,
-    nodes: Arc<Cache<Node>>,
-    revisions: Arc<Cache<ControllerRevision>>,
+    sets: Arc<Informer<DaemonSet>>,
+    pods: Arc<Informer<Pod>>,
+    nodes: Arc<Informer<Node>>,
+    revisions: Arc<Informer<ControllerRevision>>,
     clock: Arc<dyn Clock>,
     failures: Mutex<Failures>,
 }

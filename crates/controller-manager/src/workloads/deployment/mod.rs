@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::apps::v1::{Deployment, ReplicaSet};
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::wiring::controller_of;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -28,9 +28,9 @@ use crate::objects::{owners, pods};
 
 /// The loop's caches.
 pub struct Deployments {
-    deployments: Arc<Cache<Deployment>>,
-    replica_sets: Arc<Cache<ReplicaSet>>,
-    pods: Arc<Cache<Pod>>,
+    deployments: Arc<Informer<Deployment>>,
+    replica_sets: Arc<Informer<ReplicaSet>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a plan is made of.
@@ -63,7 +63,7 @@ pub fn start(context: &Context) -> Loop {
 }
 
 /// The deployment that may wait for the last pod of an old replica set to end.
-fn recreating(replica_sets: &Cache<ReplicaSet>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
+fn recreating(replica_sets: &Informer<ReplicaSet>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let ended = change.new.is_none_or(|pod| pods::has_ended(pod));
     let Some(pod) = change.old.or(change.new).filter(|_| ended) else { return Vec::new() };
     let owner = controller_of(&pod.metadata).filter(|owner| owner.kind == "ReplicaSet");

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use api::types::policy::v1::PodDisruptionBudget;
 use api::{LabelSelector, ObjectKey};
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::wiring::controller_of;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -30,8 +30,8 @@ use size::{Size, Sizes};
 
 /// The budgets' loop's caches.
 pub struct Budgets {
-    budgets: Arc<Cache<PodDisruptionBudget>>,
-    pods: Arc<Cache<Pod>>,
+    budgets: Arc<Informer<PodDisruptionBudget>>,
+    pods: Arc<Informer<Pod>>,
     sizes: Sizes,
 }
 
@@ -63,7 +63,7 @@ pub fn start(context: &Context) -> Loop {
 }
 
 /// The budgets that a pod counts for, or did.
-fn covering(budgets: &Cache<PodDisruptionBudget>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
+fn covering(budgets: &Informer<PodDisruptionBudget>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let candidates = budgets.indexed(NAMESPACE, &change.key.namespace);
     let covers = |budget: &PodDisruptionBudget| {
         let selector = selector(budget);
@@ -106,8 +106,8 @@ impl Reconciler for Budgets {
 
 /// The caches of the loop that warns of pods which several budgets cover.
 pub struct Overlaps {
-    budgets: Arc<Cache<PodDisruptionBudget>>,
-    pods: Arc<Cache<Pod>>,
+    budgets: Arc<Informer<PodDisruptionBudget>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// The loop that warns, wired.
@@ -143,7 +143,7 @@ impl Reconciler for Overlaps {
 
 /// The cache of the loop that takes announcements back.
 pub struct Announcements {
-    pods: Arc<Cache<Pod>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// The loop of announced disruptions, wired.

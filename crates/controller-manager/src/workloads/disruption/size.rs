@@ -8,7 +8,7 @@ use api::metav1::OwnerReference;
 use api::types::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use api::types::core::v1::ReplicationController;
 use api::{ObjectKey, Reason};
-use client::{Cache, Target};
+use client::{Informer, Target};
 use reconcile::wiring::controller_of;
 
 use crate::context::Context;
@@ -39,10 +39,10 @@ pub(super) enum Size {
 
 /// Where sizes are looked up.
 pub(super) struct Sizes {
-    replica_sets: Arc<Cache<ReplicaSet>>,
-    deployments: Arc<Cache<Deployment>>,
-    replication_controllers: Arc<Cache<ReplicationController>>,
-    stateful_sets: Arc<Cache<StatefulSet>>,
+    replica_sets: Arc<Informer<ReplicaSet>>,
+    deployments: Arc<Informer<Deployment>>,
+    replication_controllers: Arc<Informer<ReplicationController>>,
+    stateful_sets: Arc<Informer<StatefulSet>>,
     inventory: Arc<MetadataInformer>,
     answers: Arc<LiveQueries>,
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use api::metav1::OwnerReference;
 use api::types::autoscaling::v2::{CrossVersionObjectReference, HorizontalPodAutoscaler};
 use api::{LabelSelector, ObjectKey};
-use client::{Cache, Change, Target};
+use client::{Change, Informer, Target};
 use daemon::Clock;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
@@ -39,8 +39,8 @@ const REMEMBERED: Duration = Duration::from_secs(3600);
 
 /// The loop's view.
 pub struct Autoscalers {
-    autoscalers: Arc<Cache<HorizontalPodAutoscaler>>,
-    pods: Arc<Cache<Pod>>,
+    autoscalers: Arc<Informer<HorizontalPodAutoscaler>>,
+    pods: Arc<Informer<Pod>>,
     inventory: Arc<MetadataInformer>,
     answers: Arc<LiveQueries>,
     clock: Arc<dyn Clock>,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::batch::v1::Job;
-use client::Cache;
+use client::Informer;
 use reconcile::wiring::controller_of;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -43,8 +43,8 @@ pub fn finished(job: &Job) -> Option<&'static str> {
 
 /// The loop's caches.
 pub struct Jobs {
-    jobs: Arc<Cache<Job>>,
-    pods: Arc<Cache<Pod>>,
+    jobs: Arc<Informer<Job>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a plan is made of.

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::ObjectKey;
-use client::Cache;
+use client::Informer;
 use reconcile::wiring::controller_of;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
@@ -22,8 +22,8 @@ pub use replicated::Replicated;
 
 /// The loop's caches.
 pub struct ReplicaSets<K: Replicated> {
-    keepers: Arc<Cache<K>>,
-    pods: Arc<Cache<Pod>>,
+    keepers: Arc<Informer<K>>,
+    pods: Arc<Informer<Pod>>,
 }
 
 /// What a plan is made of.
@@ -45,7 +45,7 @@ pub fn start_replication_controllers(context: &Context) -> Loop {
     wired(context, &context.caches.replication_controllers(), context.flags.concurrent_rc_syncs)
 }
 
-fn wired<K: Replicated>(context: &Context, keepers: &Arc<Cache<K>>, workers: usize) -> Loop {
+fn wired<K: Replicated>(context: &Context, keepers: &Arc<Informer<K>>, workers: usize) -> Loop {
     let pods = context.caches.pods();
     let known = Arc::clone(keepers);
     let reconciler = ReplicaSets { keepers: Arc::clone(keepers), pods: Arc::clone(&pods) };

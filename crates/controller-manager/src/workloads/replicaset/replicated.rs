@@ -6,7 +6,7 @@ use api::types::core::v1::{
     PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus,
 };
 use api::{LabelSelector, Metadata, Resource};
-use client::cached::Cached;
+use client::informer::Cached;
 use serde::Serialize;
 
 /// A kind that keeps pods.

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::apps::v1::{ControllerRevision, StatefulSet};
 use api::types::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
-use client::{Cache, Change};
+use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -29,10 +29,10 @@ use crate::workloads::revisions::{self, Versioned};
 
 /// The loop's caches.
 pub struct StatefulSets {
-    sets: Arc<Cache<StatefulSet>>,
-    pods: Arc<Cache<Pod>>,
-    claims: Arc<Cache<PersistentVolumeClaim>>,
-    revisions: Arc<Cache<ControllerRevision>>,
+    sets: Arc<Informer<StatefulSet>>,
+    pods: Arc<Informer<Pod>>,
+    claims: Arc<Informer<PersistentVolumeClaim>>,
+    revisions: Arc<Informer<ControllerRevision>>,
 }
 
 /// What a plan is made of.
@@ -68,7 +68,7 @@ pub fn start(context: &Context) -> Loop {
 }
 
 /// The stateful sets for whose pods a claim is.
-fn claimants(sets: &Cache<StatefulSet>, change: &Change<'_, PersistentVolumeClaim>) -> Vec<ObjectKey> {
+fn claimants(sets: &Informer<StatefulSet>, change: &Change<'_, PersistentVolumeClaim>) -> Vec<ObjectKey> {
     let Some((name, _)) = identity::split(&change.key.name) else { return Vec::new() };
     let candidates = sets.indexed(NAMESPACE, &change.key.namespace);
     let claiming = candidates

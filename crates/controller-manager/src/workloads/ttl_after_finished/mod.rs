@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::batch::v1::Job;
-use client::Cache;
+use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 
 /// The loop's cache.
 pub struct TtlAfterFinished {
-    jobs: Arc<Cache<Job>>,
+    jobs: Arc<Informer<Job>>,
 }
 
 /// The loop, wired.

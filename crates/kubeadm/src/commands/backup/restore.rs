@@ -9,12 +9,12 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use jiff::Timestamp;
 
-use crate::cluster::extra_args::ExtraArgs;
 use super::archive::{self, Passphrase};
 use super::manifest::{ControlPlane, Manifest};
 use super::trailer;
 use crate::cluster::bootstrap_token::Token;
 use crate::cluster::configuration::Cluster;
+use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::Feature;
 use crate::cluster::network::NetworkConfig;
 use crate::commands::init;
@@ -204,9 +204,14 @@ async fn rebuild(
     let options = init_options(lost, options)?;
     let network =
         fit_network(NetworkConfig::from_config_map(&lost.config)?, &options.cluster, options.address, None)?;
-    let setup = init::Setup { features: manifest.features(), pins_address, network, extra_args: ExtraArgs::from_config_map(&lost.config)? };
-let installation = options.installation(host, &setup);
-installation.check(&setup.extra_args)?;
+    let setup = init::Setup {
+        features: manifest.features(),
+        pins_address,
+        network,
+        extra_args: ExtraArgs::from_config_map(&lost.config)?,
+    };
+    let installation = options.installation(host, &setup);
+    installation.check(&setup.extra_args)?;
     init::check(host, &options, say)?;
     say(&format!("[restore] Rebuilding the control plane {} at {}", options.node_name, options.address));
     manifest.install(host)?;

@@ -5,10 +5,10 @@ use api::types::core::v1::ConfigMap;
 use client::Client;
 use daemon::Clock;
 
-use crate::cluster::extra_args::ExtraArgs;
 use super::credentials::{self, bare};
 use super::{CertificateKey, Options, Setup, admin, check, start_control_plane, start_node, upload_certs};
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
+use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::{self, Feature};
 use crate::cluster::network::NetworkConfig;
 use crate::host::Host;
@@ -45,14 +45,17 @@ pub(crate) async fn join_with(
     let network =
         fit_network(NetworkConfig::from_config_map(&map)?, &options.cluster, options.address, secondary_ip)?;
     let extra_args = ExtraArgs::from_config_map(&map)?.merged(own_args);
-    let mut installation = options.installation(host, &Setup { features: features::of_config_map(&map), pins_address, network, extra_args });
+    let mut installation = options.installation(
+        host,
+        &Setup { features: features::of_config_map(&map), pins_address, network, extra_args },
+    );
     installation.check(&installation.extra_args)?;
     say("[download-certs] Downloading the shared control plane certificates and keys");
     let encrypts = upload_certs::download(host, stranger, key).await?;
     credentials::make(host, options, clock.now(), say)?;
     // The shared file decides: a key generated here could not decrypt what the others wrote.
-installation.features.remove(&Feature::SecretsEncryption);
-installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));
+    installation.features.remove(&Feature::SecretsEncryption);
+    installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));
     start_control_plane(&installation, say).await?;
     start_node(&installation, &admin(host)?, options.taint, say).await
 }

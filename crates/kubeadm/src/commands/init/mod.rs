@@ -21,11 +21,11 @@ use client::{Client, Patch, Session};
 use daemon::Clock;
 use serde_json::json;
 
-use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::addons::{self, DnsServers};
 use crate::cluster::bootstrap_token::{self, Token, TokenSpec};
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::daemons::Daemon;
+use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, NetworkConfig};
 use crate::commands::token;
@@ -88,7 +88,12 @@ pub struct Setup {
 
 impl Default for Setup {
     fn default() -> Self {
-        Self { features: features::all_but(&[]), pins_address: true, network: NetworkConfig::default(), extra_args: ExtraArgs::default() }
+        Self {
+            features: features::all_but(&[]),
+            pins_address: true,
+            network: NetworkConfig::default(),
+            extra_args: ExtraArgs::default(),
+        }
     }
 }
 
@@ -110,7 +115,8 @@ impl Options {
             node: host.node(&self.node_name, self.address, &self.cluster, self.images.clone()),
             control_plane: Some(plane),
             features: setup.features.clone(),
-            network: setup.network.clone(), extra_args: setup.extra_args.clone(),
+            network: setup.network.clone(),
+            extra_args: setup.extra_args.clone(),
             detects_address: !setup.pins_address
                 && setup.network.secondary_node_ip.is_none()
                 && host::default_route_address() == Some(self.address),
@@ -213,10 +219,11 @@ pub async fn init_with(
         "[upload-config] Storing the configuration in the ConfigMap {CONFIG_MAP:?} in \"kube-system\""
     ));
     let mut map = options.cluster.to_dual_stack_config_map(setup.network.secondary_cidrs())?;
-map.data.get_or_insert_default().extend([
-(network::CONFIG_MAP_KEY.to_owned(), setup.network.to_config_map_value()?),
-(features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features)),
-(extra_args::CONFIG_MAP_KEY.to_owned(), setup.extra_args.to_config_map_value()?)]);
+    map.data.get_or_insert_default().extend([
+        (network::CONFIG_MAP_KEY.to_owned(), setup.network.to_config_map_value()?),
+        (features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features)),
+        (extra_args::CONFIG_MAP_KEY.to_owned(), setup.extra_args.to_config_map_value()?),
+    ]);
     client.create(&map).await.context("cannot store the configuration")?;
     next_steps(host, options, &setup.network)
 }

@@ -16,9 +16,9 @@ use client::kubeconfig::Impersonation;
 use client::{Client, Material, Route, Session, Trust};
 use daemon::Clock;
 
-use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::discovery;
+use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::Features;
 use crate::cluster::network::NetworkConfig;
 use crate::commands::init;
@@ -64,7 +64,7 @@ pub async fn join_with(
     host: &Host,
     options: &Options,
     secondary_ip: Option<IpAddr>,
- own_args: &ExtraArgs,
+    own_args: &ExtraArgs,
     clock: &dyn Clock,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<String> {
@@ -94,7 +94,7 @@ pub async fn join_with(
     preflight::check(host, &role).judge(&options.ignored, say)?;
     let joined = introduce(options, say).await?;
     let map = joined.client.get("kube-system", CONFIG_MAP).await?;
-let network = NetworkConfig::from_config_map(&map)?;
+    let network = NetworkConfig::from_config_map(&map)?;
     let network = preflight::fit_network(network, &joined.cluster, joined.address, secondary_ip)?;
     preflight::Findings::default().with_routes(&joined.cluster).judge(&options.ignored, say)?;
     let installation = Installation {
@@ -105,9 +105,10 @@ let network = NetworkConfig::from_config_map(&map)?;
         detects_address: options.address.is_none()
             && network.secondary_node_ip.is_none()
             && host::default_route_address() == Some(joined.address),
-network, extra_args: ExtraArgs::from_config_map(&map)?.merged(own_args),
+        network,
+        extra_args: ExtraArgs::from_config_map(&map)?.merged(own_args),
     };
-installation.check(&installation.extra_args)?;
+    installation.check(&installation.extra_args)?;
     say("[tls-bootstrap] Requesting kube-proxy's client certificate");
     let bootstrap = session(&options.endpoint, &joined.authority, Some(options.token.reveal()), None);
     let subject = proxy_identity::subject(&options.node_name);

@@ -13,8 +13,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::daemons::{ControlPlane, Daemon, Node};
+use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::Features;
 use crate::cluster::network::{self, NetworkConfig};
 use crate::host::systemd;
@@ -83,7 +83,9 @@ impl Installation {
     /// # Errors
     /// A flag is unknown, invalid, or names a missing file.
     pub fn check(&self, flags: &ExtraArgs) -> anyhow::Result<()> {
-        self.daemons().iter().try_for_each(|daemon| flags.check(daemon, &self.host.programs.join(daemon.name)))
+        self.daemons()
+            .iter()
+            .try_for_each(|daemon| flags.check(daemon, &self.host.programs.join(daemon.name)))
     }
 
     /// All units. The API server's is the last: it records the address, so an interrupted change of
@@ -108,7 +110,7 @@ impl Installation {
     pub fn write_units(&self) -> anyhow::Result<()> {
         self.features.iter().try_for_each(|feature| feature.ensure_file(&self.host))?;
         self.write_json(network::FILE, &self.network)?;
-self.write_json(extra_args::FILE, &self.extra_args)?;
+        self.write_json(extra_args::FILE, &self.extra_args)?;
         systemd::write(&self.host.units, &self.units())
     }
 

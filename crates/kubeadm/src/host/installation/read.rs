@@ -7,10 +7,10 @@ use std::str::FromStr;
 
 use anyhow::Context as _;
 
-use crate::cluster::extra_args::ExtraArgs;
 use super::Installation;
 use crate::cluster::configuration::Cluster;
 use crate::cluster::daemons::{ControlPlane, Daemon, Node};
+use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features;
 use crate::cluster::network::{self, NetworkConfig};
 use crate::host::units;
@@ -54,7 +54,7 @@ impl Installation {
         let features =
             features::of_daemons(&server.into_iter().chain(controllers).collect::<Vec<_>>(), &host);
         let extra_args = ExtraArgs::read(&host.configuration)?;
-Ok(Some(Self { host, node, control_plane, features, network, extra_args, detects_address }))
+        Ok(Some(Self { host, node, control_plane, features, network, extra_args, detects_address }))
     }
 
     /// Like [`Self::read`], for commands that need a cluster.
