@@ -173,11 +173,17 @@ pub async fn reconfigure(
         systemd::restart(&daemon.unit(), systemd::START_TIMEOUT).await?;
     }
     address::certify_kubelet(&installation, clock.now()).await?;
+    publish(&installation, changes, say).await
+}
+
+/// Records the changes that concern the whole cluster.
+async fn publish(installation: &Installation, changes: &Changes, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let host = &installation.host;
     let changes_network = changes.backend.is_some()
         || changes.enable.iter().chain(&changes.disable).any(|feature| feature.is_network());
     if changes_network {
         if installation.control_plane.is_some() {
-            publish_network(&init::admin(host)?, &installation, changes).await?;
+            publish_network(&init::admin(host)?, installation, changes).await?;
         }
         say(
             "[reconfigure] Make the same network change on every host; if it concerns the pod network, then recreate the Pods",
