@@ -5,6 +5,7 @@
 //! goes to the driver and is answered by the apply thread; a read of a store with one member
 //! needs neither.
 
+mod changes;
 mod members;
 mod open;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::{Mvcc, State};
 use crate::types::in_range;
 use crate::{Event, EventKind, KeyValue, RangeRequest, RangeResponse, StoreError};
 use bytes::Bytes;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 /// How many keys are looked at before the lock is released for a moment.
@@ -136,6 +137,61 @@ impl Mvcc {
             None => self.engine.get(&pointer.engine_key())?,
         };
         record.map(|record| Change::decode(pointer, record, &self.file)).transpose()
+    }
+
+    /// See `Embedded::changed_keys`.
+    pub(crate) fn changed_keys(
+        &self,
+        start: Bytes,
+        end: &[u8],
+        revisions: &RangeInclusive<u64>,
+    ) -> Result<Vec<(Bytes, u64)>, StoreError> {
+        let oldest = (self.compacted() + 1).max(*revisions.start());
+        let (mut heads, mut cursor) = (Vec::new(), Some(start));
+        while let Some(start) = cursor {
+            let state = self.state.read();
+            let mut keys = state.index.range(&start, end);
+            let changed = keys.by_ref().take(CHUNK).filter(|(_, meta)| meta.at.revision >= oldest);
+            heads.extend(changed.map(|(key, meta)| (meta.at, key.clone())));
+            cursor = keys.next().map(|(key, _)| key.clone());
+        }
+        // Newest first, so that each block of history is decompressed once.
+        let mut heads = std::collections::BinaryHeap::from(heads);
+        let mut found = Vec::new();
+        while let Some((at, key)) = heads.pop().filter(|(at, _)| at.revision >= oldest) {
+            if at.revision <= *revisions.end() {
+                found.push((key, at.revision));
+            } else if let Some(previous) = self.change(at)?.and_then(|change| change.previous) {
+                heads.push((previous, key));
+            }
+        }
+        Ok(found)
+    }
+
+    /// See `Embedded::change_at`.
+    pub(crate) fn change_at(
+        &self,
+        key: &[u8],
+        revision: u64,
+        previous: bool,
+    ) -> Result<Option<(Event, Option<u64>)>, StoreError> {
+        let (mut found, mut at) = (None, Pointer::first_of(revision));
+        while let Some(change) = self.change(at)? {
+            if change.kv.key == key {
+                let pointer = change.previous;
+                let before = pointer.filter(|_| previous).map(|at| self.change(at)).transpose()?.flatten();
+                let before = before.filter(|change| !change.is_delete());
+                found = Some((event(change, before), pointer.map(|at| at.revision)));
+                break;
+            }
+            at.sub += 1;
+        }
+        // Checked last, because compaction may remove records during the read.
+        let state = self.state.read();
+        if revision < state.compacted + u64::from(previous) {
+            return Err(state.was_compacted(revision));
+        }
+        Ok(found)
     }
 
     /// Whether changes from `revision` on are all in memory.
