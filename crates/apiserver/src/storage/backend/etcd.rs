@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::Status;
 use client::to_grpc;
+use daemon::metrics::Counters;
 use daemon::server::{Peer, Service};
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
@@ -23,6 +24,17 @@ use crate::request::body::HttpResponse;
 
 /// Where administrators ask for members and backups.
 const ADMINISTRATION: [&str; 2] = ["/etcdserverpb.Cluster/", "/etcdserverpb.Maintenance/"];
+
+static RECEIVED: Counters<0> = Counters::new(
+    "etcd_network_client_grpc_received_bytes",
+    "Bytes received from clients of the etcd API, such as etcdctl and kubeadm",
+    [],
+);
+static SENT: Counters<0> = Counters::new(
+    "etcd_network_client_grpc_sent_bytes",
+    "Bytes sent to clients of the etcd API, such as etcdctl and kubeadm",
+    [],
+);
 
 /// etcd's services, ready to be called.
 #[derive(Clone)]
@@ -54,6 +66,7 @@ impl EtcdServices {
     /// Answers. Whoever calls this has found out that the caller may.
     pub(crate) async fn answer(&self, request: Request<Body>) -> Response<HttpResponse> {
         let service = request.uri().path().split('/').nth(1).unwrap_or_default().to_owned();
+        let request = request.map(|body| counted(body, &RECEIVED));
         // The generated services never fail: errors are answers.
         let answered = match service.as_str() {
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
@@ -64,10 +77,21 @@ impl EtcdServices {
             _ => Ok(tonic::Status::unimplemented(format!("unknown service {service}")).into_http()),
         };
         match answered {
-            Ok(response) => response.map(|body| body.map_err(Into::into).boxed_unsync()),
+            Ok(response) => response.map(|body| counted(body, &SENT).map_err(Into::into).boxed_unsync()),
             Err(never) => match never {},
         }
     }
+}
+
+fn counted(body: Body, bytes: &'static Counters<0>) -> Body {
+    // An error without a body must stay a trailers-only response.
+    if http_body::Body::is_end_stream(&body) {
+        return body;
+    }
+    Body::new(body.map_frame(|frame| {
+        bytes.with([]).inc_by(frame.data_ref().map_or(0, |data| data.len() as u64));
+        frame
+    }))
 }
 
 /// The port for etcd's tools: whoever has a certificate of its CA may do everything.
