@@ -28,6 +28,7 @@ use crate::filters::flow_control::{self, FlowControl, InFlight};
 use crate::filters::limits::{Limit, RequestFilters};
 use crate::filters::timeout::Deadline;
 use crate::flags::Flags;
+use crate::history::{History, Retention};
 use crate::registry::kinds::Kinds;
 use crate::registry::service_allocator::ServiceAllocator;
 use crate::registry::{Planner, Registry};
@@ -69,8 +70,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         .collect();
 
     let backend = StorageBackend::open(flags, address.port(), shell, &startup).await?;
-    let store = encrypted(backend.store(), flags, shell).await?;
-
+    let (store, history) = storage(&backend, flags, shell).await?;
     let cache = watch_cache::start(Arc::clone(&store), shell.shutdown.clone())
         .await
         .context("cannot fill the watch cache")?;
@@ -100,6 +100,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         ResourceMetrics::new(Arc::clone(&cache), Arc::clone(&kubelets), Arc::clone(&clock));
     let statuses = ComponentStatuses::new(Arc::clone(&cache), Arc::clone(&store), &clock);
     let registry = Registry::new(store, Arc::clone(&cache), kinds, admission, planners, clock, converter)
+        .with_history(Arc::clone(&history))
         .with_maker(Box::new(resource_metrics_api))
         .with_maker(Box::new(statuses));
 
@@ -132,6 +133,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         flow_control::start(flow, &api_service, shell.shutdown.clone()).await?;
     }
     backend.maintain(&cache, flags, shell, &startup);
+    history.start_expiry(shell.shutdown.clone());
     startup.open(router);
     Ok(Running { address, serving, store: backend.store(), audit })
 }
@@ -197,16 +199,33 @@ impl Running {
     }
 }
 
-/// The store as everything above sees it.
-async fn encrypted(store: Arc<dyn Store>, flags: &Flags, shell: &Shell) -> anyhow::Result<Arc<dyn Store>> {
-    let Some(path) = &flags.encryption_provider_config else { return Ok(store) };
+/// The store with encryption at rest applied, and its change history.
+async fn storage(
+    backend: &StorageBackend,
+    flags: &Flags,
+    shell: &Shell,
+) -> anyhow::Result<(Arc<dyn Store>, Arc<History>)> {
+    let encryption = encryption(flags, shell).await?;
+    let store = match &encryption {
+        Some(encryption) => Arc::new(EncryptedStore::new(backend.store(), Arc::clone(encryption))),
+        None => backend.store(),
+    };
+    let retention =
+        Retention { age: flags.store.history_user_retention, size: flags.store.user_history_size() };
+    let history =
+        History::new(backend.store(), backend.member(), encryption, retention, Arc::clone(&shell.clock));
+    Ok((store, Arc::new(history)))
+}
+
+async fn encryption(flags: &Flags, shell: &Shell) -> anyhow::Result<Option<Arc<Encryption>>> {
+    let Some(path) = &flags.encryption_provider_config else { return Ok(None) };
     let encryption = Encryption::load(path).await?;
     if flags.encryption_provider_config_automatic_reload {
         encryption.follow(shell.shutdown.clone());
     }
     let looked = Arc::clone(&encryption);
     shell.health.ready("kms-providers", move || looked.health());
-    Ok(Arc::new(EncryptedStore::new(store, encryption)))
+    Ok(Some(encryption))
 }
 
 fn service_addresses(flags: &Flags, cache: &Arc<watch_cache::WatchCache>, shell: &Shell) -> ServiceAllocator {

@@ -14,6 +14,7 @@ system:discovery:
   rules:
     - {verbs: [get], paths: [/api, "/api/*", /apis, "/apis/*", /healthz, /livez, /openapi, "/openapi/*", /readyz, /version, /version/]}
     - {verbs: [get], paths: [/corten.history.v1.History/RevisionAt]}
+    - {verbs: [get], paths: [/corten/history/v1/changes, /corten/history/v1/revision]}
 extension-apiserver-authentication-reader:
   namespace: kube-system
   subjects: ["user:system:kube-controller-manager", "user:system:kube-scheduler"]

@@ -12,6 +12,7 @@ use crate::filters::flow_control::{Busy, Flow, InFlightPermit, Reading, Seat};
 use crate::filters::impersonation;
 use crate::filters::limits::Limit;
 use crate::request::RequestAttributes;
+use crate::request::client::{self, RequestClient};
 use crate::service::ApiService;
 
 /// Who sends a request, before it is known what it asks.
@@ -20,6 +21,7 @@ pub struct RequestOrigin {
     user: Arc<User>,
     /// The user to become.
     wanted: Option<Arc<User>>,
+    user_agent: Option<http::HeaderValue>,
 }
 
 /// A request that may go on to its verb. While it lives, it takes its room.
@@ -76,7 +78,7 @@ impl RequestOrigin {
     /// Headers that impersonate no user, but a part of one.
     pub fn new(user: Arc<User>, headers: &mut HeaderMap) -> Result<Self, Status> {
         let wanted = impersonation::take(headers)?.map(Arc::new);
-        Ok(Self { user, wanted })
+        Ok(Self { user, wanted, user_agent: headers.get(http::header::USER_AGENT).cloned() })
     }
 }
 
@@ -100,6 +102,8 @@ impl ApiService {
             None => Arc::clone(&sender.user),
             Some(wanted) => self.become_wanted(&sender.user, wanted, ask).await?,
         };
+        let impersonator = sender.wanted.as_ref().map(|_| Arc::clone(&sender.user));
+        client::set(&user, RequestClient { user_agent: sender.user_agent.clone(), impersonator });
         let queued = tokio::time::Instant::now();
         let throttled = |busy| {
             metrics::update(|sample| sample.is_throttled = true);

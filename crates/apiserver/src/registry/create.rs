@@ -7,8 +7,8 @@ use store::{Compare, Operation, Txn};
 use super::field_manager::FieldManagement;
 use super::{Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
+use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
-use crate::storage::stored::store_failed;
 
 /// Tries for a free generated name, and for companions that others took.
 const ATTEMPTS: u32 = 8;
@@ -102,11 +102,14 @@ impl Registry {
             success.extend(companions.operations.into_iter().chain(charge.operations));
             // On failure, learn whether it was the name or a companion.
             let failure = vec![Operation::get(key.clone())];
-            let outcome = self
-                .store
-                .txn(Txn { compare, success, failure })
-                .await
-                .map_err(|error| store_failed(&error))?;
+            let write = Write {
+                kind: WriteKind::Create,
+                caller,
+                address: &address,
+                before: None,
+                after: Some(&value),
+            };
+            let outcome = self.commit(write, Txn { compare, success, failure }).await?;
             if outcome.succeeded {
                 let json = self.show(&kind, &key, &value, outcome.revision).await?;
                 return Ok(Written { json, revision: outcome.revision, warnings, created: true });

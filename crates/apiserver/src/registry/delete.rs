@@ -12,8 +12,9 @@ use store::{Compare, Operation, Txn};
 
 use super::{ListQuery, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
+use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
-use crate::storage::stored::{Stored, store_failed};
+use crate::storage::stored::Stored;
 
 const ATTEMPTS: u32 = 16;
 const ORPHAN: &str = "orphan";
@@ -159,7 +160,7 @@ impl Registry {
         let mut new = old.clone();
         self.begin_deletion(kind, &mut new, options);
         if is_finished(kind, &new) {
-            let removed = self.remove(address, current, &old, options.is_dry_run()).await?;
+            let removed = self.remove(caller, address, current, &old, options.is_dry_run()).await?;
             return Ok(removed.map(|revision| gone(address, current, old, revision)));
         }
         if options.is_dry_run() {
@@ -182,7 +183,9 @@ impl Registry {
             success: vec![Operation::put(key.clone(), value.clone())],
             failure: Vec::new(),
         };
-        let outcome = self.store.txn(txn).await.map_err(|error| store_failed(&error))?;
+        let write =
+            Write { kind: WriteKind::Terminate, caller, address, before: Some(current), after: Some(&value) };
+        let outcome = self.commit(write, txn).await?;
         if !outcome.succeeded {
             return Ok(None);
         }
@@ -236,13 +239,16 @@ impl Registry {
     /// Ends an object whose last update removed what held it.
     pub(super) async fn finish_deletion(
         &self,
+        caller: &Caller,
         address: &Address,
         current: &Stored,
         last: Object,
         dry_run: bool,
         warnings: Vec<String>,
     ) -> Result<Option<Written>, Status> {
-        let Some(revision) = self.remove(address, current, &last, dry_run).await? else { return Ok(None) };
+        let Some(revision) = self.remove(caller, address, current, &last, dry_run).await? else {
+            return Ok(None);
+        };
         let mut last = last;
         last.set_at(&["metadata", "resourceVersion"], revision.to_string());
         Ok(Some(Written { json: Bytes::from(last.to_vec()), revision, warnings, created: false }))
@@ -251,6 +257,7 @@ impl Registry {
     /// Removes the object if nobody changed it since; the revision, if so.
     async fn remove(
         &self,
+        caller: &Caller,
         address: &Address,
         current: &Stored,
         old: &Object,
@@ -265,7 +272,8 @@ impl Registry {
         success.extend(companions.operations);
         let txn =
             Txn { compare: vec![Compare::unchanged(key, current.revision)], success, failure: Vec::new() };
-        let outcome = self.store.txn(txn).await.map_err(|error| store_failed(&error))?;
+        let write = Write { kind: WriteKind::Delete, caller, address, before: Some(current), after: None };
+        let outcome = self.commit(write, txn).await?;
         Ok(outcome.succeeded.then_some(outcome.revision))
     }
 

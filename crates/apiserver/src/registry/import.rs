@@ -7,13 +7,14 @@ use store::{Compare, Operation, Txn};
 
 use super::create::settle_namespace;
 use super::{Decoded, Registry, Written, limits};
-use crate::request::Address;
-use crate::storage::stored::store_failed;
+use crate::history::{Write, WriteKind};
+use crate::request::{Address, Caller};
 
 impl Registry {
     /// Creates or replaces the object.
     pub(crate) async fn import(
         &self,
+        caller: &Caller,
         mut address: Address,
         decoded: Decoded,
         dry_run: bool,
@@ -37,13 +38,16 @@ impl Registry {
             return Ok(written);
         }
         let key = address.key();
-        companions.compare.push(current.map_or_else(
+        companions.compare.push(current.as_ref().map_or_else(
             || Compare::absent(key.clone()),
             |stored| Compare::unchanged(key.clone(), stored.revision),
         ));
-        companions.operations.push(Operation::put(key, value));
+        companions.operations.push(Operation::put(key, value.clone()));
         let txn = Txn { compare: companions.compare, success: companions.operations, failure: Vec::new() };
-        let outcome = self.store.txn(txn).await.map_err(|error| store_failed(&error))?;
+        let kind = if written.created { WriteKind::Create } else { WriteKind::Update };
+        let write =
+            Write { kind, caller, address: &address, before: current.as_deref(), after: Some(&value) };
+        let outcome = self.commit(write, txn).await?;
         written.revision = outcome.revision;
         if outcome.succeeded {
             Ok(written)

@@ -28,10 +28,11 @@ use api::{Object, Status};
 use bytes::Bytes;
 use daemon::Clock;
 use resources::Descriptor;
-use store::Store;
+use store::{Store, Txn, TxnResponse};
 
 use crate::admission::{Chain, Late, Operation, Request};
 use crate::extensions::conversion::Converter;
+use crate::history::{History, Write};
 use crate::registry::kinds::Kinds;
 use crate::request::{Address, Caller};
 use crate::storage::stored::{Corrupt, Stored, store_failed};
@@ -84,6 +85,7 @@ pub struct Registry {
     clock: Arc<dyn Clock>,
     converter: Arc<Converter>,
     turns: quota::Turns,
+    history: Option<Arc<History>>,
 }
 
 impl Registry {
@@ -99,7 +101,24 @@ impl Registry {
         converter: Arc<Converter>,
     ) -> Self {
         let (makers, turns) = (Vec::new(), quota::Turns::default());
-        Self { store, cache, kinds, admission, planners, makers, clock, converter, turns }
+        Self { store, cache, kinds, admission, planners, makers, clock, converter, turns, history: None }
+    }
+
+    /// Records every write in `history`.
+    pub(crate) fn with_history(self, history: Arc<History>) -> Self {
+        Self { history: Some(history), ..self }
+    }
+
+    pub(crate) fn history(&self) -> Result<&History, Status> {
+        self.history.as_deref().ok_or_else(Status::no_such_resource)
+    }
+
+    /// Commits a write together with its history record.
+    async fn commit(&self, write: Write<'_>, mut txn: Txn) -> Result<TxnResponse, Status> {
+        if let Some(history) = &self.history {
+            history.record(&write, &mut txn).map_err(|error| store_failed(&error))?;
+        }
+        self.store.txn(txn).await.map_err(|error| store_failed(&error))
     }
 
     /// The kinds served.

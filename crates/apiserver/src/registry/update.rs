@@ -12,8 +12,9 @@ use super::field_manager::{self, FieldManagement, Through};
 use super::{CreateOptions, FieldValidation, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::filters::authz::UpdateAuthorizer;
+use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
-use crate::storage::stored::{Stored, store_failed};
+use crate::storage::stored::Stored;
 
 /// Tries of a change that does not name a resource version.
 const ATTEMPTS: u32 = 16;
@@ -258,7 +259,7 @@ impl Registry {
         warnings.append(&mut request.warnings);
         let new = request.object.take().ok_or_else(|| Status::internal("admission returned no object"))?;
         if super::delete::is_finished(kind, &new) {
-            return self.finish_deletion(address, current, new, options.dry_run, warnings).await;
+            return self.finish_deletion(caller, address, current, new, options.dry_run, warnings).await;
         }
         let value = self.encode_value(kind, &new).await?;
         if options.dry_run {
@@ -277,11 +278,9 @@ impl Registry {
         compare.extend(companions.compare.into_iter().chain(charge.compare));
         let mut success = vec![Operation::put(key.clone(), value.clone())];
         success.extend(companions.operations.into_iter().chain(charge.operations));
-        let outcome = self
-            .store
-            .txn(Txn { compare, success, failure: Vec::new() })
-            .await
-            .map_err(|error| store_failed(&error))?;
+        let effect = if part == Part::Status { WriteKind::Status } else { WriteKind::Update };
+        let write = Write { kind: effect, caller, address, before: Some(current), after: Some(&value) };
+        let outcome = self.commit(write, Txn { compare, success, failure: Vec::new() }).await?;
         if !outcome.succeeded {
             return Ok(None);
         }

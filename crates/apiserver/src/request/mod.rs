@@ -1,6 +1,7 @@
 //! Request attributes and the caller's identity, shared by every stage of a request.
 
 pub mod body;
+pub(crate) mod client;
 pub(crate) mod options;
 pub(crate) mod query;
 

@@ -146,6 +146,7 @@ fn guarded(
     handler: impl Future<Output = Response<HttpResponse>>,
     is_grpc: bool,
 ) -> impl Future<Output = Response<HttpResponse>> {
+    let handler = crate::request::client::scope(handler);
     let response = authz::request::scope(contain_future("request", crate::request::options::scope(handler)))
         .map(move |outcome| {
             let is_error = |response: &Response<HttpResponse>| {

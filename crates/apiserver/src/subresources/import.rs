@@ -26,6 +26,6 @@ impl ApiService {
             decode(&address.kind, &BodyKind::of(&address.kind), body.media, body.bytes, body.validation)?;
         // Policies that hide a Secret's body do not name this subresource, so no body is recorded.
         audit::annotate("corten.dev/imported-uid", || decoded.object.uid().to_owned());
-        self.registry().import(address, decoded, dry_run).await
+        self.registry().import(caller, address, decoded, dry_run).await
     }
 }

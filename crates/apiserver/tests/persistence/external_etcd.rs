@@ -96,3 +96,19 @@ async fn foreign_data_is_refused_untouched_and_a_prefix_avoids_it() -> anyhow::R
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn history_names_users_before_and_after_compaction() -> anyhow::Result<()> {
+    let etcd = Etcd::start().await?;
+    let mut plane = etcd.api_server(Some("corten")).await?;
+    super::history::write_lifecycle(&plane, "configmaps").await?;
+    super::history::assert_lifecycle(&plane).await;
+    let count = async |prefix: &'static str| {
+        etcd.client.range(RangeRequest::prefix(prefix)).await.map(|found| found.count)
+    };
+    assert_eq!(count("/corten/").await?, count("").await?, "all keys are below the prefix");
+    etcd.client.compact(etcd.put("/unrelated", "1").await?).await?;
+    plane.restart().await?;
+    super::history::assert_lifecycle(&plane).await;
+    Ok(())
+}

@@ -2,6 +2,7 @@
 
 mod availability;
 mod external_etcd;
+mod history;
 mod released_data;
 
 use api::types::core::v1::{ConfigMap, Event};

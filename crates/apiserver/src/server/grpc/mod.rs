@@ -65,7 +65,7 @@ impl Services {
                 .max_decoding_message_size(MAX_BODY + 4096)
                 .max_encoding_message_size(usize::MAX),
             node: NodeServer::new(node).max_decoding_message_size(MAX_BODY),
-            history: HistoryServer::new(HistoryHandler::new(member.clone())),
+            history: HistoryServer::new(HistoryHandler::new(Arc::clone(api_service))),
             etcd: member.map(EtcdServices::new),
             verdicts: VerdictsServer::new(VerdictsHandler::new(Arc::clone(api_service)))
                 .max_decoding_message_size(MAX_VERDICT),

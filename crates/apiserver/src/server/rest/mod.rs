@@ -1,5 +1,6 @@
 //! The Kubernetes REST API, translated into calls of the API service.
 
+mod history;
 mod list_items;
 pub(super) mod negotiate;
 mod path;
@@ -222,6 +223,12 @@ impl Rest {
             "metrics" if path == "/metrics/slis" => Ok(response::text(200, self.health.slis_text())),
             "metrics" => Ok(response::text(200, self.health.metrics_text())),
             "version" => Ok(json(200, &crate::server::discovery::version())),
+            _ if path == change_history::CHANGES_PATH => {
+                Ok(json(200, &Box::pin(history::changes(&self.api_service, incoming)).await?))
+            }
+            _ if path == change_history::REVISION_PATH => {
+                Ok(json(200, &Box::pin(history::revision(&self.api_service, &incoming.query)).await?))
+            }
             _ if path == crate::server::oidc_discovery::CONFIGURATION => Ok(json(
                 200,
                 &crate::server::oidc_discovery::configuration(self.api_service.authenticator().tokens()),

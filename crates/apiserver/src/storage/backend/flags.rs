@@ -60,6 +60,10 @@ pub struct StoreFlags {
     /// are compacted even if they are within --history.
     #[arg(long, value_name = "QUANTITY", default_value = "256Mi", value_parser = history_size)]
     pub history_max_size: u64,
+    /// How long changes made by people stay available to `kubectl history` and `kubectl undo`. They get a
+    /// quarter of --history-max-size; 0 keeps them no longer than --history.
+    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = api::duration::parse_flag)]
+    pub history_user_retention: Duration,
 }
 
 /// Normalizes to one leading slash and no trailing one.
@@ -78,6 +82,11 @@ fn history_size(text: &str) -> Result<u64, String> {
 }
 
 impl StoreFlags {
+    /// The part of `--history-max-size` that is reserved for people's changes.
+    pub(crate) fn user_history_size(&self) -> u64 {
+        if self.history_user_retention.is_zero() { 0 } else { self.history_max_size / 4 }
+    }
+
     /// A channel to the etcd servers.
     ///
     /// # Errors

@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
-use api::{Reason, Status};
 use client::to_grpc;
-use store::Embedded;
+use jiff::Timestamp;
 use tonic::{Request, Response};
 use wire::history::history_server::History;
 use wire::history::{RevisionAtRequest, RevisionAtResponse};
 
-/// Answers from the embedded store's notes.
+use crate::service::ApiService;
+
+/// The gRPC form of the revision endpoint.
 pub struct HistoryHandler {
-    store: Option<Arc<Embedded>>,
+    service: Arc<ApiService>,
 }
 
 impl HistoryHandler {
-    pub(crate) const fn new(store: Option<Arc<Embedded>>) -> Self {
-        Self { store }
+    pub(crate) const fn new(service: Arc<ApiService>) -> Self {
+        Self { service }
     }
 }
 
@@ -26,16 +27,11 @@ impl History for HistoryHandler {
         &self,
         request: Request<RevisionAtRequest>,
     ) -> Result<Response<RevisionAtResponse>, tonic::Status> {
-        let Some(store) = &self.store else {
-            let why = "an external etcd has no revision timestamps; give a resource version";
-            return Err(to_grpc(&Status::bad_request(why)));
-        };
-        let revision = store.revision_at(request.into_inner().time).ok_or_else(|| {
-            to_grpc(&Status::new(
-                Reason::Expired,
-                "that time is older than the revision history (--history of the API server)",
-            ))
-        })?;
+        let millis = i64::try_from(request.into_inner().time).ok();
+        let time = millis.and_then(|millis| Timestamp::from_millisecond(millis).ok());
+        let registry = self.service.registry();
+        let found = async { registry.history()?.revisions.at(time, registry.clock().now()).await };
+        let revision = found.await.map_err(|status| to_grpc(&status))?.revision;
         Ok(Response::new(RevisionAtResponse { revision }))
     }
 }

@@ -65,7 +65,7 @@ impl StorageBackend {
         }
         let mut config = store::Config::new(&flags.data_dir);
         config.history = flags.history;
-        config.history_max_size = flags.store.history_max_size;
+        config.history_max_size = flags.store.history_max_size - flags.store.user_history_size();
         config.cluster = 0;
         config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);
         config.address =

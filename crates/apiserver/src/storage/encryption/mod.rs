@@ -32,6 +32,8 @@ pub(crate) use encrypted_store::EncryptedStore;
 
 /// All encrypted values begin with this.
 const PREFIX: &[u8] = b"k8s:enc:";
+/// Precedes an attachment before it is encrypted, so that a wrong key is detected.
+const ATTACHMENT: &[u8] = b"attached";
 /// How often the file is looked at, where that is asked for.
 const RELOAD: Duration = Duration::from_secs(60);
 
@@ -114,6 +116,18 @@ impl Encryption {
         Ok(())
     }
 
+    /// Encrypts data about the object at `key` as the object itself is encrypted.
+    pub(crate) fn seal_attachment(&self, key: &[u8], data: Bytes) -> Result<Bytes, StoreError> {
+        let sealed = self.seal(key, [ATTACHMENT, &data].concat().into())?;
+        Ok(if sealed.starts_with(PREFIX) { sealed } else { data })
+    }
+
+    /// Reverses [`Self::seal_attachment`].
+    pub(crate) async fn open_attachment(&self, key: &[u8], data: Bytes) -> Result<Bytes, StoreError> {
+        let opened = self.open(key, data).await?;
+        Ok(opened.slice_ref(opened.strip_prefix(ATTACHMENT).unwrap_or(&opened)))
+    }
+
     /// The value for the store.
     fn seal(&self, key: &[u8], value: Bytes) -> Result<Bytes, StoreError> {
         let rules = self.rules.load();
@@ -130,7 +144,7 @@ impl Encryption {
     }
 
     /// The value that was sealed.
-    async fn open(&self, key: &[u8], value: Bytes) -> Result<Bytes, StoreError> {
+    pub(crate) async fn open(&self, key: &[u8], value: Bytes) -> Result<Bytes, StoreError> {
         let is_sealed = value.starts_with(PREFIX);
         let rules = self.rules.load_full();
         let Some(rule) = rules.of(key) else {
@@ -178,7 +192,11 @@ impl Rules {
 /// passes for right, so that what comes out is looked at, too.
 fn open_here(cipher: &Cipher, key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, bool), DoesNotOpen> {
     let value = cipher.open(key, sealed)?;
-    if stored::is_stored(&value) { Ok((value, false)) } else { Err(DoesNotOpen) }
+    if stored::is_stored(&value) || value.starts_with(ATTACHMENT) {
+        Ok((value, false))
+    } else {
+        Err(DoesNotOpen)
+    }
 }
 
 fn unreadable(key: &[u8], why: impl ToString) -> StoreError {

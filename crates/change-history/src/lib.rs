@@ -1,0 +1,19 @@
+//! The change history API, shared by the API server and its clients: request and response types,
+//! field diffs, Secret masking, and the object that an undo writes. It does no I/O.
+//!
+//! ```
+//! use serde_json::json;
+//!
+//! let (before, after) = (json!({"spec": {"replicas": 1}}), json!({"spec": {"replicas": 3}}));
+//! assert_eq!(change_history::diff(&before, &after)[0].to_string(), "spec.replicas: 1 -> 3");
+//! ```
+
+mod fields;
+mod secrets;
+mod types;
+mod undo;
+
+pub use fields::{FieldChange, diff};
+pub use secrets::{is_secret, mask_secrets};
+pub use types::{CHANGES_PATH, Change, ChangeList, ChangeQuery, Operation, REVISION_PATH, RevisionAt};
+pub use undo::{Undo, recreated, restored, reverted, without_allocations};
