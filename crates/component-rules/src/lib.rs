@@ -15,6 +15,7 @@ pub mod apparmor;
 pub mod node_affinity;
 pub mod qos;
 pub mod taints;
+pub mod typed;
 
 // Defined one crate lower, because `api::quota` is a released path.
 pub use api::{pod_resources, quota};

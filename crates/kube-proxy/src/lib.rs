@@ -8,7 +8,6 @@
 //! iptables ([`pod_network::iptables`]).
 
 pub mod app;
-mod cidr;
 pub mod flags;
 mod host;
 mod ip_family;

@@ -1,12 +1,11 @@
 //! The fields that kube-proxy reads of Nodes and Pods.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use api::types::core::v1::{ContainerPort, Node, NodeCondition, Pod};
+use api::types::core::v1::{Node, NodeCondition};
 use ipnet::IpNet;
-
-use crate::cidr;
+use network_policy::cidr;
+pub(crate) use network_policy::pods::{container_ports, pod_ips};
 
 /// A Node's first InternalIP of each family, the primary one first.
 pub(crate) fn node_ips(node: &Node) -> Vec<IpAddr> {
@@ -31,18 +30,4 @@ pub(crate) fn zone(node: &Node) -> Option<String> {
 
 pub(crate) fn condition<'a>(node: &'a Node, name: &str) -> Option<&'a NodeCondition> {
     node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == name)
-}
-
-pub(crate) fn pod_ips(pod: &Pod) -> BTreeSet<IpAddr> {
-    let texts = pod
-        .status
-        .iter()
-        .flat_map(|status| status.pod_ips.iter().flatten().map(|entry| &entry.ip).chain(&status.pod_ip));
-    texts.filter_map(|text| text.parse().ok()).collect()
-}
-
-pub(crate) fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
-    let containers =
-        pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
-    containers.flat_map(|container| container.ports.iter().flatten())
 }

@@ -1,5 +1,5 @@
 //! NetworkPolicy enforcement. [`evaluation`] decides, and [`rules`] renders the result for nftables.
 
-pub mod evaluation;
+pub use network_policy::evaluation;
 pub mod informers;
 pub mod rules;

@@ -5,45 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
-
-/// A transport protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Protocol {
-    /// TCP.
-    Tcp,
-    /// UDP.
-    Udp,
-    /// SCTP.
-    Sctp,
-}
-
-impl Protocol {
-    /// The protocol of the API's name.
-    #[must_use]
-    pub fn parse(text: Option<&str>) -> Option<Self> {
-        match text {
-            None | Some("" | "TCP") => Some(Self::Tcp),
-            Some("UDP") => Some(Self::Udp),
-            Some("SCTP") => Some(Self::Sctp),
-            Some(_) => None,
-        }
-    }
-
-    /// nft's name.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Sctp => "sctp",
-        }
-    }
-}
-
-/// Whether a number is a valid port.
-pub(crate) fn is_port(number: i32) -> bool {
-    (1..=65_535).contains(&number)
-}
+pub use network_policy::protocol::Protocol;
+pub(crate) use network_policy::protocol::is_port;
 
 /// An endpoint of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,12 +11,13 @@ use api::ObjectKey;
 use api::types::core::v1::{Service, ServicePort, ServiceSpec};
 use api::types::discovery::v1::EndpointSlice;
 use ipnet::IpNet;
+use network_policy::cidr;
 
 use super::endpoints::{
     Endpoint, NodeTopology, Protocol, balancer_addresses, cluster_addresses, endpoints, external_addresses,
     is_port, is_served, usable,
 };
-use crate::cidr;
+
 use crate::ip_family::IpFamily;
 use crate::nftables::base::{MASQUERADE, REFUSE};
 use crate::nftables::ruleset::{Rules, hash};

@@ -10,11 +10,12 @@ use api::types::networking::v1::{IPBlock, NetworkPolicy, NetworkPolicyPeer, Netw
 use api::{IntOrString, LabelSelector};
 use ipnet::IpNet;
 
-use crate::services::endpoints::{Protocol, is_port};
-use crate::{cidr, objects};
+use crate::cidr;
+use crate::pods::{container_ports, pod_ips};
+use crate::protocol::{Protocol, is_port};
 
 /// The port of the cluster DNS Service.
-pub(crate) const DNS_PORT: i32 = 53;
+pub const DNS_PORT: i32 = 53;
 
 type Labels = Option<BTreeMap<String, String>>;
 type NamedPorts = BTreeMap<String, (Protocol, i32)>;
@@ -49,19 +50,27 @@ pub struct ClusterDns {
     pub locations: Vec<IpNet>,
 }
 
+/// A policy type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Direction {
+pub enum Direction {
+    /// Connections to a Pod.
     Ingress,
+    /// Connections from a Pod.
     Egress,
 }
 
 /// The other end of an allowed connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Peer {
+pub enum Peer {
+    /// Every address.
     Any,
+    /// The IPs of the selected Pods.
     Pods(BTreeSet<IpAddr>),
+    /// An `ipBlock`.
     Block {
+        /// The allowed range.
         cidr: IpNet,
+        /// The ranges excluded from it.
         except: Vec<IpNet>,
     },
     /// Whichever server is behind this cluster IP of the built-in DNS.
@@ -70,18 +79,24 @@ pub(crate) enum Peer {
 
 /// The destination ports of an allowed connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ports {
+pub enum Ports {
+    /// Every protocol and port.
     Any,
+    /// Every port of a protocol.
     Protocol(Protocol),
+    /// An inclusive range.
     Range(Protocol, i32, i32),
 }
 
 /// Pods that are isolated in one direction, and the only connections that they are allowed.
 #[derive(Debug)]
-pub(crate) struct Isolation {
-    pub(crate) direction: Direction,
-    pub(crate) addresses: Vec<IpAddr>,
-    pub(crate) allowed: Vec<(Peer, Ports)>,
+pub struct Isolation {
+    /// The isolated direction.
+    pub direction: Direction,
+    /// The IPs of the Pods.
+    pub addresses: Vec<IpAddr>,
+    /// The union of the rules of all selecting policies.
+    pub allowed: Vec<(Peer, Ports)>,
 }
 
 impl PolicyPod {
@@ -93,11 +108,10 @@ impl PolicyPod {
         {
             return None;
         }
-        let addresses = objects::pod_ips(pod);
-        let ports =
-            objects::container_ports(pod).filter(|port| is_port(port.container_port)).filter_map(|port| {
-                Some((port.name.clone()?, (Protocol::parse(port.protocol.as_deref())?, port.container_port)))
-            });
+        let addresses = pod_ips(pod);
+        let ports = container_ports(pod).filter(|port| is_port(port.container_port)).filter_map(|port| {
+            Some((port.name.clone()?, (Protocol::parse(port.protocol.as_deref())?, port.container_port)))
+        });
         (!addresses.is_empty()).then(|| Self {
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
             labels: pod.metadata.labels.clone(),
@@ -121,7 +135,7 @@ impl PolicyPod {
 
 /// Combines the API's Pods with the sandboxes of this node. The kubelet knows who has an IP now,
 /// while a Pod's status lags; the API has the current labels.
-pub(crate) fn merge_pods(published: &[Arc<Pod>], sandboxes: &[Pod]) -> Vec<PolicyPod> {
+pub fn merge_pods(published: &[Arc<Pod>], sandboxes: &[Pod]) -> Vec<PolicyPod> {
     let mut local: Vec<_> =
         sandboxes.iter().filter_map(|pod| Some((&pod.metadata.uid, PolicyPod::of(pod)?))).collect();
     let taken: BTreeSet<IpAddr> = local.iter().flat_map(|(_, pod)| &pod.addresses).copied().collect();
@@ -140,7 +154,7 @@ pub(crate) fn merge_pods(published: &[Arc<Pod>], sandboxes: &[Pod]) -> Vec<Polic
 }
 
 /// Evaluates all policies for the Pods of a node. Replicas are evaluated once.
-pub(crate) fn evaluate(state: ClusterState<'_>, dns: &ClusterDns, node: &str) -> Vec<Isolation> {
+pub fn evaluate(state: ClusterState<'_>, dns: &ClusterDns, node: &str) -> Vec<Isolation> {
     let mut groups = BTreeMap::new();
     for pod in state.pods.iter().filter(|pod| pod.node == node) {
         for direction in [Direction::Ingress, Direction::Egress] {

@@ -4,7 +4,7 @@ use ipnet::IpNet;
 
 /// Parses a CIDR and clears its host bits. Stored objects may have leading zeros, which are
 /// decimal to Kubernetes and octal to nft.
-pub(crate) fn parse(text: &str) -> Option<IpNet> {
+pub fn parse(text: &str) -> Option<IpNet> {
     let (address, prefix) = text.trim().split_once('/')?;
     let address = address.parse().ok().or_else(|| {
         let octets: Option<Vec<u8>> = address.split('.').map(|octet| octet.parse().ok()).collect();
