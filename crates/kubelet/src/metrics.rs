@@ -89,7 +89,7 @@ impl Metrics {
         );
         registry.register(
             "kubelet_evictions",
-            "Pods evicted because of node pressure",
+            "Pods evicted for node pressure or an ephemeral storage limit",
             self.evictions.clone(),
         );
         let help = "Seconds from first seeing a Pod until it is Running";

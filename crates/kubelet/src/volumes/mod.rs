@@ -264,8 +264,9 @@ impl VolumeManager {
             let name = claim.0.clone();
             let claimed = claims::resolve(pod, volume, claim, self.cluster.as_ref(), &node).await?;
             let ready = self.persistent(pod, volume, &claimed).await?;
-            // A path of the host is as full as the host's disk, which is known.
-            if !claimed.is_block() && claimed.spec().host_path.is_none() {
+            // As upstream, hostPath volumes have no statistics. Local-path ones report like `local` volumes.
+            let has_stats = claimed.spec().host_path.is_none() || local_path::is_provisioned(&claimed.volume);
+            if has_stats && !claimed.is_block() {
                 self.note(&uid, InUse { volume: volume.name.clone(), claim: name, path: ready.path.clone() });
             }
             return Ok(ready);
