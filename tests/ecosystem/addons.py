@@ -1,6 +1,7 @@
 """Traefik and Prometheus as Pods of an isolated development cluster, with the files of deploy/."""
 
 import argparse
+import contextlib
 import json
 import os
 import re
@@ -8,7 +9,9 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import images
@@ -19,12 +22,17 @@ ROOT = Path(__file__).resolve().parents[2]
 MONITORING = ROOT / "deploy/monitoring"
 NAME = f"addons{os.getpid()}"
 NODE = "10.200.0.11"
-# The flags of docs/monitoring.md.
+UPSTREAM_DNS = "10.200.0.1:5353"
+IN_CLUSTER = ["ip", "netns", "exec", f"corten-{NAME}"]
+# The Kubernetes, etcd and CoreDNS metrics that kube-prometheus queries.
+METRIC_NAMES = ROOT / "tests/ecosystem/kube-prometheus-metrics.txt"
+MIN_METRICS = 80
+# The flags of docs/monitoring.md, and the test's DNS server.
 EXTRA_ARGS = {
     "kube-scheduler": "--bind-address=0.0.0.0",
     "kube-controller-manager": "--bind-address=0.0.0.0",
     "kube-proxy": "--metrics-bind-address=0.0.0.0:10249",
-    "kube-dns": "--healthz-bind-address=0.0.0.0:10254",
+    "kube-dns": f"--healthz-bind-address=0.0.0.0:10254 --forward={UPSTREAM_DNS}",
 }
 GATEWAY_KINDS = """GatewayClass:gatewayclasses Gateway:gateways HTTPRoute:httproutes GRPCRoute:grpcroutes
     TLSRoute:tlsroutes ReferenceGrant:referencegrants BackendTLSPolicy:backendtlspolicies"""
@@ -68,7 +76,7 @@ def kubectl(*arguments):
 
 
 def curl(*arguments):
-    command = ["ip", "netns", "exec", f"corten-{NAME}", "curl", "-sk", "--noproxy", "*", "-m", "10", *arguments]
+    command = [*IN_CLUSTER, "curl", "-sk", "--noproxy", "*", "-m", "10", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
@@ -139,6 +147,50 @@ def write_reference(prometheus):
     (ROOT / "docs/reference/metrics.md").write_text("\n".join(lines) + "\n")
 
 
+@contextlib.contextmanager
+def loop_device() -> Iterator[Path]:
+    """Mounts a 16 MiB file system whose I/O the kernel accounts to cgroups."""
+    with contextlib.ExitStack() as cleanup:
+        output("mkfs.ext4", "disk.img", "16M")
+        disk = Path("disk").resolve()
+        disk.mkdir()
+        output("mount", "-o", "loop", "disk.img", disk)
+        cleanup.callback(output, "umount", disk)
+        # With cgroup v1, recent kernels count a device's I/O only once it has a throttling rule.
+        group = Path(f"/sys/fs/cgroup/blkio/{NAME}-accounting")
+        if group.parent.exists():
+            group.mkdir()
+            cleanup.callback(group.rmdir)
+            device = disk.stat().st_dev
+            (group / "blkio.throttle.read_iops_device").write_text(f"{os.major(device)}:{os.minor(device)} 1000000")
+        yield disk
+
+
+def start_metric_sources(disk: Path, cleanup: contextlib.ExitStack) -> None:
+    command = [*IN_CLUSTER, sys.executable, ROOT / "tests/ecosystem/upstream_dns.py", UPSTREAM_DNS]
+    cleanup.callback(cleanup.enter_context(subprocess.Popen(command)).kill)
+    manifest = (ROOT / "tests/ecosystem/metric-sources.yaml").read_text().replace("DISK", str(disk))
+    Path("state/kubeconfigs/addons/metric-sources.yaml").write_text(manifest)
+
+
+def check_triggered_metrics(prometheus: Prometheus) -> None:
+    future = "/api/v1/namespaces?resourceVersion=999999999&resourceVersionMatch=NotOlderThan&timeout=1s"
+    output("./kubectl", "--kubeconfig=state/admin.conf", "get", "--raw", future, succeeds=False)
+    host = os.statvfs(".")
+    for expression in [
+        f'kubelet_volume_stats_capacity_bytes{{persistentvolumeclaim="www"}} == {host.f_blocks * host.f_frsize}',
+        'kubelet_volume_stats_used_bytes{persistentvolumeclaim="disk"} >= 2 * 2^20 < 3 * 2^20',
+        'container_fs_writes_bytes_total{container="io",device=~"/dev/loop.*"} >= 2 * 2^20 < 3 * 2^20',
+        'container_fs_reads_bytes_total{container="io",device=~"/dev/loop.*"} >= 2 * 2^20 < 3 * 2^20',
+        'apiserver_request_terminations_total{resource="namespaces",code="504"} > 0',
+        "etcd_network_client_grpc_received_bytes_total > 0",
+        "etcd_network_client_grpc_sent_bytes_total > 0",
+        "coredns_cache_hits_total > 0",
+        "kubelet_evictions > 0",
+    ]:
+        wait(expression, lambda expression=expression: prometheus.query(expression))
+
+
 def check_monitoring(options):
     prometheus = Prometheus()
     for job in re.findall(r"job_name: (.*)", Path("prometheus.yml").read_text()):
@@ -148,6 +200,7 @@ def check_monitoring(options):
     for panel in json.loads((MONITORING / "dashboard.json").read_text())["panels"]:
         wait(f"{panel['title']} has data", lambda panel=panel: prometheus.query(panel["targets"][0]["expr"]))
     wait("the Job is counted", lambda: prometheus.query("sum(job_controller_jobs_finished_total) == 1"))
+    check_triggered_metrics(prometheus)
     unprivileged = "Authorization: Bearer " + kubectl("create", "token", "default").strip()
     assert curl("https://10.200.0.1:10259/metrics").startswith("401")
     assert curl("https://10.200.0.1:10259/metrics", "-H", unprivileged).startswith("403")
@@ -157,10 +210,10 @@ def check_monitoring(options):
     prometheus.expect_alert("CortenStoreNoQuorum", lose_quorum)
     if options.write_reference:
         write_reference(prometheus)
-    if options.names:
-        series, names = set(prometheus.get("label/__name__/values")), options.names.read_text().split()
-        missing = [name for name in names if not {name, f"{name}_bucket"} & series]
-        print(f"{len(names) - len(missing)} of {len(names)} metrics have data; not", *missing)
+    series, names = set(prometheus.get("label/__name__/values")), options.names.read_text().split()
+    missing = [name for name in names if not {name, f"{name}_bucket"} & series]
+    print(f"{len(names) - len(missing)} of {len(names)} metrics have data; not", *missing)
+    assert options.names != METRIC_NAMES or len(names) - len(missing) >= MIN_METRICS
 
 
 def main():
@@ -169,16 +222,19 @@ def main():
     parser.add_argument("--gateway-api-crds", type=os.path.abspath, help="instead of CRDs without a schema")
     parser.add_argument("--names", type=lambda path: Path(path).resolve(), help="file of metric names to look for")
     parser.add_argument("--write-reference", action="store_true", help=write_reference.__doc__)
+    parser.set_defaults(names=METRIC_NAMES)
     options = parser.parse_args()
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as cleanup:
         os.chdir(directory)
         prepare(Path(options.programs))
+        disk = cleanup.enter_context(loop_device())
         cluster = [f"--name={NAME}", "--dir=state", "--nodes=1", "--control-planes=3", f"--port={port}"]
         ingress = ["--ingress=traefik", f"--gateway-api-crds={options.gateway_api_crds or 'crds.yaml'}"]
         try:
             output("./kubeadm", "dev", "up", *cluster, *ingress, "--no-restart", f"--image-archives={directory}/images")
+            start_metric_sources(disk, cleanup)
             check_ingress()
             check_monitoring(options)
         finally:
