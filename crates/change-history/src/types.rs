@@ -161,7 +161,9 @@ impl Change {
     #[must_use]
     pub fn actor(&self) -> String {
         let user = self.user.as_deref().unwrap_or("unknown");
-        match &self.impersonator {
+        match self.impersonator.as_deref() {
+            // Every built-in controller is a ServiceAccount that the controller manager impersonates.
+            Some("system:kube-controller-manager") if self.is_by_cluster() => user.to_owned(),
             Some(impersonator) => format!("{user} (impersonated by {impersonator})"),
             None => user.to_owned(),
         }

@@ -119,7 +119,7 @@ fn field_manager(command: &str, is_server_side: bool) -> String {
     match command {
         "apply" | "diff" if !is_server_side => "kubectl-client-side-apply".to_owned(),
         "annotate" | "autoscale" | "create" | "edit" | "expose" | "label" | "patch" | "replace"
-        | "rollout" | "run" | "set" | "taint" => format!("kubectl-{command}"),
+        | "rollout" | "run" | "set" | "taint" | "undo" => format!("kubectl-{command}"),
         _ => "kubectl".to_owned(),
     }
 }

@@ -144,14 +144,18 @@ fn confirmed(infos: &[Info]) -> Result<bool, Error> {
     for info in infos {
         printers::line(info.label())?;
     }
-    printers::write("Do you want to continue? (y/N): ")?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    if answer.trim().eq_ignore_ascii_case("y") {
+    if ask_to_continue()? {
         return Ok(true);
     }
     printers::line("deletion is cancelled")?;
     Ok(false)
+}
+
+pub(super) fn ask_to_continue() -> Result<bool, Error> {
+    printers::write("Do you want to continue? (y/N): ")?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    Ok(answer.trim().eq_ignore_ascii_case("y"))
 }
 
 /// The propagation policy that `--cascade` means.

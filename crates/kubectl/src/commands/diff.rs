@@ -8,7 +8,7 @@ use api::Object;
 use clap::Args;
 use client::Patch;
 use futures::{StreamExt as _, TryStreamExt as _};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Verb;
 use super::apply;
@@ -78,8 +78,9 @@ impl Diff {
         }
         for (info, sides) in self.pairs(kube).await? {
             let mut sides = sides.map(|side| self.tidy(side));
-            if !self.show_secrets && info.resource.kind == "Secret" && info.resource.group.is_empty() {
-                mask(&mut sides);
+            if !self.show_secrets {
+                let [live, merged] = &mut sides;
+                change_history::mask_secrets(Some(live), Some(merged));
             }
             for (name, side) in names.iter().zip(&sides) {
                 let text = if side.is_null() { String::new() } else { yaml::to_string(side) };
@@ -150,28 +151,6 @@ fn file_of(info: &Info) -> String {
     format!("{group}{}.{}.{}.{}", info.resource.version, info.resource.kind, info.namespace, info.name)
 }
 
-/// Hides the values of secrets, but not that they differ.
-fn mask(sides: &mut [Value; 2]) {
-    let [live, merged] = sides;
-    let before = live["data"].as_object().cloned().unwrap_or_default();
-    let after = merged["data"].as_object().cloned().unwrap_or_default();
-    for (side, other, word) in [(live, &after, "before"), (merged, &before, "after")] {
-        // The annotation repeats the values.
-        if let Some(applied) = side
-            .pointer_mut("/metadata/annotations")
-            .and_then(|annotations| annotations.get_mut(crate::three_way::LAST_APPLIED))
-        {
-            *applied = "***".into();
-        }
-        for (key, value) in side.get_mut("data").and_then(Value::as_object_mut).into_iter().flatten() {
-            *value = match other.get(key) {
-                Some(other) if other != value => json!(format!("*** ({word})")),
-                _ => json!("***"),
-            };
-        }
-    }
-}
-
 /// Runs `diff`, or what `KUBECTL_EXTERNAL_DIFF` says.
 fn compare(live: &Path, merged: &Path) -> Result<(), Error> {
     let named = std::env::var("KUBECTL_EXTERNAL_DIFF").ok().filter(|text| !text.trim().is_empty());
@@ -192,19 +171,5 @@ fn compare(live: &Path, merged: &Path) -> Result<(), Error> {
             None => Err(Error::message(format!("{program:?}: {status}"))),
         },
         Err(error) => Err(Error::message(format!("failed to run {program:?}: {error}"))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_are_masked() {
-        let mut sides =
-            [json!({"data": {"a": "1", "b": "2"}}), json!({"data": {"a": "1", "b": "3", "c": "4"}})];
-        mask(&mut sides);
-        assert_eq!(sides[0], json!({"data": {"a": "***", "b": "*** (before)"}}));
-        assert_eq!(sides[1], json!({"data": {"a": "***", "b": "*** (after)", "c": "***"}}));
     }
 }

@@ -1,35 +1,58 @@
-//! `history`: an object's changes, as far back as the server retains revisions.
-//!
-//! Each version of an object names the revision at which it was written; just before that revision
-//! was the version before. So the past is walked backwards, one exact read for each change.
+//! `history`: the changes to an object, a resource, a namespace or the cluster, with their users.
 
+use std::time::Duration;
+
+use change_history::{Change, ChangeList, ChangeQuery};
 use clap::Args;
-use serde_json::Value;
 
 use super::Verb;
 use super::past::{self, Moment};
-use crate::connection::transport::Query;
 use crate::error::Error;
 use crate::kube::Kube;
-use crate::printers;
 use crate::printers::table::Lines;
+use crate::printers::{self, Format};
 use crate::resource_builder::{self, ResourceArg};
 
-/// How many changed fields a line names.
-const MOST_FIELDS: usize = 3;
-/// How long a value may be in a line.
-const MOST_LETTERS: usize = 40;
+const DEFAULT_LIMIT: usize = 20;
+const PAGE: usize = 500;
 
 #[derive(Args)]
 pub(crate) struct History {
-    /// TYPE/NAME, or TYPE NAME
+    /// TYPE, TYPE/NAME or TYPE NAME; all resources if omitted
     words: Vec<String>,
-    /// Start from an earlier state: a duration ago (5m), an RFC 3339 time or a resource version
+    /// Show all namespaces and cluster-scoped objects
+    #[arg(short = 'A', long)]
+    all_namespaces: bool,
+    /// Only changes newer than a duration, such as 30m or 7d
+    #[arg(long, value_name = "DURATION", value_parser = past::parse_age)]
+    since: Option<Duration>,
+    /// Only changes after an RFC 3339 time
+    #[arg(long, value_name = "TIME", conflicts_with = "since")]
+    since_time: Option<jiff::Timestamp>,
+    /// Only changes up to a duration ago (5m), an RFC 3339 time or a resource version
     #[arg(long, value_name = "WHEN")]
     at: Option<Moment>,
-    /// Maximum number of changes to show
-    #[arg(long, default_value_t = 20, value_name = "COUNT")]
-    limit: usize,
+    /// Only changes by this user or impersonator
+    #[arg(long, value_name = "USER")]
+    by: Option<String>,
+    /// Only changes made by people
+    #[arg(long)]
+    people: bool,
+    /// Include status updates, and controllers' changes to the objects that they own
+    #[arg(long)]
+    all: bool,
+    /// Show each change as a unified diff; with -o, include the objects before and after
+    #[arg(long)]
+    diff: bool,
+    /// Show the values of Secrets instead of masking them
+    #[arg(long)]
+    show_secrets: bool,
+    /// Maximum number of changes, or 0 for all; 20 unless --since or --since-time is given
+    #[arg(long, value_name = "COUNT")]
+    limit: Option<usize>,
+    /// Output format: json, yaml, jsonpath=TEMPLATE, go-template=TEMPLATE, or wide for all changed fields
+    #[arg(short, long, default_value = "", value_name = "FORMAT")]
+    output: String,
     /// Omit the header row
     #[arg(long)]
     no_headers: bool,
@@ -37,165 +60,156 @@ pub(crate) struct History {
 
 impl Verb for History {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
-        let wanted = resource_builder::parse_args(kube.discovery().await?, &self.words)?;
-        let [ResourceArg { resource, name: Some(name) }] = &wanted[..] else {
-            return Err(Error::message("specify one object: kubectl history TYPE/NAME"));
-        };
-        let namespace = if resource.namespaced { kube.namespace()? } else { String::new() };
-        let target = resource.target(&namespace, name);
-        let at = |revision| past::fetch(kube, Query::new(target.clone()), revision);
-        let newest = match self.at {
-            Some(moment) => at(moment.revision(kube).await?).await?.pop(),
-            None => Some(kube.get(target.clone()).await?.into_value()),
-        };
-        let mut versions: Vec<Value> = newest.into_iter().collect();
-        let mut end = "";
-        while let Some(oldest) = versions.last().filter(|_| versions.len() <= self.limit) {
-            let Some(written) = revision(oldest) else { break };
-            match at(written.saturating_sub(1)).await {
-                Ok(found) => versions.extend(found),
-                Err(error) if error.is_not_found() => {
-                    end = "created";
-                    break;
-                }
-                Err(error) if error.is_expired() => {
-                    end = "(older changes are not kept)";
-                    break;
-                }
-                Err(error) => return Err(error),
+        let format = Format::parse(&self.output)?;
+        if matches!(format, Format::Name) {
+            return Err(Error::message("history does not support -o name"));
+        }
+        let query = self.query(kube).await?;
+        let mut list = self.fetch(kube, query.clone()).await?;
+        for change in &mut list.items {
+            if self.show_secrets {
+                past::reveal_secret(kube, change).await?;
+            }
+            if !self.diff {
+                (change.before, change.after) = (None, None);
             }
         }
+        if !format.is_table() {
+            return printers::write(&format.print(&serde_json::to_value(&list)?, !self.no_headers)?);
+        }
+        if list.items.is_empty() {
+            eprintln!("No changes found.");
+        } else if self.diff {
+            list.items.iter().rev().try_for_each(print_diff)?;
+        } else {
+            printers::write(&self.table(&list, &query, matches!(format, Format::Wide)))?;
+        }
+        print_omissions(&list);
+        Ok(())
+    }
+}
+
+impl History {
+    async fn query(&self, kube: &Kube) -> Result<ChangeQuery, Error> {
+        let mut query = ChangeQuery {
+            namespace: if self.all_namespaces { String::new() } else { kube.namespace()? },
+            user: self.by.clone().unwrap_or_default(),
+            since_seconds: self.since.map(|age| age.as_secs_f64().ceil() as u64),
+            since_time: self.since_time.map(|time| time.to_string()).unwrap_or_default(),
+            people: self.people,
+            all: self.all,
+            objects: self.diff,
+            ..ChangeQuery::default()
+        };
+        if let Some(moment) = self.at {
+            query.max_revision = Some(moment.revision(kube).await?);
+        }
+        if self.words.is_empty() {
+            return Ok(query);
+        }
+        let arguments = resource_builder::parse_args(kube.discovery().await?, &self.words)?;
+        let [ResourceArg { resource, name }] = &arguments[..] else {
+            return Err(Error::message(
+                "specify one resource type or one object, or nothing for all resources",
+            ));
+        };
+        if !resource.namespaced {
+            query.namespace.clear();
+        }
+        let (group, resource) = (resource.group.clone(), resource.plural.clone());
+        Ok(ChangeQuery { group, resource, name: name.clone().unwrap_or_default(), ..query })
+    }
+
+    async fn fetch(&self, kube: &Kube, mut query: ChangeQuery) -> Result<ChangeList, Error> {
+        let has_period = self.since.is_some() || self.since_time.is_some();
+        let limit = match self.limit {
+            None if !has_period => DEFAULT_LIMIT,
+            None | Some(0) => usize::MAX,
+            Some(limit) => limit,
+        };
+        let mut list = ChangeList::default();
+        loop {
+            query.limit = Some((limit - list.items.len()).min(PAGE) as u64);
+            let page = past::changes(kube, &query).await?;
+            list.items.extend(page.items);
+            list = ChangeList { items: list.items, folded: list.folded + page.folded, ..page };
+            query.max_revision = list.next;
+            if list.next.is_none() || list.items.len() >= limit {
+                break;
+            }
+        }
+        let is_filtered = has_period || self.people || self.by.is_some() || self.at.is_some();
+        if list.items.is_empty() && list.folded == 0 && !query.name.is_empty() && !is_filtered {
+            return Err(api::Status::not_found(&query.group, &query.resource, &query.name).into());
+        }
+        Ok(list)
+    }
+
+    /// Oldest first, like a log.
+    fn table(&self, list: &ChangeList, query: &ChangeQuery, is_wide: bool) -> String {
+        let is_shown = [true, true, true, true, self.all_namespaces, query.name.is_empty(), true];
         let mut lines = Lines::default();
+        let mut push = |cells: [&str; 7]| {
+            lines.push(
+                cells.into_iter().zip(is_shown).filter(|(_, shown)| *shown).map(|(cell, _)| one_line(cell)),
+            );
+        };
         if !self.no_headers {
-            lines.push(["REVISION", "TIME", "BY", "CHANGE"]);
+            push(["REVISION", "TIME", "USER", "CLIENT", "NAMESPACE", "OBJECT", "CHANGE"]);
         }
-        let shown = versions.len().min(self.limit);
-        for (at, version) in versions.iter().enumerate().take(shown).collect::<Vec<_>>().into_iter().rev() {
-            let change = match versions.get(at + 1) {
-                Some(before) => summary(before, version),
-                None => end.to_owned(),
+        for change in list.items.iter().rev() {
+            let summary = if is_wide && !change.fields.is_empty() {
+                change.fields.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+            } else {
+                change.summary()
             };
-            let (by, time) = author(versions.get(at + 1), version);
-            lines.push([revision(version).unwrap_or_default().to_string(), time, by, change]);
+            push([
+                &change.revision.to_string(),
+                &past::time_of(change),
+                &change.actor(),
+                change.client.as_deref().unwrap_or("unknown"),
+                if change.namespace.is_empty() { "<none>" } else { &change.namespace },
+                &label(change),
+                &summary,
+            ]);
         }
-        printers::write(&lines.take())
+        lines.take()
     }
 }
 
-fn revision(object: &Value) -> Option<u64> {
-    object["metadata"]["resourceVersion"].as_str()?.parse().ok()
+fn label(change: &Change) -> String {
+    format!("{}/{}", change.kind.to_lowercase(), change.name)
 }
 
-/// What made `object` of `before`, and when, as managed fields tell. Their times are whole
-/// seconds: among equal ones, who has other fields than before, or writes what changed, it is.
-fn author(before: Option<&Value>, object: &Value) -> (String, String) {
-    let entries = |of: &Value| of["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
-    let known = before.map(entries).unwrap_or_default();
-    let is_status = before.is_some_and(|before| before["status"] != object["status"]);
-    let newest = entries(object).into_iter().max_by_key(|entry| {
-        let time = entry["time"].as_str().unwrap_or_default().to_owned();
-        (time, !known.contains(entry), (entry["subresource"] == "status") == is_status)
-    });
-    let text = |value: &Value| value.as_str().unwrap_or("<unknown>").to_owned();
-    newest.map_or_else(
-        || ("<unknown>".to_owned(), text(&object["metadata"]["creationTimestamp"])),
-        |entry| (text(&entry["manager"]), text(&entry["time"])),
-    )
+/// A client's name or a map key must not be able to forge a row.
+fn one_line(text: &str) -> String {
+    printers::escape(text).replace('\n', "\\n").replace('\t', "\\t")
 }
 
-/// The fields that differ, shortly.
-fn summary(before: &Value, after: &Value) -> String {
-    let mut changes = Vec::new();
-    compare("", before, after, &mut changes);
-    if after["kind"] == "Secret" {
-        // Values are in `data` and in the last-applied annotation.
-        changes.iter_mut().for_each(|change| change.truncate(change.find(": ").unwrap_or(change.len())));
-    }
-    let more = changes.len().saturating_sub(MOST_FIELDS);
-    changes.truncate(MOST_FIELDS);
-    if more > 0 {
-        changes.push(format!("and {more} more"));
-    }
-    changes.join(", ")
-}
-
-fn compare(path: &str, before: &Value, after: &Value, changes: &mut Vec<String>) {
-    const BOOKKEEPING: [&str; 2] = ["metadata.managedFields", "metadata.resourceVersion"];
-    if before == after || BOOKKEEPING.contains(&path) {
-        return;
-    }
-    match (before, after) {
-        (Value::Object(old), Value::Object(new)) => {
-            let names = old.keys().chain(new.keys().filter(|name| !old.contains_key(*name)));
-            for name in names {
-                let inner = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                let get = |map: &serde_json::Map<String, Value>| map.get(name).cloned().unwrap_or_default();
-                compare(&inner, &get(old), &get(new), changes);
-            }
-        }
-        (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
-            for (at, (old, new)) in old.iter().zip(new).enumerate() {
-                compare(&format!("{path}[{at}]"), old, new, changes);
-            }
-        }
-        _ => changes.push(format!("{path}: {} -> {}", short(before), short(after))),
+fn print_diff(change: &Change) -> Result<(), Error> {
+    let namespace =
+        if change.namespace.is_empty() { String::new() } else { format!(" -n {}", change.namespace) };
+    printers::line(one_line(&format!("# {}{namespace}: {}", label(change), past::attribution(change))))?;
+    match (change.content_expired, &change.before, &change.after) {
+        (false, before, after) => printers::line(past::unified_diff(before.as_ref(), after.as_ref())),
+        _ => printers::line(format!("{}; no diff is available\n", change.summary())),
     }
 }
 
-fn short(value: &Value) -> String {
-    let text = match value {
-        Value::Null => "none".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    };
-    match text.char_indices().nth(MOST_LETTERS) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
+fn print_omissions(list: &ChangeList) {
+    const NAMED: usize = 6;
+    if list.folded > 0 {
+        eprintln!("Status and controller updates folded: {}. Use --all to show them.", list.folded);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn secret_values_are_not_shown() {
-        let secret = |value| serde_json::json!({"kind": "Secret", "data": {"key": value}});
-        assert_eq!(summary(&secret("b2xk"), &secret("bmV3")), "data.key");
+    if list.next.is_some() {
+        eprintln!("Older changes may exist. Use --limit or --since to show them.");
     }
-
-    #[test]
-    fn a_summary_names_what_differs() {
-        let before =
-            json!({"metadata": {"resourceVersion": "1"}, "spec": {"replicas": 1, "a": [{"image": "x:1"}]}});
-        let after = json!({"metadata": {"resourceVersion": "2", "labels": {"l": "v"}},
-            "spec": {"replicas": 3, "a": [{"image": "x:2"}]}});
-        let expected =
-            "metadata.labels: none -> {\"l\":\"v\"}, spec.replicas: 1 -> 3, spec.a[0].image: x:1 -> x:2";
-        let mut parts: Vec<&str> = expected.split(", ").collect();
-        let found = summary(&before, &after);
-        let mut found: Vec<&str> = found.split(", ").collect();
-        parts.sort_unstable();
-        found.sort_unstable();
-        assert_eq!(found, parts);
-        assert_eq!(summary(&before, &before), "");
+    let mut warnings = list.warnings.clone();
+    if let Some(named) = list.forbidden.chunks(NAMED).next() {
+        let rest = if list.forbidden.len() > NAMED { ", ..." } else { "" };
+        warnings.push(format!("omitted resources that you may not list: {}{rest}", named.join(", ")));
     }
-
-    #[test]
-    fn the_newest_manager_is_the_author() {
-        let object = json!({"metadata": {"managedFields": [
-            {"manager": "kubectl", "time": "2026-01-01T00:00:00Z"},
-            {"manager": "controller", "time": "2026-01-02T00:00:00Z"},
-        ]}});
-        assert_eq!(author(None, &object), ("controller".to_owned(), "2026-01-02T00:00:00Z".to_owned()));
-        let time = "2026-01-02T00:00:00Z";
-        let before = json!({"metadata": {"managedFields": [
-            {"manager": "controller", "subresource": "status", "time": time}, {"manager": "kubectl", "time": time},
-        ]}});
-        let mut after = before.clone();
-        after["status"] = json!({"replicas": 1});
-        assert_eq!(author(Some(&before), &after).0, "controller", "both wrote in that second");
+    for warning in warnings {
+        eprintln!("Warning: {}", one_line(&warning));
     }
 }

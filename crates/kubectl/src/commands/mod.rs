@@ -44,6 +44,7 @@ mod scale;
 mod set;
 mod taint;
 mod top;
+pub(crate) mod undo;
 mod version;
 mod wait;
 mod why;
@@ -118,7 +119,8 @@ pub(crate) const TABLE: &[Entry] = &[
     verb::<scale::Scale>(WORKLOADS, "scale", "Set the number of replicas of a workload"),
     verb::<autoscale::Autoscale>(WORKLOADS, "autoscale", "Create a HorizontalPodAutoscaler for a workload"),
     verb::<why::Why>(DEBUGGING, "why", "Diagnose an unhealthy resource and suggest a fix"),
-    verb::<history::History>(DEBUGGING, "history", "Show the recent changes to an object"),
+    verb::<history::History>(DEBUGGING, "history", "Show who changed what, and when"),
+    verb::<undo::UndoCommand>(DEBUGGING, "undo", "Revert a change to an object, or restore a deleted one"),
     verb::<events::Events>(DEBUGGING, "events", "List or watch Events"),
     verb::<logs::Logs>(DEBUGGING, "logs", "Print container logs"),
     verb::<exec::Exec>(DEBUGGING, "exec", "Run a command in a container"),

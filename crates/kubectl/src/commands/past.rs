@@ -1,8 +1,11 @@
-//! Reads at an earlier revision, for `get --at` and `history`.
+//! Reads earlier revisions and the change history, for `get --at`, `history` and `undo`.
 
 use std::str::FromStr;
 use std::time::Duration;
 
+use api::Reason;
+use change_history::{CHANGES_PATH, Change, ChangeList, ChangeQuery, Operation};
+use client::Target;
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -11,6 +14,7 @@ use crate::connection::grpc::Grpc;
 use crate::connection::transport::Query;
 use crate::error::Error;
 use crate::kube::Kube;
+use crate::printers::escape;
 
 /// A moment of the past, as people name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +37,7 @@ impl FromStr for Moment {
         if let Ok(time) = text.parse() {
             return Ok(Self::Time(time));
         }
-        parse_duration(text).map(Self::Ago).map_err(|_| {
+        parse_age(text).map(Self::Ago).map_err(|_| {
             "expected a duration (5m), a timestamp (2026-01-31T14:05:00Z), or a resource version".to_owned()
         })
     }
@@ -45,7 +49,7 @@ impl Moment {
         let time = match self {
             Self::Revision(revision) => return Ok(revision),
             Self::Time(time) => time,
-            Self::Ago(ago) => crate::clock::now() - jiff::SignedDuration::try_from(ago).unwrap_or_default(),
+            Self::Ago(ago) => crate::clock::now().checked_sub(ago).unwrap_or(Timestamp::MIN),
         };
         let millis = u64::try_from(time.as_millisecond()).unwrap_or(0);
         kube.with_timeout(Grpc(kube.rest()?.http.clone()).revision_at(millis)).await
@@ -68,6 +72,131 @@ pub(crate) async fn fetch(kube: &Kube, query: Query, revision: u64) -> Result<Ve
     Ok(found)
 }
 
+/// A duration, which may also be whole days: `7d`.
+pub(super) fn parse_age(text: &str) -> Result<Duration, String> {
+    match text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
+        Some(days) => Ok(Duration::from_secs(86_400) * days),
+        None => parse_duration(text).map_err(|error| error.text()),
+    }
+}
+
+/// One page of the change history.
+pub(super) async fn changes(kube: &Kube, query: &ChangeQuery) -> Result<ChangeList, Error> {
+    let error = match kube.document(&query.to_path()).await {
+        Ok(page) => return Ok(serde_json::from_value(page)?),
+        Err(error) => error,
+    };
+    // A server without the endpoint has no RBAC rule for it either.
+    if !(error.is_not_found() || error.is(Reason::Forbidden) && error.text().contains(CHANGES_PATH)) {
+        return Err(error);
+    }
+    let needs_authors = query.people
+        || !query.user.is_empty()
+        || query.since_seconds.is_some()
+        || !query.since_time.is_empty();
+    if query.name.is_empty() || needs_authors {
+        return Err(Error::message(
+            "the server has no change history for this request; try kubectl history TYPE/NAME without filters",
+        ));
+    }
+    unattributed_change(kube, query).await
+}
+
+/// A page of one change, from reads at exact resource versions, which every API server supports.
+async fn unattributed_change(kube: &Kube, query: &ChangeQuery) -> Result<ChangeList, Error> {
+    let resource = kube.discovery().await?.find(&api::status::qualified(&query.group, &query.resource))?;
+    let target = resource.target(&query.namespace, &query.name);
+    let after = match query.max_revision {
+        Some(revision) => object_at(kube, &target, revision).await?,
+        None => Some(kube.get(target.clone()).await?.into_value()),
+    };
+    let version =
+        after.as_ref().and_then(|object| object["metadata"]["resourceVersion"].as_str()?.parse().ok());
+    let Some(revision @ 1..) = version else { return Ok(ChangeList::default()) };
+    let mut change = Change {
+        revision,
+        api_version: resource.api_version(),
+        kind: resource.kind.clone(),
+        resource: query.resource.clone(),
+        namespace: query.namespace.clone(),
+        name: query.name.clone(),
+        after,
+        ..Change::default()
+    };
+    match object_at(kube, &target, revision - 1).await {
+        Err(error) if error.is_not_found() => change.operation = Operation::Create,
+        before => change.before = before?,
+    }
+    change.content_expired = change.before.is_none() && change.operation == Operation::Update;
+    change_history::mask_secrets(change.before.as_mut(), change.after.as_mut());
+    let is_folded = change.compare() && !query.all;
+    Ok(ChangeList {
+        next: change.before.as_ref().map(|_| revision - 1),
+        items: if is_folded { Vec::new() } else { vec![change] },
+        folded: is_folded.into(),
+        forbidden: Vec::new(),
+        warnings: vec!["this server records no users or times".to_owned()],
+    })
+}
+
+/// Replaces a Secret's masked states by ordinary reads, which audit policies for Secrets cover.
+pub(super) async fn reveal_secret(kube: &Kube, change: &mut Change) -> Result<(), Error> {
+    if change.kind != "Secret" || change.api_version != "v1" {
+        return Ok(());
+    }
+    let target = kube.discovery().await?.of_kind("v1", "Secret")?.target(&change.namespace, &change.name);
+    for (side, offset) in [(&mut change.before, 1), (&mut change.after, 0)] {
+        *side = match object_at(kube, &target, change.revision.saturating_sub(offset)).await {
+            Err(error) if error.is_not_found() => None,
+            state => state?,
+        };
+    }
+    change.compare();
+    Ok(())
+}
+
+/// The object without `managedFields`; `None` if the revision is compacted.
+async fn object_at(kube: &Kube, target: &Target, revision: u64) -> Result<Option<Value>, Error> {
+    let mut objects = match fetch(kube, Query::new(target.clone()), revision).await {
+        Err(error) if error.is_expired() => return Ok(None),
+        objects => objects?,
+    };
+    objects.iter_mut().for_each(|object| remove_metadata(object, &["managedFields"]));
+    Ok(objects.pop())
+}
+
+pub(super) fn remove_metadata(object: &mut Value, fields: &[&str]) {
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        metadata.retain(|field, _| !fields.contains(&field.as_str()));
+    }
+}
+
+/// The time of a change, in whole seconds.
+pub(super) fn time_of(change: &Change) -> String {
+    change.time.as_deref().and_then(api::time::parse).map_or_else(|| "unknown".to_owned(), api::time::format)
+}
+
+/// `revision 12 by alice with kubectl-set at 2026-01-31T14:05:00Z`.
+pub(super) fn attribution(change: &Change) -> String {
+    let client = change.client.as_ref().map(|client| format!(" with {client}")).unwrap_or_default();
+    let time = change.time.as_ref().map(|_| format!(" at {}", time_of(change))).unwrap_or_default();
+    escape(&format!("revision {} by {}{client}{time}", change.revision, change.actor()))
+}
+
+/// The hunks between two objects as YAML, without the metadata that the server maintains.
+pub(super) fn unified_diff(before: Option<&Value>, after: Option<&Value>) -> String {
+    let yaml = |object: &Value| {
+        let mut object = object.clone();
+        remove_metadata(&mut object, &["resourceVersion", "generation", "uid", "creationTimestamp"]);
+        if let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") {
+            annotations.remove(crate::three_way::LAST_APPLIED);
+        }
+        api::yaml::to_string(&object)
+    };
+    let [before, after] = [before, after].map(|side| side.map(yaml).unwrap_or_default());
+    escape(&similar::TextDiff::from_lines(&before, &after).unified_diff().to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,6 +206,7 @@ mod tests {
         for (text, moment) in [
             ("5m", Moment::Ago(Duration::from_secs(300))),
             ("1h30m", Moment::Ago(Duration::from_secs(5400))),
+            ("2d", Moment::Ago(Duration::from_secs(172_800))),
             ("1234", Moment::Revision(1234)),
             ("2026-01-31T14:05:00Z", Moment::Time("2026-01-31T14:05:00Z".parse().expect("a time"))),
         ] {

@@ -1,0 +1,174 @@
+#!/usr/bin/env python3
+"""kubectl history and undo against a control plane, through a backup, and through a rolling upgrade."""
+
+import argparse
+import json
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+
+from cluster import DEFAULT_PROGRAMS, Cluster, isolate, run, wait
+
+
+class Kubectl:
+    def __init__(self, programs: Path, kubeconfig: Path) -> None:
+        self.command = [programs / "kubectl", f"--kubeconfig={kubeconfig}"]
+
+    def __call__(self, line: str, user: str = "", stdin: str = "", succeeds: bool = True) -> str:
+        identity = [f"--as={user}", "--as-group=system:masters"] if user else []
+        command = [*self.command, *identity, *shlex.split(line)]
+        result = subprocess.run(command, input=stdin, text=True, capture_output=True, check=False)
+        assert (result.returncode == 0) == succeeds, f"{line}:\n{result.stdout}{result.stderr}"
+        return result.stdout if succeeds else result.stderr
+
+    def changes(self, line: str) -> list[dict]:
+        """Oldest first."""
+        return json.loads(self(f"history {line} -o json"))["items"][::-1]
+
+    def users(self, line: str) -> list[str | None]:
+        return [change.get("user") for change in self.changes(line)]
+
+    def field(self, name: str, path: str) -> str:
+        return self(f"get {name} -o jsonpath={{{path}}}")
+
+
+def check_rollout(kubectl: Kubectl) -> None:
+    image = ".spec.template.spec.containers[0].image"
+    kubectl("create deployment web --image=web:1", "alice")
+    kubectl("set image deployment/web web=web:2", "bob")
+    kubectl("label deployment web app-", "carol")
+    kubectl("wait deployment/web --for=jsonpath={.status.observedGeneration}=2")
+    assert kubectl.users("deployment/web") == ["alice", "bob", "carol"]
+    assert "system:serviceaccount:kube-system:deployment-controller" in kubectl.users("deployment/web --all")
+    overview = kubectl("history --since 30m")
+    assert "containers[web].image: web:1 -> web:2" in overview and "replicaset/" not in overview, overview
+    created, updated, _ = kubectl.changes("deployment/web")
+    assert kubectl.field(f"deployment/web --at {created['time']}", image) == "web:1"
+
+    undo = f"undo deployment/web --revision {updated['revision']}"
+    assert "+      - image: web:1" in kubectl(f"{undo} --dry-run")
+    for answer in ["", "n\n"]:
+        assert "cancelled" in kubectl(undo, stdin=answer, succeeds=False)
+    assert kubectl.field("deployment/web", image) == "web:2"
+    kubectl(undo, stdin="y\n")
+    assert [kubectl.field("deployment/web", path) for path in [image, ".metadata.labels"]] == ["web:1", ""]
+    assert "unchanged" in kubectl(undo)
+    kubectl(f"undo deployment/web --to {created['revision']} --yes")
+    assert kubectl.field("deployment/web", ".metadata.labels.app") == "web"
+
+
+def check_concurrent_writes(kubectl: Kubectl) -> None:
+    status = """patch deployment web --subresource=status -p '{"status":{"collisionCount":1}}'"""
+    for write, exit_code in [(status, 0), ("label deployment web tier=front", 1)]:
+        command = [*kubectl.command, "undo", "deployment/web"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as undo:
+            assert undo.stdout.readline().startswith(b"Undo revision")
+            kubectl(write)
+            result = undo.communicate(b"y\n")
+        assert undo.returncode == exit_code, result
+
+
+def check_deletions(kubectl: Kubectl) -> None:
+    kubectl("create job once --image=job:1")
+    kubectl("create service nodeport web --tcp=80")
+    kubectl("autoscale deployment web --max=3")
+    kubectl("run single --image=web:1")
+    address = kubectl.field("service/web", ".spec.clusterIP")
+    for name in ["deployment/web", "job/once", "service/web", "hpa/web", "pod/single"]:
+        kubectl(f"delete {name} --cascade=foreground", "dave")
+        assert "by dave" in kubectl(f"undo {name} --yes")
+        assert kubectl.field(name, ".metadata.finalizers") == ""
+    assert kubectl.field("service/web", ".spec.clusterIP") == address
+    kubectl("delete service web")
+    kubectl(f"create service clusterip other --tcp=80 --clusterip={address}")
+    assert "new cluster IP" in kubectl("undo service/web --yes")
+    assert "kubectl delete" in kubectl("undo service/other --yes", succeeds=False)
+    assert "not found" in kubectl("history service/absent", succeeds=False)
+
+    kubectl("create role reader --verb=get,list --resource=pods")
+    kubectl("create rolebinding reader --role=reader --user=reader")
+    kubectl("delete pod single")
+    assert "cannot create" in kubectl("undo pod/single --yes --as=reader", succeeds=False)
+    kubectl("label namespace default pod-security.kubernetes.io/enforce=restricted")
+    assert "PodSecurity" in kubectl("undo pod/single --yes", succeeds=False)
+
+
+def check_secrets(kubectl: Kubectl) -> None:
+    for value in ["first", "second"]:
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"key": value}}
+        kubectl("apply -f -", "alice", stdin=json.dumps(secret))
+    assert "Zmlyc3Q= -> c2Vjb25k" in kubectl("history secret/db --show-secrets")
+    for line in ["history", "history --diff", "history --diff -o yaml", "undo --yes"]:
+        text = kubectl(f"{line} secret/db")
+        assert "***" in text and not any(value in text for value in ["first", "second", "Zmly", "c2Vj"]), text
+    assert kubectl.field("secret/db", ".data.key") == "Zmlyc3Q="
+
+
+def check_restore(cluster: Cluster, kubectl: Kubectl) -> None:
+    kubectl("create configmap settings --from-literal=mode=fast", "alice")
+    kubectl("delete configmap settings", "bob")
+    before = kubectl.changes("configmap/settings --diff")
+    run(f"{cluster.programs}/kubeadm backup --kubeconfig=admin-1.conf backup")
+    cluster.servers[1].kill()
+    shutil.rmtree("store-1")
+    run(f"{cluster.programs}/kube-apiserver restore --backup=backup --data-dir=store-1")
+    cluster.start_server(1)
+    assert kubectl.changes("configmap/settings --diff --since 7d") == before
+    kubectl("undo configmap/settings --yes")
+    assert kubectl.field("configmap/settings", ".data.mode") == "fast"
+    assert kubectl.users("secret/db") == ["alice", "alice", "admin"]
+    for flags in ["", f"--to {kubectl.changes('secret/db')[-1]['revision']}"]:
+        assert "no longer retained" in kubectl(f"undo secret/db --yes {flags}", succeeds=False)
+
+
+def check_upgrade(programs: Path, released: Path) -> None:
+    with Cluster(released) as cluster:
+        clients = {number: Kubectl(programs, cluster.kubeconfig("admin", number)) for number in (1, 2, 3)}
+        for number in clients:
+            cluster.start_server(number)
+        members = [programs / "kubeadm", "members", "list", "--kubeconfig=admin-1.conf"]
+        wait("all members vote", lambda: subprocess.check_output(members, text=True).count("follower") == 2)
+
+        def replace(number: int, directory: Path) -> None:
+            cluster.servers[number].process.terminate()
+            cluster.servers[number].process.wait()
+            cluster.programs = directory
+            cluster.start_server(number)
+
+        clients[1]("create configmap settings")
+        clients[1]("label configmap settings step=0")
+        expected = [None, None]
+        assert clients[1].users("configmap/settings") == expected
+        for upgraded in clients:
+            replace(upgraded, programs)
+            for number, kubectl in clients.items():
+                kubectl(f"label configmap settings --overwrite step={upgraded}-{number}", "alice")
+                expected.append("alice" if number <= upgraded else None)
+        assert clients[1].users("configmap/settings") == expected
+        assert len({kubectl("history configmap/settings --diff") for kubectl in clients.values()}) == 1
+        replace(3, released)
+        assert clients[3].field("configmap/settings", ".metadata.labels.step") == "3-3"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", nargs="?", type=Path, default=DEFAULT_PROGRAMS)
+    parser.add_argument("--released", type=lambda path: Path(path).resolve(), help="programs to upgrade from")
+    options = parser.parse_args()
+    programs = options.programs.resolve()
+    isolate()
+    with Cluster(programs) as cluster:
+        cluster.start_server(1)
+        cluster.start_controllers(1)
+        kubectl = Kubectl(programs, cluster.kubeconfig("admin", 1))
+        for check in [check_rollout, check_concurrent_writes, check_deletions, check_secrets]:
+            check(kubectl)
+        check_restore(cluster, kubectl)
+    print("history, undo and restore work")
+    if options.released:
+        check_upgrade(programs, options.released)
+        print("all members agree after a rolling upgrade")
+
+
+main()
