@@ -5,7 +5,9 @@ use std::sync::Arc;
 use client::Session;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, UPGRADE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use tokio::sync::Mutex;
 
@@ -80,6 +82,34 @@ impl HttpClient {
             *self.pools.lock().await = None;
         }
         Ok(response)
+    }
+
+    /// Proxies a request that a local server received. After an upgrade, it joins the two connections.
+    pub(crate) async fn forward(
+        &self,
+        path: &str,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Error> {
+        let downstream = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
+        if downstream.is_none() {
+            for name in ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding"] {
+                request.headers_mut().remove(name);
+            }
+        }
+        let mut response = self.send(path, request).await?;
+        if let Some(downstream) = downstream.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS)
+        {
+            let upstream = hyper::upgrade::on(&mut response);
+            client::spawn_task(async move {
+                if let (Ok(downstream), Ok(upstream)) = tokio::join!(downstream, upstream) {
+                    let (mut downstream, mut upstream) = (TokioIo::new(downstream), TokioIo::new(upstream));
+                    // Either side may close the connection at any time.
+                    tokio::io::copy_bidirectional(&mut downstream, &mut upstream).await.ok();
+                }
+            });
+        }
+        *response.version_mut() = Version::HTTP_11;
+        Ok(response.map(|body| body.map_err(Into::into).boxed_unsync()))
     }
 
     async fn pools(&self) -> Result<Arc<Pools>, Error> {

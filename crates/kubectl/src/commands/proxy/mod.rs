@@ -10,7 +10,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use http::header::UPGRADE;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -208,33 +207,9 @@ impl ProxyServer {
         let folder = if self.append_server_path { self.http.prefix.as_str() } else { "" };
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
         let target = format!("{folder}{path}{query}");
-        match self.pass(&target, request).await {
+        match self.http.forward(&target, request.map(boxed)).await {
             Ok(answer) => answer,
             Err(error) => say(StatusCode::INTERNAL_SERVER_ERROR, &error.text()),
         }
-    }
-
-    /// Sends a request on. Where both sides agree to speak something else, they are connected.
-    async fn pass(&self, target: &str, mut request: Request<Incoming>) -> Result<Response<Body>, Error> {
-        let asks_for_more = request.headers().contains_key(UPGRADE);
-        let below = asks_for_more.then(|| hyper::upgrade::on(&mut request));
-        if !asks_for_more {
-            for name in ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding"] {
-                request.headers_mut().remove(name);
-            }
-        }
-        let mut answer = self.http.send(target, request.map(boxed)).await?;
-        if let Some(below) = below.filter(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS) {
-            let above = hyper::upgrade::on(&mut answer);
-            client::spawn_task(async move {
-                if let (Ok(below), Ok(above)) = tokio::join!(below, above) {
-                    let (mut below, mut above) = (TokioIo::new(below), TokioIo::new(above));
-                    // It ends when one side hangs up, which is no failure.
-                    tokio::io::copy_bidirectional(&mut below, &mut above).await.ok();
-                }
-            });
-        }
-        *answer.version_mut() = http::Version::HTTP_11;
-        Ok(answer.map(boxed))
     }
 }
