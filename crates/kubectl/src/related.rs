@@ -1,15 +1,13 @@
-//! The objects that `describe` and `why` read besides their subject. They are requested as data, so
-//! that describers and diagnoses stay pure functions.
+//! The objects that `describe` reads besides its subject. They are requested as data, so
+//! that describers stay pure functions.
 
 use std::collections::HashMap;
 
-use api::openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use api::types::apps::v1::ReplicaSet;
 use api::types::coordination::v1::Lease;
-use api::types::core::v1::{Event, LimitRange, Node, PersistentVolume, Pod, ResourceQuota, Service};
+use api::types::core::v1::{Event, LimitRange, Node, Pod, ResourceQuota, Service};
 use api::types::discovery::v1::EndpointSlice;
 use api::types::resource::v1::ResourceSlice;
-use api::types::storage::v1::StorageClass;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -51,7 +49,6 @@ impl Query {
 
 #[derive(Default)]
 pub(crate) struct Related {
-    pub(crate) api_services: Vec<APIService>,
     pub(crate) endpoint_slices: Vec<EndpointSlice>,
     pub(crate) events: Vec<Event>,
     pub(crate) leases: Vec<Lease>,
@@ -62,8 +59,6 @@ pub(crate) struct Related {
     pub(crate) replica_sets: Vec<ReplicaSet>,
     pub(crate) resource_slices: Vec<ResourceSlice>,
     pub(crate) services: Vec<Service>,
-    pub(crate) storage_classes: Vec<StorageClass>,
-    pub(crate) volumes: Vec<PersistentVolume>,
     errors: HashMap<&'static str, String>,
 }
 
@@ -91,7 +86,6 @@ impl Related {
                 list.extend(values.iter().filter_map(decode));
             }
         }
-        extend(&mut self.api_services, query, values);
         extend(&mut self.endpoint_slices, query, values);
         extend(&mut self.events, query, values);
         extend(&mut self.leases, query, values);
@@ -102,8 +96,6 @@ impl Related {
         extend(&mut self.replica_sets, query, values);
         extend(&mut self.resource_slices, query, values);
         extend(&mut self.services, query, values);
-        extend(&mut self.storage_classes, query, values);
-        extend(&mut self.volumes, query, values);
     }
 }
 

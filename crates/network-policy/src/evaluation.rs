@@ -166,9 +166,13 @@ pub fn evaluate(state: ClusterState<'_>, dns: &ClusterDns, node: &str) -> Vec<Is
             }
             let group =
                 groups.entry((direction, &pod.ports, selecting)).or_insert_with_key(|(.., selecting)| {
-                    let mut evaluator = Evaluator { state, dns, pod, direction, allowed: Vec::new() };
-                    selecting.iter().for_each(|index| evaluator.add_policy(&state.policies[*index]));
-                    Isolation { direction, addresses: Vec::new(), allowed: evaluator.allowed }
+                    Isolation::new(
+                        state,
+                        dns,
+                        pod,
+                        direction,
+                        selecting.iter().map(|index| &*state.policies[*index]),
+                    )
                 });
             group.addresses.extend(&pod.addresses);
         }
@@ -176,7 +180,62 @@ pub fn evaluate(state: ClusterState<'_>, dns: &ClusterDns, node: &str) -> Vec<Is
     groups.into_values().collect()
 }
 
-fn isolates(policy: &NetworkPolicy, pod: &PolicyPod, direction: Direction) -> bool {
+impl Isolation {
+    /// Evaluates the policies that isolate a Pod. `addresses` is left empty.
+    pub fn new<'a>(
+        state: ClusterState<'_>,
+        dns: &ClusterDns,
+        pod: &PolicyPod,
+        direction: Direction,
+        policies: impl Iterator<Item = &'a NetworkPolicy>,
+    ) -> Self {
+        let mut evaluator = Evaluator { state, dns, pod, direction, allowed: Vec::new() };
+        policies.for_each(|policy| evaluator.add_policy(policy));
+        Self { direction, addresses: Vec::new(), allowed: evaluator.allowed }
+    }
+
+    /// Whether a connection with this remote address and destination port is allowed.
+    pub fn allows(&self, remote: IpAddr, protocol: Protocol, port: i32) -> bool {
+        self.allowed.iter().any(|(peer, ports)| peer.covers(remote.into()) && ports.contains(protocol, port))
+    }
+
+    /// Whether UDP queries to the built-in DNS are allowed.
+    pub fn allows_dns(&self) -> bool {
+        self.allowed
+            .iter()
+            .any(|(peer, ports)| matches!(peer, Peer::Dns(_)) && ports.contains(Protocol::Udp, DNS_PORT))
+    }
+}
+
+impl Ports {
+    /// Whether a port is among these.
+    pub fn contains(self, protocol: Protocol, port: i32) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Protocol(allowed) => allowed == protocol,
+            Self::Range(allowed, first, last) => allowed == protocol && (first..=last).contains(&port),
+        }
+    }
+}
+
+/// The peers and ports of each of a policy's rules in one direction. An empty list matches everything.
+pub fn policy_rules(
+    policy: &NetworkPolicy,
+    direction: Direction,
+) -> Vec<(&[NetworkPolicyPeer], &[NetworkPolicyPort])> {
+    let Some(spec) = &policy.spec else { return Vec::new() };
+    let rules: Vec<_> = match direction {
+        Direction::Ingress => spec.ingress.iter().flatten().map(|rule| (&rule.from, &rule.ports)).collect(),
+        Direction::Egress => spec.egress.iter().flatten().map(|rule| (&rule.to, &rule.ports)).collect(),
+    };
+    rules
+        .into_iter()
+        .map(|(peers, ports)| (peers.as_deref().unwrap_or_default(), ports.as_deref().unwrap_or_default()))
+        .collect()
+}
+
+/// Whether a policy selects a Pod for a direction.
+pub fn isolates(policy: &NetworkPolicy, pod: &PolicyPod, direction: Direction) -> bool {
     let Some(spec) = &policy.spec else { return false };
     let name = if direction == Direction::Ingress { "Ingress" } else { "Egress" };
     let has_direction = match &spec.policy_types {
@@ -203,16 +262,8 @@ struct Evaluator<'a> {
 
 impl Evaluator<'_> {
     fn add_policy(&mut self, policy: &NetworkPolicy) {
-        let Some(spec) = &policy.spec else { return };
-        let rules: Vec<_> = match self.direction {
-            Direction::Ingress => {
-                spec.ingress.iter().flatten().map(|rule| (&rule.from, &rule.ports)).collect()
-            }
-            Direction::Egress => spec.egress.iter().flatten().map(|rule| (&rule.to, &rule.ports)).collect(),
-        };
-        for (peers, ports) in rules {
-            let ports = ports.as_deref().unwrap_or_default();
-            let peers = match peers.as_deref().unwrap_or_default() {
+        for (peers, ports) in policy_rules(policy, self.direction) {
+            let peers = match peers {
                 [] => vec![(Peer::Any, true)],
                 peers => peers.iter().filter_map(|peer| self.resolve_peer(peer)).collect(),
             };
@@ -268,12 +319,8 @@ impl Evaluator<'_> {
     fn allow_dns(&mut self, ports: &[NetworkPolicyPort]) {
         let named = PolicyPod::dns().ports;
         for protocol in [Protocol::Udp, Protocol::Tcp] {
-            let includes_dns = |port| match resolve_port(port, &named) {
-                Some(Ports::Range(allowed, first, last)) => {
-                    allowed == protocol && (first..=last).contains(&DNS_PORT)
-                }
-                other => other == Some(Ports::Protocol(protocol)),
-            };
+            let includes_dns =
+                |port| resolve_port(port, &named).is_some_and(|ports| ports.contains(protocol, DNS_PORT));
             if ports.is_empty() || ports.iter().any(includes_dns) {
                 self.allowed.extend(
                     self.dns.service_ips.iter().map(|ip| (Peer::Dns(*ip), Ports::Protocol(protocol))),

@@ -118,8 +118,8 @@ fn impersonation(matches: &ArgMatches) -> Impersonation {
 fn field_manager(command: &str, is_server_side: bool) -> String {
     match command {
         "apply" | "diff" if !is_server_side => "kubectl-client-side-apply".to_owned(),
-        "annotate" | "autoscale" | "create" | "edit" | "expose" | "label" | "patch" | "replace"
-        | "rollout" | "run" | "set" | "taint" | "undo" => format!("kubectl-{command}"),
+        "annotate" | "autoscale" | "console" | "create" | "edit" | "expose" | "label" | "patch"
+        | "replace" | "rollout" | "run" | "set" | "taint" | "undo" => format!("kubectl-{command}"),
         _ => "kubectl".to_owned(),
     }
 }

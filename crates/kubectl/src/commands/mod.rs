@@ -12,6 +12,7 @@ mod certificate;
 mod cluster_info;
 pub(crate) mod completion;
 mod config;
+mod console;
 mod cordon;
 mod cp;
 mod create;
@@ -118,9 +119,10 @@ pub(crate) const TABLE: &[Entry] = &[
     verb::<rollout::Rollout>(WORKLOADS, "rollout", "Follow, restart, pause or undo a rollout"),
     verb::<scale::Scale>(WORKLOADS, "scale", "Set the number of replicas of a workload"),
     verb::<autoscale::Autoscale>(WORKLOADS, "autoscale", "Create a HorizontalPodAutoscaler for a workload"),
-    verb::<why::Why>(DEBUGGING, "why", "Diagnose an unhealthy resource and suggest a fix"),
+    verb::<why::Why>(DEBUGGING, "why", "Find the root causes of problems and suggest fixes"),
     verb::<history::History>(DEBUGGING, "history", "Show who changed what, and when"),
     verb::<undo::UndoCommand>(DEBUGGING, "undo", "Revert a change to an object, or restore a deleted one"),
+    verb::<console::Console>(DEBUGGING, "console", "Open the web console in a browser"),
     verb::<events::Events>(DEBUGGING, "events", "List or watch Events"),
     verb::<logs::Logs>(DEBUGGING, "logs", "Print container logs"),
     verb::<exec::Exec>(DEBUGGING, "exec", "Run a command in a container"),

@@ -256,7 +256,7 @@ impl Describe {
     }
 }
 
-async fn describe(kube: &Kube, info: &Info, show_events: bool) -> Result<String, Error> {
+pub(super) async fn describe(kube: &Kube, info: &Info, show_events: bool) -> Result<String, Error> {
     let resource = match info.resource.group.as_str() {
         // Only the preferred version has all metrics.
         "autoscaling" => kube.discovery().await?.find(&info.resource.qualified())?,

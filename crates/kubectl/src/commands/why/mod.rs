@@ -1,218 +1,217 @@
-//! `why`: follows an unhealthy object to the root cause.
-//!
-//! Each kind has a pure function from the object and its [`Evidence`] to a [`Finding`], which names
-//! the objects to examine next. This module fetches them and avoids cycles.
+//! `why`: the command line of the `diagnosis` crate.
 
-mod claim;
-mod evidence;
-mod finding;
-mod namespace;
-mod node;
-mod other;
-mod pod;
-mod service;
-#[cfg(test)]
-mod tests;
-mod verdict;
-mod workload;
+mod source;
 
-use api::openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
-use api::types::core::v1::{Event, Pod};
-use futures::TryStreamExt as _;
-use std::collections::BTreeSet;
-use std::pin::Pin;
+use std::time::Duration;
 
-use api::Object;
+use api::Reason;
 use clap::Args;
-use serde_json::{Value, json};
-use wire::node::LogsRequest;
+use diagnosis::{Cause, ObjectRef, Report};
+use serde_json::json;
 
 use super::Verb;
+use crate::clock::now;
+use crate::connection::discovery::Resource;
 use crate::error::Error;
 use crate::input::Files;
 use crate::kube::Kube;
 use crate::printers::{self, Format};
-use crate::related::{Query, Related};
 use crate::resource_builder::{self, Selection};
-use crate::resource_info::Info;
-use crate::typed::{at, decode, text};
-use evidence::Evidence;
-use finding::{Cause, Finding, Next};
-
-const MAX_DEPTH: usize = 8;
-/// Objects examined for one finding.
-const MAX_OBJECTS: usize = 5;
-/// Log lines shown for a crashed container.
-const LOG_LINES: i64 = 5;
+pub(crate) use source::ApiSource;
 
 #[derive(Args)]
 pub(crate) struct Why {
-    /// TYPE/NAME, or TYPE NAME
-    #[arg(required = true)]
+    /// TYPE/NAME, TYPE NAME, or TYPE. Without arguments, all problems are listed
     words: Vec<String>,
+    /// Check the connection from the given Pod or workload to service/NAME[.NAMESPACE][:PORT] or pod/NAME[:PORT]. PORT is a name, or a number with an optional /UDP or /SCTP
+    #[arg(long, value_name = "DESTINATION")]
+    to: Option<String>,
+    /// Namespace of the destination. Defaults to that of the source
+    #[arg(long, value_name = "NAMESPACE", requires = "to")]
+    to_namespace: Option<String>,
+    /// List the problems of all namespaces. This is the default without arguments and --namespace
+    #[arg(short = 'A', long, conflicts_with = "to")]
+    all_namespaces: bool,
     /// Output format: json, yaml, kyaml, name, jsonpath=TEMPLATE or go-template=TEMPLATE
     #[arg(short = 'o', long, default_value = "", value_name = "FORMAT")]
     output: String,
 }
 
-/// The related objects that a diagnosis needs, and the diagnosis.
-type Diagnosis = (Vec<Query>, Box<dyn FnOnce(&Evidence) -> Finding>);
-
-fn diagnosis(group: &str, kind: &str, object: &Value) -> Diagnosis {
-    fn typed<K: serde::de::DeserializeOwned + 'static>(
-        object: &Value,
-        related: fn(&K) -> Vec<Query>,
-        explain: fn(&K, &Evidence) -> Finding,
-    ) -> Option<Diagnosis> {
-        let object = decode(object)?;
-        Some((related(&object), Box::new(move |evidence| explain(&object, evidence))))
-    }
-    let specific = match (group, kind) {
-        ("", "Pod") => typed(object, pod::related, pod::explain),
-        ("", "Service") => typed(object, service::related, service::explain),
-        ("", "PersistentVolumeClaim") => typed(object, claim::related, claim::explain),
-        ("", "Namespace") => typed(object, |_| vec![Query::of::<APIService>("")], namespace::explain),
-        ("", "Node") => typed(object, |_| Vec::new(), node::explain),
-        ("apps", "Deployment") => typed(object, workload::replica_sets, workload::explain_deployment),
-        ("", "ReplicationController")
-        | ("apps", "ReplicaSet" | "StatefulSet" | "DaemonSet")
-        | ("batch", "Job") => typed(object, workload::related, workload::explain),
-        _ => None,
-    };
-    specific.unwrap_or_else(|| {
-        let object = other::AnyObject::new(object);
-        (Vec::new(), Box::new(move |evidence| other::explain(&object, evidence)))
-    })
-}
-
 impl Verb for Why {
     async fn run(self, kube: &Kube) -> Result<(), Error> {
-        let format = Format::parse(&self.output)?;
-        let files = Files::default();
-        let infos = resource_builder::resolve(kube, &Selection::new(&self.words, &files)).await?;
-        let mut causes = Vec::new();
-        for info in infos {
-            let object = kube.get(info.target()).await?;
-            let mut walk = Walk { kube, seen: BTreeSet::new() };
-            causes.push(walk.explain(info, object, 0).await?);
-        }
-        if format.is_table() {
-            let text: Vec<String> = causes.iter().map(Cause::text).collect();
-            return printers::write(&printers::escape(&text.join("\n")));
-        }
-        let value = match causes.as_slice() {
-            [one] => one.value(),
-            several => {
-                json!({"kind": "CauseList", "items": several.iter().map(Cause::value).collect::<Vec<_>>()})
-            }
-        };
-        printers::write(&format.print(&value, true)?)
-    }
-}
-
-/// One chain, and the objects that it has come by.
-struct Walk<'a> {
-    kube: &'a Kube,
-    seen: BTreeSet<String>,
-}
-
-impl Walk<'_> {
-    async fn explain(&mut self, info: Info, object: Object, depth: usize) -> Result<Cause, Error> {
-        let label = info.label();
-        self.seen.insert(format!("{}/{label}", info.namespace));
-        let events =
-            Query::of::<Event>(object.namespace()).fields(format!("involvedObject.uid={}", object.uid()));
-        let object = object.into_value();
-        let (mut queries, explain) = diagnosis(&info.resource.group, &info.resource.kind, &object);
-        queries.push(events);
-        let mut evidence =
-            Evidence { related: Related::fetch(self.kube, &queries).await, ..Evidence::default() };
-        if info.resource.qualified() == "pods"
-            && let Some(pod) = decode(&object)
-        {
-            self.inspect_pod(&info, &pod, &mut evidence).await;
-        }
-        let found = explain(&evidence);
-        let mut because = Vec::new();
-        if depth < MAX_DEPTH {
-            for next in &found.next {
-                because.extend(self.follow(next, depth + 1).await);
-            }
-        }
-        Ok(Cause::new(label, found, finding::merged(because)))
-    }
-
-    /// Explains the objects that a finding leads to; those that cannot be read are left
-    /// out, as the finding itself names them.
-    async fn follow(&mut self, next: &Next, depth: usize) -> Vec<Cause> {
-        let Ok(infos) = self.find(next).await else { return Vec::new() };
-        let mut causes = Vec::new();
-        for info in infos {
-            if self.seen.contains(&format!("{}/{}", info.namespace, info.label())) {
-                continue;
-            }
-            let object = match info.object.clone() {
-                Some(object) => object,
-                None => match self.kube.get(info.target()).await {
-                    Ok(object) => object,
-                    Err(_) => continue,
-                },
+        let (format, source, files) = (Format::parse(&self.output)?, ApiSource::new(kube)?, Files::default());
+        let selection =
+            Selection { all_namespaces: self.all_namespaces, ..Selection::new(&self.words, &files) };
+        let (text, value) = if let Some(destination) = &self.to {
+            let cause = self.trace(kube, &source, destination).await?;
+            (cause.to_string(), json!(cause))
+        } else if selection.has_names() {
+            let causes = explain(kube, &source, &selection).await?;
+            let value = match &causes[..] {
+                [cause] => json!(cause),
+                causes => json!({"kind": "CauseList", "items": causes}),
             };
-            // Chains may branch: their type must have a size.
-            let explaining: Pin<Box<dyn Future<Output = Result<Cause, Error>> + '_>> =
-                Box::pin(self.explain(info, object, depth));
-            causes.extend(explaining.await);
+            (causes.iter().map(Cause::to_string).collect::<Vec<_>>().join("\n"), value)
+        } else {
+            let (report, namespace) = self.scan(kube, &source).await?;
+            (report_text(&report, namespace.as_deref()), json!(report))
+        };
+        printers::write(&if format.is_table() {
+            printers::escape(&text)
+        } else {
+            format.print(&value, true)?
+        })
+    }
+}
+
+impl Why {
+    /// The report, and the namespace that it is limited to.
+    async fn scan(&self, kube: &Kube, source: &ApiSource) -> Result<(Report, Option<String>), Error> {
+        let types = resource_builder::parse_args(kube.discovery().await?, &self.words)?;
+        let is_namespaced = match &types[..] {
+            [] => kube.explicit_namespace().is_some(),
+            types => types.iter().any(|wanted| wanted.resource.namespaced),
+        };
+        let mut namespace = (is_namespaced && !self.all_namespaces).then(|| kube.namespace()).transpose()?;
+        if let Some(name) = &namespace {
+            // A misspelt namespace must not look healthy.
+            let target = kube.discovery().await?.of_kind("v1", "Namespace")?.target("", name);
+            kube.get(target).await.err().filter(Error::is_not_found).map_or(Ok(()), Err)?;
         }
-        causes
+        let mut objects = Vec::new();
+        for resource in
+            types.iter().map(|wanted| &wanted.resource).filter(|resource| resource.qualified() != "pods")
+        {
+            let listed =
+                kube.list(resource.target(namespace.as_deref().unwrap_or_default(), ""), "", "").await?;
+            objects
+                .extend(listed.iter().map(|object| reference(resource, object.namespace(), object.name())));
+        }
+        let mut result = diagnosis::scan_including(source, namespace.as_deref(), &objects, now()).await;
+        if namespace.is_none()
+            && !self.all_namespaces
+            && result.as_ref().is_err_and(|status| status.reason == Reason::Forbidden)
+        {
+            namespace = Some(kube.namespace()?);
+            result = diagnosis::scan_including(source, namespace.as_deref(), &objects, now()).await;
+            result.iter_mut().for_each(|report| {
+                report.unreadable.push("not allowed to list pods in all namespaces".into())
+            });
+        }
+        let mut report = result?;
+        report.unreadable.sort();
+        report.unreadable.dedup();
+        let is_wanted = |object: &ObjectRef| {
+            types.is_empty()
+                || types.iter().any(|wanted| {
+                    wanted.resource.kind == object.kind && wanted.resource.group == object.group()
+                })
+        };
+        report
+            .problems
+            .retain(|problem| problem.cause.objects.iter().chain(&problem.affected).any(is_wanted));
+        Ok((report, namespace))
     }
 
-    async fn find(&self, next: &Next) -> Result<Vec<Info>, Error> {
-        let discovery = self.kube.discovery().await?;
-        let (resource, namespace, name) = match next {
-            Next::Object { api_version, kind, namespace, name } => {
-                (discovery.of_kind(api_version, kind)?, namespace, name.clone())
+    async fn trace(&self, kube: &Kube, source: &ApiSource, destination: &str) -> Result<Cause, Error> {
+        let client = match &self.words[..] {
+            [word] => word.clone(),
+            [kind, name] if !kind.contains('/') => format!("{kind}/{name}"),
+            _ => {
+                return Err(Error::message(
+                    "--to needs one source, as in: kubectl why pod/a --to service/b:80",
+                ));
             }
-            Next::AllOf { resource, namespace } => (discovery.find(resource)?, namespace, String::new()),
         };
-        let namespace = if resource.namespaced { namespace.clone() } else { String::new() };
-        if !name.is_empty() {
-            return Ok(vec![Info { resource, namespace, name, object: None, source: None }]);
-        }
-        let objects = self.kube.list(resource.target(&namespace, ""), "", "").await?;
-        let of = |object| Info::new(resource.clone(), object);
-        Ok(objects.into_iter().take(MAX_OBJECTS).map(of).collect())
-    }
-
-    /// Adds the scheduler's verdict, which only Corten serves, and the log of a crashed container.
-    async fn inspect_pod(&self, info: &Info, pod: &Pod, evidence: &mut Evidence) {
-        if text(at!(pod.spec.node_name)).is_empty() {
-            let verdict =
-                self.kube.get(client::Target { subresource: "verdict".into(), ..info.target() }).await;
-            evidence.verdict = verdict.ok().and_then(|verdict| decode(&verdict.into_value()));
-        }
-        if let Some(container) = pod::crashed_container(pod) {
-            evidence.log =
-                self.previous_log(&info.namespace, &info.name, container).await.unwrap_or_default();
-        }
-    }
-
-    async fn previous_log(&self, namespace: &str, pod: &str, container: &str) -> Result<Vec<String>, Error> {
-        let request = LogsRequest {
-            pod: Some(wire::node::PodRef {
-                namespace: namespace.to_owned(),
-                name: pod.to_owned(),
-                container: container.to_owned(),
-                ..Default::default()
-            }),
-            previous: true,
-            tail_lines: Some(LOG_LINES),
-            ..LogsRequest::default()
+        let (kind, name, port) = parse_destination(destination)?;
+        let discovery = kube.discovery().await?;
+        let resource = discovery.find(kind)?;
+        let client = crate::pods::of_word(kube, &client, Duration::from_millis(1)).await?;
+        let (name, namespace) = match name.split('.').collect::<Vec<_>>()[..] {
+            [name, namespace, ..] if resource.kind == "Service" => (name, namespace),
+            _ => (name, self.to_namespace.as_deref().unwrap_or(client.namespace())),
         };
-        let mut chunks = self.kube.transport().await?.logs(request).await?;
-        let mut bytes = Vec::new();
-        while let Some(chunk) = chunks.try_next().await? {
-            bytes.extend_from_slice(&chunk);
+        let from = reference(&*discovery.of_kind("v1", "Pod")?, client.namespace(), client.name());
+        let cause =
+            diagnosis::trace(source, &from, &reference(&resource, namespace, name), port.as_deref(), now())
+                .await;
+        cause.map_err(|status| Error::message(status.message))
+    }
+}
+
+async fn explain(kube: &Kube, source: &ApiSource, selection: &Selection<'_>) -> Result<Vec<Cause>, Error> {
+    let mut causes = Vec::new();
+    for info in resource_builder::resolve(kube, selection).await? {
+        // An object that cannot be read is an error, as for `get`.
+        kube.get(info.target()).await?;
+        causes.push(
+            diagnosis::explain(source, &reference(&info.resource, &info.namespace, &info.name), now())
+                .await?,
+        );
+    }
+    Ok(causes)
+}
+
+fn reference(resource: &Resource, namespace: &str, name: &str) -> ObjectRef {
+    ObjectRef {
+        api_version: resource.api_version(),
+        kind: resource.kind.clone(),
+        namespace: namespace.into(),
+        name: name.into(),
+    }
+}
+
+/// The type, name and port in `TYPE/NAME[:PORT[/PROTOCOL]]`.
+fn parse_destination(text: &str) -> Result<(&str, &str, Option<String>), Error> {
+    let invalid =
+        || Error::message(format!("invalid --to {text:?}: expected service/NAME[:PORT] or pod/NAME[:PORT]"));
+    let (object, port) = text.split_once(':').map_or((text, None), |(object, port)| (object, Some(port)));
+    let (kind, name) = object
+        .split_once('/')
+        .filter(|(_, name)| !name.contains('/') && !name.split('.').any(str::is_empty))
+        .ok_or_else(invalid)?;
+    let is_number = |port: &str| port.parse::<std::num::NonZeroU16>().is_ok();
+    let port = port.map(|port| match port.to_uppercase().split_once('/') {
+        Some((number, "TCP" | "UDP" | "SCTP")) if is_number(number) => Ok(port.to_uppercase()),
+        None if is_number(port) || port.contains(char::is_alphabetic) => Ok(port.to_owned()),
+        _ => Err(invalid()),
+    });
+    Ok((kind, name, port.transpose()?))
+}
+
+fn report_text(report: &Report, namespace: Option<&str>) -> String {
+    let mut text: String = report.problems.iter().map(|problem| format!("{problem}\n")).collect();
+    let count = match report.problems.len() {
+        0 => "No problems".to_owned(),
+        1 => "1 problem".to_owned(),
+        count => format!("{count} problems"),
+    };
+    text += &format!(
+        "{count} found{}.\n",
+        namespace.map(|name| format!(" in namespace {name}")).unwrap_or_default()
+    );
+    text.extend(report.unreadable.iter().map(|gap| format!("Incomplete: {gap}\n")));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_destination;
+
+    #[test]
+    fn destinations_are_parsed_or_rejected() {
+        for (text, port) in [
+            ("svc/b", None),
+            ("svc/b:80", Some("80")),
+            ("svc/b:http", Some("http")),
+            ("svc/b:53/udp", Some("53/UDP")),
+        ] {
+            assert_eq!(parse_destination(text).unwrap(), ("svc", "b", port.map(str::to_owned)));
         }
-        Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
+        for text in
+            ["", "b:80", "svc/", "svc/b.", "svc/a/b", "svc/b:", "svc/b:0", "svc/b:65536", "svc/b:80/icmp"]
+        {
+            assert!(parse_destination(text).is_err(), "{text}");
+        }
     }
 }

@@ -1,0 +1,143 @@
+//! The result of a rule for one object.
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::command::{Effect, Script};
+use crate::object_ref::ObjectRef;
+
+/// The reason of an object whose evidence could not be read.
+pub(crate) const UNREADABLE: &str = "Unreadable";
+
+/// The state of an object, from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub enum Health {
+    /// It is in the requested state.
+    #[default]
+    Healthy,
+    /// It is starting, rolling out or terminating, within the usual time.
+    Progressing,
+    /// The cause was not found, or the evidence could not be read.
+    Unknown,
+    /// It has a fault.
+    Failing,
+}
+
+impl Health {
+    /// Whether an operator should look at it.
+    pub fn is_problem(self) -> bool {
+        self >= Self::Unknown
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Finding {
+    /// The object's own health. It also inherits the worst health of its links.
+    pub(crate) health: Health,
+    pub(crate) reason: String,
+    /// Follows the object's name. Equal for replicas with the same fault, so that they are merged.
+    pub(crate) says: String,
+    pub(crate) details: Vec<String>,
+    pub(crate) remedy: Option<String>,
+    pub(crate) scripts: Vec<(Effect, Script)>,
+    pub(crate) links: Vec<Link>,
+    pub(crate) suspects: Vec<Suspect>,
+    /// The workload of a Pod.
+    pub(crate) workload: Option<ObjectRef>,
+}
+
+/// A possible cause in another object.
+#[derive(Clone, Debug)]
+pub(crate) enum Link {
+    /// An object to be diagnosed by its own rule.
+    Object(ObjectRef),
+    /// An object that is at fault in this context only, or does not exist.
+    Found(ObjectRef, Box<Finding>),
+}
+
+/// An object whose history may hold the change that caused a fault.
+#[derive(Clone, Debug)]
+pub(crate) struct Suspect {
+    pub(crate) object: ObjectRef,
+    /// Substrings of the relevant field paths.
+    pub(crate) fields: &'static [&'static str],
+    /// Later changes cannot be the cause.
+    pub(crate) before: Option<Timestamp>,
+}
+
+impl Finding {
+    pub(crate) fn healthy(says: impl Into<String>) -> Self {
+        Self { says: says.into(), ..Self::default() }
+    }
+
+    pub(crate) fn progressing(says: impl Into<String>) -> Self {
+        Self { health: Health::Progressing, ..Self::healthy(says) }
+    }
+
+    pub(crate) fn failing(reason: &str, says: impl Into<String>) -> Self {
+        Self { health: Health::Failing, reason: reason.to_owned(), ..Self::healthy(says) }
+    }
+
+    pub(crate) fn unknown(reason: &str, says: impl Into<String>) -> Self {
+        Self { health: Health::Unknown, ..Self::failing(reason, says) }
+    }
+
+    /// Marks a state that is normal for a while as progressing until it is overdue.
+    pub(crate) fn once_overdue(mut self, is_overdue: bool) -> Self {
+        if !is_overdue {
+            self.health = self.health.min(Health::Progressing);
+        }
+        self
+    }
+
+    pub(crate) fn details(mut self, texts: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        for detail in texts {
+            self.details.extend(detail.as_ref().lines().map(str::to_owned));
+        }
+        self
+    }
+
+    pub(crate) fn remedy(mut self, advice: impl Into<String>) -> Self {
+        self.remedy = Some(advice.into());
+        self
+    }
+
+    pub(crate) fn fix(self, script: impl Into<Option<Script>>) -> Self {
+        self.script(Effect::Fix, script.into())
+    }
+
+    pub(crate) fn choice(self, script: impl Into<Option<Script>>) -> Self {
+        self.script(Effect::Choice, script.into())
+    }
+
+    pub(crate) fn inspect(self, script: Script) -> Self {
+        self.script(Effect::Inspect, Some(script))
+    }
+
+    pub(crate) fn script(mut self, effect: Effect, script: Option<Script>) -> Self {
+        self.scripts.extend(
+            script.map(|script| (if script.is_destructive { Effect::Choice } else { effect }, script)),
+        );
+        self
+    }
+
+    pub(crate) fn because(mut self, links: impl IntoIterator<Item = Link>) -> Self {
+        self.links.extend(links);
+        self
+    }
+
+    pub(crate) fn suspect(mut self, object: ObjectRef, fields: &'static [&'static str]) -> Self {
+        self.suspects.push(Suspect { object, fields, before: None });
+        self
+    }
+
+    pub(crate) fn about(self, object: ObjectRef) -> Link {
+        Link::Found(object, Box::new(self))
+    }
+}
+
+impl Link {
+    pub(crate) fn to<K: api::Resource>(namespace: &str, name: &str) -> Self {
+        Self::Object(ObjectRef::new::<K>(namespace, name))
+    }
+}

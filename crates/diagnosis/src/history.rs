@@ -1,0 +1,88 @@
+//! Finds the change that preceded a fault. Servers without Corten's history API yield none.
+
+use api::types::core::v1::{Namespace, Node};
+use change_history::{ChangeList, ChangeQuery, Operation};
+
+use crate::command::{Command, Effect, kubectl};
+use crate::finding::Suspect;
+use crate::report::{Cause, Change, Report};
+use crate::snapshot::{Request, Snapshot};
+
+/// The problems of a scan for which the history is read.
+const MAX_PROBLEMS: usize = 20;
+const MAX_FIELDS: usize = 5;
+
+pub(crate) fn annotate_report(snapshot: &Snapshot, mut report: Report) -> Report {
+    for problem in report.problems.iter_mut().take(MAX_PROBLEMS) {
+        problem.cause = annotate(snapshot, problem.cause.clone());
+    }
+    report
+}
+
+/// Adds to each root cause the newest relevant change, and the command that undoes it.
+pub(crate) fn annotate(snapshot: &Snapshot, mut cause: Cause) -> Cause {
+    cause.because = cause.because.into_iter().map(|deeper| annotate(snapshot, deeper)).collect();
+    if !cause.health.is_problem() || cause.because.iter().any(|deeper| deeper.health.is_problem()) {
+        return cause;
+    }
+    // A deletion explains a missing object better than a later reference to it.
+    let changes = cause.suspects.iter().filter_map(|suspect| last_change(snapshot, suspect));
+    let Some((change, can_undo)) =
+        changes.max_by_key(|(change, _)| (change.operation == "Delete", change.revision))
+    else {
+        return cause;
+    };
+    if can_undo {
+        let undo = kubectl!(
+            &change.object.namespace,
+            "undo",
+            change.object,
+            format!("--revision={}", change.revision)
+        );
+        // A change that precedes a fault need not be its cause, so reverting it is the user's choice.
+        let position = cause.commands.partition_point(|command| command.effect == Effect::Fix);
+        cause
+            .commands
+            .insert(position, Command { line: undo.line(&snapshot.kubectl_flags), effect: Effect::Choice });
+    }
+    Cause { change: Some(change), ..cause }
+}
+
+/// The newest change to the suspected fields, and whether `kubectl undo` can revert it.
+fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<(Change, bool)> {
+    let object = &suspect.object;
+    let query = ChangeQuery {
+        namespace: object.namespace.clone(),
+        group: object.group().to_owned(),
+        resource: snapshot.resource_of(object).ok()?,
+        name: object.name.clone(),
+        limit: Some(20),
+        ..ChangeQuery::default()
+    };
+    let list: ChangeList = snapshot.document(Request::Document(query.to_path())).ok()?;
+    list.items.iter().find_map(|change| {
+        let time = change.time.as_deref().and_then(api::time::parse);
+        let is_later =
+            time.zip(suspect.before).is_some_and(|(time, limit)| time.as_second() > limit.as_second());
+        let relevant =
+            change.fields.iter().filter(|field| suspect.fields.iter().any(|part| field.path.contains(part)));
+        let fields: Vec<String> = relevant.take(MAX_FIELDS).map(ToString::to_string).collect();
+        let is_relevant = match change.operation {
+            Operation::Update => !fields.is_empty(),
+            Operation::Create => !object.is::<Node>() && !object.is::<Namespace>(),
+            Operation::Delete => true,
+        };
+        let summary = Change {
+            object: object.clone(),
+            time: time.map_or("unknown".to_owned(), api::time::format),
+            user: change.actor(),
+            operation: format!("{:?}", change.operation),
+            revision: change.revision,
+            fields,
+        };
+        (is_relevant && !is_later).then_some((
+            summary,
+            change.operation != Operation::Create && !change.content_expired && !change.terminating,
+        ))
+    })
+}

@@ -1,0 +1,42 @@
+//! Root-cause diagnosis, for `kubectl why` and the console.
+//!
+//! The rules are pure functions of a snapshot of API responses. A rule that reads something which
+//! is not in the snapshot leaves a request there; the collector fetches all such requests
+//! concurrently through a [`Source`] and runs the rule again. Start reading in `rules/mod.rs`.
+//!
+//! ```
+//! use futures::{FutureExt, future::BoxFuture};
+//!
+//! struct EmptyCluster;
+//!
+//! impl diagnosis::Source for EmptyCluster {
+//!     fn get<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<bytes::Bytes, api::Status>> {
+//!         async { Ok(r#"{"items": []}"#.into()) }.boxed()
+//!     }
+//! }
+//!
+//! let scan = diagnosis::scan(&EmptyCluster, None, jiff::Timestamp::UNIX_EPOCH);
+//! let report = tokio::runtime::Runtime::new()?.block_on(scan)?;
+//! assert!(report.problems.is_empty());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod collector;
+mod command;
+mod finding;
+mod history;
+mod object_list;
+mod object_ref;
+mod problems;
+mod report;
+mod rules;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod walk;
+
+pub use collector::{Source, explain, scan, scan_including, trace};
+pub use command::{Command, Effect};
+pub use finding::Health;
+pub use object_ref::ObjectRef;
+pub use report::{Cause, Change, Problem, Report};

@@ -1,0 +1,103 @@
+//! Jobs and CronJobs.
+
+use api::types::batch::v1::{CronJob, Job};
+use api::types::core::v1::Pod;
+use component_rules::typed::{at, condition, is_true, items, number, text, text_or};
+use serde_json::json;
+
+use super::template::Template;
+use super::{MAX_LINKS, admission, workload};
+use crate::command::{Script, kubectl};
+use crate::finding::{Finding, Link};
+use crate::object_list::Entry;
+use crate::object_ref::{Kind as _, ObjectRef};
+use crate::snapshot::{Read, Snapshot, last_seen};
+
+pub(super) fn explain(snapshot: &Snapshot, job: &Job) -> Read<Finding> {
+    let holds = |name: &str| condition!(job, name).filter(|condition| condition.status == "True");
+    if holds("Complete").is_some() {
+        return Ok(Finding::healthy("has completed"));
+    }
+    if is_true(at!(job.spec.suspend)) {
+        return Ok(suspended(&job.reference()));
+    }
+    let failed_pods =
+        snapshot.dependents::<Pod>(&job.metadata)?.into_iter().filter(|pod| pod.status.phase == "Failed");
+    let failed_pods = failed_pods.take(MAX_LINKS).map(|pod| Link::Object(pod.reference::<Pod>()));
+    let Some(failure) = holds("Failed").or(holds("FailureTarget")) else {
+        let succeeded = number(at!(job.status.succeeded));
+        let remaining = at!(job.spec.completions).map_or(i64::MAX, |total| i64::from(*total) - succeeded);
+        let finding = workload::replicas(
+            snapshot,
+            job,
+            at!(job.spec.template.spec),
+            number(at!(job.spec.parallelism)).min(remaining),
+            None,
+        )?;
+        let keeps_failing = succeeded == 0
+            && number(at!(job.status.ready)) == 0
+            && (snapshot.is_focused() || number(at!(job.status.failed)) > 1);
+        return Ok(finding.because(failed_pods.filter(|_| keeps_failing)));
+    };
+    let reason = text_or(at!(failure.reason), "Failed");
+    let finding = Finding::failing(reason, format!("failed: {reason}: {}", text(at!(failure.message))));
+    let template = Template::of(snapshot, job);
+    if reason == "DeadlineExceeded" {
+        let deadline = number(at!(job.spec.active_deadline_seconds));
+        let finding = finding
+            .remedy(format!("raise or remove activeDeadlineSeconds, now {deadline}, and run the Job again"));
+        return Ok(template.blame(
+            finding.choice(template.patch_workload(json!({"activeDeadlineSeconds": null}))),
+            &["spec"],
+        ));
+    }
+    let finding =
+        finding.remedy("its Pods are gone; run it again with restartPolicy Never, which keeps their logs");
+    Ok(finding.choice(template.patch(&json!({"restartPolicy": "Never"}))).because(failed_pods))
+}
+
+pub(super) fn cron_job(snapshot: &Snapshot, cron_job: &CronJob) -> Read<Finding> {
+    if is_true(at!(cron_job.spec.suspend)) {
+        return Ok(suspended(&cron_job.reference()));
+    }
+    let jobs = snapshot.dependents::<Job>(&cron_job.metadata)?.into_iter().flat_map(Entry::decode::<Job>);
+    let latest = jobs.max_by_key(|job| &job.metadata.creation_timestamp);
+    let started = at!(latest.metadata.creation_timestamp);
+    let last_run = started.max(at!(cron_job.status.last_schedule_time));
+    let warnings = snapshot.warnings(
+        &cron_job.metadata,
+        &["FailedCreate", "MissSchedule", "UnknownTimeZone", "UnparseableSchedule", "InvalidSchedule"],
+    );
+    if let Some(&event) = warnings.first().filter(|event| last_seen(event).as_ref() > last_run) {
+        let message = text(at!(event.message));
+        return Ok(match text(at!(event.reason)) {
+            "FailedCreate" => {
+                admission::rejection(snapshot, &Template::of(snapshot, cron_job), None, message, 1)
+            }
+            reason => Finding::failing(reason, format!("did not start a Job: {message}"))
+                .remedy("check schedule, timeZone and startingDeadlineSeconds"),
+        });
+    }
+    let last_run = last_run
+        .map_or("has not run yet".to_owned(), |time| format!("last ran at {}", api::time::format(time.0)));
+    let mut finding =
+        Finding::healthy(format!("{last_run}; its schedule is {:?}", text(at!(cron_job.spec.schedule))));
+    if let Some(active) = items(at!(cron_job.status.active))
+        .next()
+        .filter(|_| text(at!(cron_job.spec.concurrency_policy)) == "Forbid")
+    {
+        let name = text(at!(active.name));
+        finding = finding
+            .details([format!("concurrencyPolicy is Forbid: no Job starts until {name} ends")])
+            .choice(kubectl!(cron_job.namespace(), "delete job", name));
+    }
+    // The history limits can keep a failed Job and drop its successful successors.
+    let latest = latest.filter(|_| started >= at!(cron_job.status.last_successful_time));
+    Ok(finding.because(latest.map(|job| Link::Object(job.reference()))))
+}
+
+fn suspended(object: &ObjectRef) -> Finding {
+    Finding { reason: "Suspended".into(), ..Finding::healthy("is suspended, and starts no Pods") }
+        .remedy("set spec.suspend to false")
+        .choice(Script::patch(object, &json!({"spec": {"suspend": false}})))
+}

@@ -1,0 +1,58 @@
+//! References to objects that do not exist. The missing object is the root cause, so that all its
+//! dependents are grouped under it and its deletion is looked up in the history.
+
+use api::types::core::v1::Service;
+
+use super::parse::closest;
+use crate::command::kubectl;
+use crate::finding::{Finding, Link};
+use crate::object_ref::ObjectRef;
+use crate::snapshot::Snapshot;
+
+/// The finding for a referenced object, unless it exists or cannot be listed.
+pub(super) fn if_missing<K: api::Resource>(
+    snapshot: &Snapshot,
+    namespace: &str,
+    name: &str,
+) -> Option<Finding> {
+    let names = snapshot.names::<K>(namespace).ok()?;
+    let hint =
+        closest(name, &names).map(|similar| format!("a {} with a similar name exists: {similar}", K::KIND));
+    (!names.contains(&name)).then(|| not_found(&ObjectRef::new::<K>(namespace, name)).details(hint))
+}
+
+/// As [`if_missing`], with the usual command to create the object.
+pub(super) fn link_if_missing<K: api::Resource>(
+    snapshot: &Snapshot,
+    namespace: &str,
+    name: &str,
+) -> Option<Link> {
+    let finding = if_missing::<K>(snapshot, namespace, name)?;
+    let finding = match K::KIND {
+        "ConfigMap" => {
+            finding.choice(kubectl!(namespace, "create configmap", name, "--from-literal=<key>=<value>"))
+        }
+        "Secret" => {
+            finding.choice(kubectl!(namespace, "create secret generic", name, "--from-literal=<key>=<value>"))
+        }
+        "Service" => {
+            finding.choice(kubectl!(namespace, "expose", "<workload>", "--name", name, "--port=<port>"))
+        }
+        "ServiceAccount" => finding.fix(kubectl!(namespace, "create serviceaccount", name)),
+        "PriorityClass" => finding.choice(kubectl!("", "create priorityclass", name, "--value=<priority>")),
+        _ => finding.inspect(kubectl!(namespace, "get", K::URL_PATH_SEGMENT)),
+    };
+    Some(finding.about(ObjectRef::new::<K>(namespace, name)))
+}
+
+/// A link to a Service, whether or not it exists.
+pub(super) fn service_link(snapshot: &Snapshot, namespace: &str, name: &str) -> Link {
+    link_if_missing::<Service>(snapshot, namespace, name)
+        .unwrap_or_else(|| Link::to::<Service>(namespace, name))
+}
+
+pub(super) fn not_found(object: &ObjectRef) -> Finding {
+    Finding::failing(&format!("{}NotFound", object.kind), "does not exist")
+        .remedy(format!("create the {}, or correct the reference to it", object.kind))
+        .suspect(object.clone(), &[])
+}

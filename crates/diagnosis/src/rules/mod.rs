@@ -1,0 +1,100 @@
+//! One rule for each kind: a pure function from an object and the snapshot to a finding.
+//!
+//! A rule reports what it can prove from the current state. Events and logs outlive their cause, so
+//! they only explain a state that is bad now, or are checked against the objects that they name.
+
+mod access;
+mod admission;
+mod autoscaler;
+pub(crate) mod connection;
+pub(crate) mod control_plane;
+mod crash;
+mod generic;
+mod image;
+mod ingress;
+mod job;
+mod logs;
+mod missing;
+mod namespace;
+mod node;
+mod node_filters;
+mod parse;
+mod pod;
+mod policy;
+mod ports;
+mod probes;
+mod scheduling;
+mod service;
+mod startup;
+mod storage;
+mod template;
+mod workload;
+
+use api::types::core::v1::Pod;
+
+use crate::finding::{Finding, Link};
+use crate::object_list::Entry;
+use crate::object_ref::{Kind, ObjectRef};
+use crate::snapshot::{Read, Snapshot};
+
+/// Objects that one finding links to.
+const MAX_LINKS: usize = 5;
+
+/// `None` if the object does not exist.
+pub(crate) fn diagnose(snapshot: &Snapshot, object: &ObjectRef) -> Read<Option<Finding>> {
+    macro_rules! dispatch {
+        ($($rule:path),+ $(,)?) => {$(
+            if let Some(result) = apply(snapshot, object, $rule) {
+                return result;
+            }
+        )+};
+    }
+    dispatch!(
+        pod::explain,
+        service::explain,
+        workload::deployment,
+        workload::replica_set,
+        workload::replication_controller,
+        workload::stateful_set,
+        workload::daemon_set,
+        job::explain,
+        job::cron_job,
+        node::explain,
+        node::disruption_budget,
+        ingress::explain,
+        storage::claim,
+        storage::volume,
+        autoscaler::explain,
+        namespace::explain,
+        access::role_binding,
+        admission::validating_webhooks,
+        admission::mutating_webhooks,
+        control_plane::api_service,
+        control_plane::lease,
+    );
+    generic::explain(snapshot, object)
+}
+
+/// `None` if the rule is for another kind.
+fn apply<K: Kind>(
+    snapshot: &Snapshot,
+    object: &ObjectRef,
+    rule: fn(&Snapshot, &K) -> Read<Finding>,
+) -> Option<Read<Option<Finding>>> {
+    object.is::<K>().then(|| {
+        let Some(typed) = snapshot.get::<K>(&object.namespace, &object.name)? else { return Ok(None) };
+        let explains_deletion =
+            matches!(K::KIND, "Pod" | "Namespace" | "PersistentVolumeClaim" | "PersistentVolume");
+        if typed.metadata().deletion_timestamp.is_some() && !explains_deletion {
+            return Ok(Some(generic::terminating(snapshot, object, typed.metadata())));
+        }
+        rule(snapshot, typed).map(Some)
+    })
+}
+
+/// Links to those Pods that are unready or have restarted recently, the unready ones first.
+fn unstable_pods(snapshot: &Snapshot, pods: &[&Entry]) -> Vec<Link> {
+    let mut pods: Vec<_> = pods.iter().filter(|pod| pod.is_active() && !snapshot.is_stable(pod)).collect();
+    pods.sort_by_key(|pod| pod.has_condition("Ready"));
+    pods.iter().take(MAX_LINKS).map(|pod| Link::Object(pod.reference::<Pod>())).collect()
+}

@@ -1,0 +1,191 @@
+//! Pods: finds the stage of the lifecycle at which a Pod is stuck.
+
+use std::cmp::Reverse;
+
+use api::types::core::v1::{Node, Pod};
+use component_rules::typed::{at, condition, items, lookup, number, text};
+use serde_json::json;
+
+use super::logs::Log;
+use super::missing::link_if_missing;
+use super::parse::{containers, mentions, quoted};
+use super::template::{PodContainer, Template};
+use super::{crash, generic, image, policy, probes, scheduling, startup};
+use crate::command::kubectl;
+use crate::finding::{Finding, Health, Link};
+use crate::object_ref::Kind as _;
+use crate::snapshot::{GRACE, RECENT, Read, Snapshot};
+
+/// Seconds after which a Pod that is still starting is reported, even without an error.
+const START_TIMEOUT: i64 = 300;
+
+pub(super) fn explain(snapshot: &Snapshot, pod: &Pod) -> Read<Finding> {
+    let template = Template::of(snapshot, pod);
+    let mut finding = match text(at!(pod.status.phase)) {
+        _ if pod.metadata.deletion_timestamp.is_some() => {
+            generic::terminating(snapshot, &pod.reference(), &pod.metadata).because(lost_node(snapshot, pod))
+        }
+        "Succeeded" => Finding::healthy("has completed"),
+        "Failed" if at!(pod.status.reason).is_some() => rejected(snapshot, pod, &template),
+        _ if text(at!(pod.spec.node_name)).is_empty() => scheduling::explain(snapshot, pod, &template),
+        _ => scheduled(snapshot, pod, &template),
+    };
+    if finding.health == Health::Failing && !finding.suspects.is_empty() {
+        finding = finding.fix(template.rollback(snapshot, pod));
+    }
+    Ok(Finding { workload: Some(template.object), ..finding })
+}
+
+/// A link to the Pod's Node if it is NotReady or gone.
+pub(super) fn lost_node(snapshot: &Snapshot, pod: &Pod) -> Option<Link> {
+    let name = at!(pod.spec.node_name)?;
+    match snapshot.entry::<Node>("", name).ok()? {
+        Some(node) => (!node.has_condition("Ready")).then(|| Link::to::<Node>("", name)),
+        None => link_if_missing::<Node>(snapshot, "", name),
+    }
+}
+
+fn scheduled(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
+    let phase = text(at!(pod.status.phase));
+    if let Some(node) = lost_node(snapshot, pod).filter(|_| phase != "Failed") {
+        return Finding::progressing(format!(
+            "is on Node {}, which is NotReady",
+            text(at!(pod.spec.node_name))
+        ))
+        .because([node]);
+    }
+    let statuses =
+        items(at!(pod.status.init_container_statuses)).chain(items(at!(pod.status.container_statuses)));
+    let all: Vec<_> = statuses
+        .filter_map(|status| {
+            Some(PodContainer {
+                pod,
+                spec: containers(pod).find(|spec| spec.name == status.name)?,
+                status,
+                template,
+            })
+        })
+        .collect();
+    let faults = all.iter().filter_map(|container| container_fault(snapshot, container));
+    if let Some(worst) = faults.min_by_key(|finding| Reverse(finding.health)) {
+        return worst;
+    }
+    let running: Vec<_> =
+        all.iter().filter(|container| at!(container.status.state.running).is_some()).collect();
+    if condition!(pod, "Ready").is_some_and(|ready| ready.status == "True") {
+        return ready(snapshot, pod, &running);
+    }
+    let age = snapshot.age(at!(pod.status.start_time).or(at!(pod.metadata.creation_timestamp)));
+    let finding = match running.last() {
+        None => startup::sandbox_fault(snapshot, pod, template),
+        Some(container) if condition!(pod, "Initialized").is_some_and(|done| done.status != "True") => {
+            let log = Log::read(snapshot, container);
+            let finding = Finding::unknown("PodInitializing", format!("waits for {container} to finish"));
+            Some(log.attach(finding.once_overdue(age > START_TIMEOUT)).because(log.causes(snapshot)))
+        }
+        Some(_) => readiness_gates(pod, template).map(|finding| finding.once_overdue(age > GRACE)),
+    };
+    finding.unwrap_or_else(|| match age > START_TIMEOUT || phase == "Failed" {
+        true => Finding::unknown("ContainersNotReady", format!("is {phase} and not ready"))
+            .details(snapshot.warning(&pod.metadata, &[]))
+            .inspect(kubectl!(pod.namespace(), "describe", pod.reference())),
+        false => Finding::progressing("is starting"),
+    })
+}
+
+fn container_fault(snapshot: &Snapshot, container: &PodContainer<'_>) -> Option<Finding> {
+    let message = text(at!(container.status.state.waiting.message));
+    match text(at!(container.status.state.waiting.reason)) {
+        "ErrImagePull" | "ImagePullBackOff" => {
+            Some(image::explain(snapshot, container, "ImagePullBackOff", message))
+        }
+        reason @ ("InvalidImageName" | "ErrImageNeverPull" | "RegistryUnavailable" | "ImageInspectError") => {
+            Some(image::explain(snapshot, container, reason, message))
+        }
+        "ContainerCreating" | "PodInitializing" => None,
+        "" | "CrashLoopBackOff" => {
+            crash::explain(snapshot, container).or_else(|| probes::unready(snapshot, container))
+        }
+        reason => Some(startup::start_error(snapshot, container, reason, message)),
+    }
+}
+
+fn ready(snapshot: &Snapshot, pod: &Pod, running: &[&PodContainer<'_>]) -> Finding {
+    if let Some(resize) = condition!(pod, "PodResizePending").filter(|resize| resize.status == "True") {
+        return Finding::failing(
+            "PodResizePending",
+            format!("cannot be resized: {}", text(at!(resize.message))),
+        )
+        .remedy("lower the new requests, or recreate the Pod on a larger Node");
+    }
+    let logs: Vec<_> = running.iter().map(|container| Log::read(snapshot, container)).collect();
+    let mut causes: Vec<Link> = logs.iter().flat_map(|log| log.causes(snapshot)).collect();
+    if !causes.is_empty() {
+        return Finding::healthy("is running and ready, but has logged errors")
+            .details(logs.iter().filter_map(Log::last_error))
+            .because(causes);
+    }
+    if snapshot.is_focused() {
+        causes.extend(policy::dns_denial(snapshot, pod).ok().flatten());
+    }
+    let unread =
+        logs.iter().find_map(|log| log.failure.as_ref()).map(|failure| format!("incomplete: {failure}"));
+    let says = if causes.is_empty() {
+        "is running and ready"
+    } else {
+        "is running and ready, but cannot resolve names"
+    };
+    Finding::healthy(says).details(unread).because(causes)
+}
+
+fn readiness_gates(pod: &Pod, template: &Template) -> Option<Finding> {
+    let mut gates = items(at!(pod.spec.readiness_gates)).map(|gate| &gate.condition_type);
+    let gate =
+        gates.find(|gate| condition!(pod, **gate).is_none_or(|condition| condition.status != "True"))?;
+    let finding = Finding::failing("ReadinessGatesNotReady", format!("waits for its readiness gate {gate}"))
+        .remedy("check the controller that sets this condition, or remove the gate")
+        .choice(template.patch(&json!({"readinessGates": null})));
+    Some(template.blame(finding, &["readinessGates"]))
+}
+
+/// A Pod that the kubelet evicted or did not admit.
+fn rejected(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
+    let (reason, message) = (text(at!(pod.status.reason)), text(at!(pod.status.message)));
+    let ended =
+        items(at!(pod.status.conditions)).filter_map(|condition| at!(condition.last_transition_time)).max();
+    let is_old = snapshot.age(ended.or(at!(pod.metadata.creation_timestamp))) > RECENT;
+    let is_replaced = template.object.group() == "apps";
+    if is_replaced && (is_old || reason == "Terminated") && !snapshot.is_focused() {
+        return Finding::healthy("has been replaced");
+    }
+    let finding = Finding::failing(reason, format!("failed: {reason}")).details([message]);
+    let finding = if let Some(volume) = quoted(message, "EmptyDir volume") {
+        finding.remedy("write less to the volume, or raise its sizeLimit").choice(
+            template.patch(&json!({"volumes": [{"name": volume, "emptyDir": {"sizeLimit": "<size>"}}]})),
+        )
+    } else if mentions(message, &["ephemeral storage limit", "local storage usage exceeds"]) {
+        let limited = containers(pod)
+            .find(|container| lookup(at!(container.resources.limits), "ephemeral-storage").is_some());
+        let limit = json!({"resources": {"limits": {"ephemeral-storage": "<size>"}}});
+        finding
+            .remedy("write less, use a volume, or raise the ephemeral-storage limit")
+            .choice(template.patch_container(pod, text(at!(limited.name)), limit))
+    } else if reason == "DeadlineExceeded" {
+        finding
+            .remedy(format!(
+                "raise activeDeadlineSeconds, now {}",
+                number(at!(pod.spec.active_deadline_seconds))
+            ))
+            .choice(template.patch(&json!({"activeDeadlineSeconds": null})))
+    } else if reason == "Evicted" {
+        finding
+            .remedy("set requests that cover the Pod's usage, or free that resource on the Node")
+            .because([Link::to::<Node>("", text(at!(pod.spec.node_name)))])
+    } else {
+        finding.remedy(format!(
+            "Node {} rejected or stopped the Pod; correct the Pod spec, or run it elsewhere",
+            text(at!(pod.spec.node_name))
+        ))
+    };
+    finding.choice(kubectl!(pod.namespace(), "delete", pod.reference()))
+}

@@ -1,0 +1,154 @@
+//! The ports that a Pod serves. `containerPort` is only a declaration, so a connection test decides
+//! where one is possible.
+
+use std::collections::BTreeSet;
+
+use api::IntOrString;
+use api::types::core::v1::{ContainerPort, Pod, Service, ServicePort};
+use component_rules::typed::{at, condition, int_or_string, is_true, items, joined, text, text_or};
+use network_policy::pods::container_ports;
+use serde_json::Value;
+
+use super::MAX_LINKS;
+use super::parse::{containers, settings};
+use crate::command::{Effect, Script, kubectl};
+use crate::finding::{Finding, Health};
+use crate::object_ref::Kind as _;
+use crate::report::abridged;
+use crate::snapshot::Snapshot;
+
+pub(super) fn resolve(pod: &Pod, port: &IntOrString) -> Option<i32> {
+    match port {
+        IntOrString::Int(number) => Some(*number),
+        IntOrString::String(name) => {
+            container_ports(pod).find(|port| port.name.as_ref() == Some(name)).map(|port| port.container_port)
+        }
+    }
+}
+
+pub(super) fn target_port(pod: &Pod, port: &ServicePort) -> Option<i32> {
+    at!(port.target_port).map_or(Some(port.port), |target| resolve(pod, target))
+}
+
+/// The port that a Pod evidently serves: the only open one among the declared ports, or else among
+/// the numbers in its command lines.
+pub(super) fn serving_port(snapshot: &Snapshot, pod: &Pod, declared: &[i32]) -> Option<i32> {
+    let words = containers(pod).flat_map(settings).flat_map(|setting| setting.split([' ', '=', ':', ';']));
+    let mentioned: BTreeSet<i32> =
+        words.filter_map(|word| word.parse().ok()).filter(|port| (80..=65535).contains(port)).collect();
+    let is_open = |port: &i32| snapshot.is_listening(pod, *port) == Some(true);
+    let mut open: Vec<i32> = declared.iter().copied().take(MAX_LINKS).filter(is_open).collect();
+    if open.is_empty() && !is_true(at!(pod.spec.host_network)) {
+        open.extend(mentioned.into_iter().take(MAX_LINKS).filter(is_open));
+    }
+    match (&open[..], declared) {
+        ([port], _) | ([], [port]) => Some(*port),
+        _ => None,
+    }
+}
+
+/// Whether a TCP port accepts connections; `None` if that cannot be tested.
+pub(super) fn is_open(snapshot: &Snapshot, pod: &Pod, port: i32) -> Option<bool> {
+    let probes = containers(pod).filter_map(|container| at!(container.readiness_probe));
+    let mut probed =
+        probes.filter_map(|probe| resolve(pod, at!(probe.http_get.port).or(at!(probe.tcp_socket.port))?));
+    if condition!(pod, "Ready").is_some_and(|ready| ready.status == "True")
+        && probed.any(|probed| probed == port)
+    {
+        return Some(true);
+    }
+    // The test connects to the loopback address, which misses a program that binds the Pod's IP or
+    // runs in a sandbox with its own network stack.
+    let mut variables = containers(pod).flat_map(|container| items(at!(container.env)));
+    let may_be_hidden = at!(pod.spec.runtime_class_name).is_some()
+        || variables
+            .any(|variable| text(at!(variable.value_from.field_ref.field_path)).starts_with("status."));
+    snapshot.is_listening(pod, port).filter(|is_open| *is_open || !may_be_hidden)
+}
+
+/// The fault of a Service port whose target is not served by a ready Pod.
+pub(super) fn mismatch(snapshot: &Snapshot, service: &Service, index: usize, pod: &Pod) -> Option<Finding> {
+    let port = at!(service.spec.ports)?.get(index)?;
+    let (protocol, target) = (text_or(at!(port.protocol), "TCP"), target_port(pod, port));
+    let (same, other): (Vec<_>, Vec<_>) =
+        container_ports(pod).partition(|&own| text_or(at!(own.protocol), "TCP") == protocol);
+    let declared: Vec<i32> = same.iter().map(|own| own.container_port).collect();
+    let is_declared = target.is_some_and(|target| declared.contains(&target));
+    if let Some(finding) = target.and_then(|target| loopback_only(pod, target)) {
+        return Some(finding);
+    }
+    let is_unsuspicious = target.is_some() && declared.is_empty() && other.is_empty();
+    if (is_declared && !snapshot.is_focused()) || (is_unsuspicious && !snapshot.is_small(pod.namespace())) {
+        return None;
+    }
+    let set = |field: &str, value: Value| {
+        Script::set(&service.reference(), &format!("/spec/ports/{index}/{field}"), &value)
+    };
+    let tested = target.filter(|_| protocol == "TCP").and_then(|target| is_open(snapshot, pod, target));
+    let route = format!(
+        "forwards port {}/{protocol} to targetPort {}",
+        port.port,
+        int_or_string(at!(port.target_port))
+    );
+    let is_served = |own: &ContainerPort| {
+        items(at!(service.spec.ports))
+            .any(|port| port.protocol == own.protocol && target_port(pod, port) == target)
+    };
+    if let Some(&own) = other.iter().find(|own| {
+        Some(own.container_port) == target && !is_declared && tested != Some(true) && !is_served(own)
+    }) {
+        let actual = text_or(at!(own.protocol), "TCP");
+        let finding =
+            Finding::failing("ProtocolMismatch", format!("{route}, which its Pods declare as {actual}"));
+        return Some(
+            finding
+                .remedy("use the Pods' protocol")
+                .fix(set("protocol", actual.into()))
+                .suspect(service.reference(), &["ports"]),
+        );
+    }
+    let (health, problem) = match (target, tested) {
+        (None, _) => (Health::Failing, "but its Pods have no port of that name"),
+        (_, Some(false)) => (Health::Failing, "where the connection is refused"),
+        (_, None) if !is_declared && !declared.is_empty() && snapshot.is_focused() => {
+            (Health::Unknown, "which its Pods do not declare, and which could not be tested")
+        }
+        _ => return None,
+    };
+    let finding = Finding { health, ..Finding::failing("TargetPortMismatch", format!("{route}, {problem}")) }
+        .details([format!("container ports of Pod {}: {}", pod.name(), abridged(&declared))])
+        .suspect(service.reference(), &["ports"]);
+    let is_unused =
+        |number: &i32| items(at!(service.spec.ports)).all(|port| target_port(pod, port) != Some(*number));
+    Some(match serving_port(snapshot, pod, &declared).filter(is_unused) {
+        Some(serving) => {
+            let effect =
+                if is_open(snapshot, pod, serving) == Some(true) { Effect::Fix } else { Effect::Choice };
+            finding
+                .remedy(format!("set targetPort to {serving}"))
+                .script(effect, Some(set("targetPort", serving.into())))
+        }
+        // Without a readiness probe, a Pod is ready before its program listens.
+        None => finding
+            .remedy("set targetPort to the port on which the program listens")
+            .choice(kubectl!(service.namespace(), "edit", service.reference()))
+            .once_overdue(snapshot.is_focused() || snapshot.is_past_grace(&pod.metadata)),
+    })
+}
+
+/// A single container whose command line binds the port to the loopback address.
+fn loopback_only(pod: &Pod, port: i32) -> Option<Finding> {
+    let [container] = containers(pod).collect::<Vec<_>>()[..] else { return None };
+    let line = format!("{} {}", joined(at!(container.command), " "), joined(at!(container.args), " "));
+    let words: Vec<&str> = line.split([' ', '=', ';']).collect();
+    let address = words.windows(2).find_map(|pair| {
+        let is_listen_flag = matches!(
+            pair[0].trim_start_matches('-'),
+            "p" | "b" | "bind" | "listen" | "addr" | "listen-address" | "bind-address"
+        );
+        let host = pair[1].strip_suffix(&format!(":{port}"))?;
+        (is_listen_flag && matches!(host, "127.0.0.1" | "localhost")).then_some(pair[1])
+    })?;
+    let says = format!("cannot reach container {}, which listens on {address} only", container.name);
+    Some(Finding::failing("LoopbackOnly", says).remedy(format!("make the program listen on 0.0.0.0:{port}")))
+}

@@ -1,0 +1,179 @@
+//! Pods whose volumes, sandbox or containers cannot be set up.
+
+use api::types::core::v1::{ConfigMap, Pod, Secret};
+use component_rules::typed::{at, entries, items, lookup, text};
+use serde_json::json;
+
+use super::missing::{link_if_missing, not_found};
+use super::parse::{between, mentions, quoted};
+use super::template::{PodContainer, Template};
+use crate::command::{Script, kubectl};
+use crate::finding::{Finding, Link};
+use crate::object_ref::{Kind as _, ObjectRef};
+use crate::report::abridged;
+use crate::snapshot::Snapshot;
+
+const SANDBOX_REASONS: &[&str] = &[
+    "FailedMount",
+    "FailedAttachVolume",
+    "FailedMapVolume",
+    "FailedCreatePodSandBox",
+    "NetworkNotReady",
+    "FailedPrepareDynamicResources",
+];
+
+pub(super) fn start_error(
+    snapshot: &Snapshot,
+    container: &PodContainer<'_>,
+    reason: &str,
+    message: &str,
+) -> Finding {
+    let finding =
+        Finding::failing(reason, format!("is in {reason}: {container} cannot start")).details([message]);
+    let (advice, patch, fields): (_, _, &[&str]) = if reason == "PostStartHookError" {
+        ("correct or remove the postStart hook", json!({"lifecycle": {"postStart": null}}), &["lifecycle"])
+    } else if mentions(message, &["runasnonroot", "non-root policy"]) {
+        (
+            "runAsNonRoot is set: give a numeric runAsUser under which the image works",
+            json!({"securityContext": {"runAsUser": 65534}}),
+            &["securityContext", "image"],
+        )
+    } else if mentions(message, &["executable file not found", "exec: ", "no command specified"]) {
+        (
+            "set command to an executable that exists in the image",
+            json!({"command": ["<command>"]}),
+            &["command", "args", "image"],
+        )
+    } else if mentions(message, &["memory limit too low", "oom-killed", "unable to set memory limit"]) {
+        (
+            "raise the memory limit; the suffix for mebibytes is Mi, not m",
+            json!({"resources": {"limits": {"memory": "128Mi"}}}),
+            &["resources"],
+        )
+    } else {
+        return configuration(snapshot, container.pod, container.template, finding, message);
+    };
+    container.template.blame(finding.remedy(advice).choice(container.patch(patch)), fields)
+}
+
+pub(super) fn sandbox_fault(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Option<Finding> {
+    let event = *snapshot.warnings(&pod.metadata, SANDBOX_REASONS).first()?;
+    let (reason, message) = (text(at!(event.reason)), text(at!(event.message)));
+    let finding =
+        Finding::failing(reason, format!("is stuck in ContainerCreating: {reason}")).details([message]);
+    let node = text(at!(pod.spec.node_name));
+    if message.contains("hostPath type check failed") {
+        let volume =
+            items(at!(pod.spec.volumes)).find(|volume| Some(&*volume.name) == quoted(message, "volume"));
+        let kind = text(at!(volume.host_path.type_));
+        let patch =
+            json!({"volumes": [{"name": at!(volume.name), "hostPath": {"type": format!("{kind}OrCreate")}}]});
+        let finding =
+            finding.remedy(format!("create the path on Node {node}, or correct the hostPath volume"));
+        return Some(template.blame(
+            finding.choice(template.patch(&patch).filter(|_| matches!(kind, "Directory" | "File"))),
+            &["volumes"],
+        ));
+    }
+    let advice = match reason {
+        _ if mentions(message, &["registered csi drivers"]) => {
+            format!("install the CSI driver, or check its Pod on Node {node}")
+        }
+        _ if message.contains("Multi-Attach") => {
+            "stop the Pod that uses the volume on another Node; give a Deployment the Recreate strategy"
+                .to_owned()
+        }
+        _ if mentions(message, &["nfs"]) => {
+            format!("check the NFS server and export, and that Node {node} has mount.nfs")
+        }
+        _ if mentions(message, &["no runtime for", "runtimehandler"]) => {
+            format!("configure the RuntimeClass's handler in containerd on Node {node}")
+        }
+        _ if message.contains("kube-proxy") => format!("on Node {node}, run: systemctl restart kube-proxy"),
+        "FailedCreatePodSandBox" | "NetworkNotReady" => {
+            format!("check the pod network and containerd on Node {node}: journalctl -u kubelet")
+        }
+        _ => {
+            return Some(
+                configuration(snapshot, pod, template, finding, message)
+                    .once_overdue(snapshot.is_past_grace(&pod.metadata)),
+            );
+        }
+    };
+    Some(finding.remedy(advice).once_overdue(snapshot.is_past_grace(&pod.metadata)))
+}
+
+/// Links to the ConfigMap or Secret that a kubelet error names.
+fn configuration(
+    snapshot: &Snapshot,
+    pod: &Pod,
+    template: &Template,
+    finding: Finding,
+    message: &str,
+) -> Finding {
+    let namespace = pod.namespace();
+    let absent = |label| quoted(message, label).filter(|_| message.contains("not found"));
+    let (object, cause, is_listed) = if let Some(name) = absent("configmap") {
+        (
+            ObjectRef::new::<ConfigMap>(namespace, name),
+            link_if_missing::<ConfigMap>(snapshot, namespace, name),
+            snapshot.names::<ConfigMap>(namespace).is_ok(),
+        )
+    } else if let Some(name) = absent("secret") {
+        (
+            ObjectRef::new::<Secret>(namespace, name),
+            link_if_missing::<Secret>(snapshot, namespace, name),
+            snapshot.names::<Secret>(namespace).is_ok(),
+        )
+    } else if let Some((object, key)) = missing_key(pod, message) {
+        let cause = key_not_found(snapshot, &object, key);
+        (object, cause, true)
+    } else {
+        let finding = finding.remedy("correct the setting that the error names").inspect(kubectl!(
+            namespace,
+            "describe",
+            pod.reference()
+        ));
+        return template.blame(finding, &["template", "containers"]);
+    };
+    match cause.or_else(|| (!is_listed).then(|| not_found(&object).about(object.clone()))) {
+        Some(Link::Found(object, cause)) => {
+            let cause = template.blame(*cause, &["env", "volumes"]).choice(template.rollback(snapshot, pod));
+            finding.because([cause.about(object)])
+        }
+        _ => Finding::progressing(format!("waits for the kubelet to read {object} again")),
+    }
+}
+
+fn missing_key<'a>(pod: &Pod, message: &'a str) -> Option<(ObjectRef, &'a str)> {
+    if let Some(key) = between(message, "couldn't find key ", " ") {
+        let (kind, name) = (between(message, &format!("{key} in "), " ")?, message.rsplit('/').next()?);
+        return Some((ObjectRef::of_kind("v1", kind, pod.namespace(), name), key));
+    }
+    let volume =
+        items(at!(pod.spec.volumes)).find(|volume| Some(&*volume.name) == quoted(message, "volume"))?;
+    let object = match at!(volume.config_map.name) {
+        Some(name) => ObjectRef::new::<ConfigMap>(pod.namespace(), name),
+        None => ObjectRef::new::<Secret>(pod.namespace(), at!(volume.secret.secret_name)?),
+    };
+    Some((object, between(message, " key: ", " ")?))
+}
+
+/// `None` if a ConfigMap has the key by now. The data of Secrets is not read.
+fn key_not_found(snapshot: &Snapshot, object: &ObjectRef, key: &str) -> Option<Link> {
+    let mut finding = Finding::failing("KeyNotFound", format!("has no key {key}"));
+    if object.is::<ConfigMap>()
+        && let Ok(Some(map)) = snapshot.get::<ConfigMap>(&object.namespace, &object.name)
+    {
+        if lookup(at!(map.data), key).is_some() {
+            return None;
+        }
+        finding =
+            finding.details([format!("keys: {}", abridged(entries(at!(map.data)).map(|(key, _)| key)))]);
+    }
+    let field = if object.is::<Secret>() { "stringData" } else { "data" };
+    let finding = finding
+        .remedy("add the key, or correct the reference to it")
+        .choice(Script::patch(object, &json!({field: {key: "<value>"}})));
+    Some(finding.suspect(object.clone(), &["data"]).about(object.clone()))
+}

@@ -1,0 +1,261 @@
+//! PersistentVolumeClaims and PersistentVolumes.
+
+use api::Quantity;
+use api::pod_resources::parse_list;
+use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use api::types::storage::v1::StorageClass;
+use component_rules::typed::{at, items, lookup, text};
+use serde_json::{Value, json};
+
+use super::missing::{if_missing, link_if_missing};
+use super::parse::{claim_names, mentions, parse_selector};
+use super::{MAX_LINKS, generic};
+use crate::command::{Script, kubectl};
+use crate::finding::{Finding, Link};
+use crate::object_list::Entry;
+use crate::object_ref::{Kind as _, ObjectRef};
+use crate::report::abridged;
+use crate::snapshot::{Read, Snapshot};
+
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+pub(super) fn claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> {
+    let volume = text(at!(claim.spec.volume_name));
+    if claim.metadata.deletion_timestamp.is_some() {
+        return terminating_claim(snapshot, claim);
+    }
+    let finding = match text(at!(claim.status.phase)) {
+        "Bound" => bound(claim, volume),
+        "Lost" => Finding::failing(
+            "ClaimLost",
+            format!("is Lost: PersistentVolume {volume} is gone or bound to another claim"),
+        )
+        .remedy("restore the PersistentVolume, or recreate the claim")
+        .because(link_if_missing::<PersistentVolume>(snapshot, "", volume)),
+        _ if volume.is_empty() => unbound(snapshot, claim)?,
+        _ => static_binding(snapshot, claim)?
+            .because(link_if_missing::<PersistentVolume>(snapshot, "", volume)),
+    };
+    Ok(finding.suspect(claim.reference(), &["spec"]))
+}
+
+pub(super) fn missing_claim(snapshot: &Snapshot, namespace: &str, name: &str) -> Option<Link> {
+    let object = ObjectRef::new::<PersistentVolumeClaim>(namespace, name);
+    let create = Script::create(
+        &object,
+        &json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "<size>"}}}),
+    );
+    Some(if_missing::<PersistentVolumeClaim>(snapshot, namespace, name)?.choice(create).about(object))
+}
+
+fn users<'a>(snapshot: &'a Snapshot, claim: &PersistentVolumeClaim) -> Read<Vec<&'a Pod>> {
+    let pods = snapshot
+        .entries::<Pod>(claim.namespace())?
+        .iter()
+        .filter(|pod| claim.metadata.deletion_timestamp.is_some() || pod.status.phase == "Pending");
+    Ok(pods.flat_map(Entry::decode).filter(|pod| claim_names(pod).any(|name| name == claim.name())).collect())
+}
+
+fn terminating_claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> {
+    let mut users = users(snapshot, claim)?;
+    users.retain(|&pod| at!(pod.spec.node_name).is_some());
+    if users.is_empty() {
+        return Ok(generic::terminating(snapshot, &claim.reference(), &claim.metadata));
+    }
+    Ok(Finding::failing(
+        "ClaimInUse",
+        format!("is Terminating, but Pods still use it: {}", abridged(users.iter().map(|pod| pod.name()))),
+    )
+    .remedy("delete these Pods to let the deletion finish; with reclaim policy Delete, the data is then lost")
+    .choice(
+        users.iter().fold(kubectl!(claim.namespace(), "delete pod"), |script, pod| script.arg(&pod.name())),
+    )
+    .once_overdue(users.iter().any(|pod| pod.metadata.deletion_timestamp.is_none())))
+}
+
+fn bound(claim: &PersistentVolumeClaim, volume: &str) -> Finding {
+    let conditions = items(at!(claim.status.conditions)).filter(|condition| condition.status == "True");
+    let finding = match conditions.clone().find(|condition| condition.type_.ends_with("Error")) {
+        Some(error) => Finding::failing(&error.type_, format!("cannot change PersistentVolume {volume}"))
+            .remedy("check the log of the CSI driver"),
+        None => Finding::healthy(format!("is Bound to PersistentVolume {volume}")),
+    };
+    finding
+        .details(conditions.map(|condition| format!("{}: {}", condition.type_, text(at!(condition.message)))))
+}
+
+fn unbound(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> {
+    let name = text(at!(claim.spec.storage_class_name));
+    let Ok(classes) = snapshot.list::<StorageClass>("") else {
+        return Ok(match snapshot.warning(&claim.metadata, &[]) {
+            Some(message) => Finding::failing("ProvisioningFailed", format!("is Pending: {message}")),
+            None => Finding::progressing("is Pending"),
+        });
+    };
+    let is_default = |class: &StorageClass| {
+        text(lookup(at!(class.metadata.annotations), "storageclass.kubernetes.io/is-default-class")) == "true"
+    };
+    let other = classes.iter().filter(|class| class.name() != name).max_by_key(|class| is_default(class));
+    let recreate = |spec: Value| {
+        Script::recreate(
+            &claim.reference(),
+            &json!({"metadata": {"annotations": {SELECTED_NODE: null}}, "spec": spec}),
+        )
+    };
+    let switch_class = other.map(|class| recreate(json!({"storageClassName": class.name()})));
+    let Some(&class) = classes.iter().find(|class| class.name() == name) else {
+        if name.is_empty() || !candidates(snapshot, claim)?.is_empty() {
+            return Ok(static_binding(snapshot, claim)?.choice(switch_class));
+        }
+        return Ok(Finding::failing(
+            "StorageClassNotFound",
+            format!("is Pending: StorageClass {name} does not exist"),
+        )
+        .remedy(format!(
+            "create it, or recreate the claim with an existing one: {}",
+            abridged(classes.iter().map(|class| class.name()))
+        ))
+        .choice(switch_class)
+        .suspect(ObjectRef::new::<StorageClass>("", name), &[]));
+    };
+    if let Some(message) = snapshot.warning(&claim.metadata, &["ProvisioningFailed"]) {
+        let supported = mentions(message, &["readwrite", "access mode", "block"])
+            .then(|| recreate(json!({"accessModes": ["ReadWriteOnce"], "volumeMode": "Filesystem"})));
+        return Ok(Finding::failing(
+            "ProvisioningFailed",
+            format!("is Pending (ProvisioningFailed): {message}"),
+        )
+        .remedy(format!(
+            "request a volume that {} can provide, or use another StorageClass",
+            class.provisioner
+        ))
+        .choice(supported));
+    }
+    let waits = text(at!(class.volume_binding_mode)) == "WaitForFirstConsumer"
+        && lookup(at!(claim.metadata.annotations), SELECTED_NODE).is_none();
+    let users = users(snapshot, claim)?;
+    Ok(if waits && users.is_empty() {
+        Finding::healthy(format!(
+            "is Pending until a Pod uses it: StorageClass {name} is WaitForFirstConsumer"
+        ))
+    } else if class.provisioner == "kubernetes.io/no-provisioner" {
+        static_binding(snapshot, claim)?.choice(switch_class)
+    } else if waits {
+        Finding::progressing("is Pending until its Pod is scheduled")
+            .because(users.first().map(|pod| Link::Object(pod.reference())))
+    } else {
+        let is_overdue = snapshot.is_past_grace(
+            users
+                .first()
+                .filter(|_| lookup(at!(claim.metadata.annotations), SELECTED_NODE).is_some())
+                .map_or(&claim.metadata, |pod| &pod.metadata),
+        );
+        Finding::failing(
+            "ExternalProvisioning",
+            format!("is Pending: provisioner {} has not created a volume", class.provisioner),
+        )
+        .remedy("install or repair the provisioner, or use another StorageClass")
+        .choice(switch_class)
+        .once_overdue(is_overdue)
+    })
+}
+
+/// The PersistentVolumes that a claim may have been meant for.
+fn candidates<'a>(snapshot: &'a Snapshot, claim: &PersistentVolumeClaim) -> Read<Vec<&'a PersistentVolume>> {
+    let mut volumes = snapshot.list::<PersistentVolume>("")?;
+    volumes.retain(|&volume| match text(at!(claim.spec.volume_name)) {
+        "" => text(at!(volume.spec.storage_class_name)) == text(at!(claim.spec.storage_class_name)),
+        name => volume.name() == name,
+    });
+    Ok(volumes)
+}
+
+fn static_binding(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> {
+    let says = format!(
+        "is Pending: no PersistentVolume matches, and none is provisioned for StorageClass {:?}",
+        text(at!(claim.spec.storage_class_name))
+    );
+    let mut finding = Finding::failing("FailedBinding", says)
+        .remedy("create a matching PersistentVolume, or recreate the claim to match one");
+    for volume in candidates(snapshot, claim)? {
+        let Some((mismatch, script)) = mismatch(claim, volume) else {
+            return Ok(Finding::progressing(format!(
+                "is Pending, and can bind to PersistentVolume {}",
+                volume.name()
+            )));
+        };
+        if finding.details.len() < MAX_LINKS {
+            finding =
+                finding.details([format!("PersistentVolume {} {mismatch}", volume.name())]).choice(script);
+        }
+    }
+    Ok(finding)
+}
+
+/// The first reason why a volume cannot serve a claim, and the command that removes it.
+fn mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<(String, Option<Script>)> {
+    let (wanted, offered) = (at!(claim.spec), at!(volume.spec));
+    if let Some(holder) = at!(offered.claim_ref) {
+        let name = format!("{}/{}", text(at!(holder.namespace)), text(at!(holder.name)));
+        if text(at!(volume.status.phase)) == "Released" {
+            return Some((
+                format!("is Released, and still holds the data of claim {name}"),
+                Some(release(volume)),
+            ));
+        } else if (&holder.namespace, &holder.name) != (&claim.metadata.namespace, &claim.metadata.name) {
+            return Some((format!("belongs to claim {name}"), None));
+        }
+    }
+    let [request, capacity] = [at!(wanted.resources.requests), at!(offered.capacity)]
+        .map(|list| parse_list(list).remove("storage").unwrap_or(Quantity::ZERO));
+    let (modes, class) = (items(at!(offered.access_modes)).as_slice(), text(at!(offered.storage_class_name)));
+    let (mismatch, spec) = if request > capacity {
+        (
+            format!("has {capacity}, but the claim requests {request}"),
+            json!({"resources": {"requests": {"storage": capacity.to_string()}}}),
+        )
+    } else if let Some(mode) = items(at!(wanted.access_modes)).find(|mode| !modes.contains(mode)) {
+        (format!("offers {}, not {mode}", abridged(modes)), json!({"accessModes": modes}))
+    } else if class != text(at!(wanted.storage_class_name)) {
+        (format!("has StorageClass {class:?}"), json!({"storageClassName": class}))
+    } else if at!(wanted.volume_mode) != at!(offered.volume_mode) {
+        (
+            format!("has volumeMode {}", text(at!(offered.volume_mode))),
+            json!({"volumeMode": at!(offered.volume_mode)}),
+        )
+    } else if at!(wanted.selector).is_some()
+        && !parse_selector(at!(wanted.selector)).matches(&volume.metadata.labels)
+    {
+        ("does not match the claim's selector".to_owned(), json!({"selector": null}))
+    } else {
+        return None;
+    };
+    Some((mismatch, Some(Script::recreate(&claim.reference(), &json!({"spec": spec})))))
+}
+
+fn release(volume: &PersistentVolume) -> Script {
+    Script::patch(&volume.reference(), &json!({"spec": {"claimRef": null}}))
+}
+
+pub(super) fn volume(snapshot: &Snapshot, volume: &PersistentVolume) -> Read<Finding> {
+    let claim =
+        format!("{}/{}", text(at!(volume.spec.claim_ref.namespace)), text(at!(volume.spec.claim_ref.name)));
+    Ok(match (text(at!(volume.status.phase)), volume.metadata.deletion_timestamp.is_some()) {
+        ("Bound", true) => {
+            Finding::failing("VolumeInUse", format!("is Terminating, but still bound to claim {claim}"))
+                .remedy("save the data, then delete the claim")
+        }
+        (_, true) => generic::terminating(snapshot, &volume.reference(), &volume.metadata),
+        ("Failed", _) => Finding::failing(
+            "VolumeFailed",
+            format!("could not be reclaimed: {}", text(at!(volume.status.message))),
+        )
+        .remedy("remove its storage by hand, then delete it")
+        .choice(kubectl!("", "delete", volume.reference())),
+        ("Released", _) => Finding::healthy(format!("is Released: claim {claim} was deleted"))
+            .details(snapshot.warning(&volume.metadata, &[]))
+            .remedy("clear claimRef to offer the volume and its data to other claims")
+            .choice(release(volume)),
+        (phase, _) => Finding::healthy(format!("is {phase}")),
+    })
+}

@@ -1,0 +1,247 @@
+//! States that are hard to plant in a real cluster. `tests/diagnosis` has the others.
+
+use api::json::Fields as _;
+use api::{Reason, Status};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::command::kubectl;
+use crate::object_list::ObjectList;
+use crate::{Cause, Health, ObjectRef, Report, Source};
+
+const NOW: &str = "2026-01-01T12:00:00Z";
+const JUST_NOW: &str = "2026-01-01T11:59:55Z";
+const EARLIER: &str = "2026-01-01T10:00:00Z";
+
+#[derive(Default)]
+struct Cluster {
+    objects: Vec<(&'static str, Value)>,
+    forbidden: &'static str,
+    log: String,
+    requests: Mutex<Vec<String>>,
+}
+
+impl Source for Cluster {
+    fn get<'a>(&'a self, path: &'a str, _: &'a str) -> BoxFuture<'a, Result<Bytes, Status>> {
+        self.requests.lock().push(path.to_owned());
+        let of =
+            |resource| self.objects.iter().filter(move |(own, _)| *own == resource).map(|(_, object)| object);
+        let segments: Vec<_> = path.split('?').next().unwrap().rsplit('/').collect();
+        let body = match segments[..] {
+            _ if segments[..2].contains(&self.forbidden) => Err(Status::new(Reason::Forbidden, "forbidden")),
+            ["log", ..] => Ok(self.log.clone()),
+            [resource, "v1" | "v2", ..] | [resource, _, "namespaces", ..] => {
+                Ok(json!({"items": Vec::from_iter(of(resource))}).to_string())
+            }
+            _ => of(segments[1])
+                .find(|object| object["metadata"].text("name") == segments[0])
+                .map(Value::to_string)
+                .ok_or_else(Status::no_such_resource),
+        };
+        Box::pin(async { body.map(Bytes::from) })
+    }
+}
+
+impl Cluster {
+    fn new(node_ready: &str) -> Self {
+        let status = json!({"allocatable": {"cpu": "2", "pods": "9"}, "conditions": ready(node_ready)});
+        Self {
+            objects: vec![("nodes", json!({"metadata": {"name": "n"}, "status": status}))],
+            ..Self::default()
+        }
+    }
+
+    fn with(mut self, resource: &'static str, name: &str, mut object: Value) -> Self {
+        for (field, value) in [("name", name), ("uid", name), ("namespace", "ns")] {
+            object["metadata"][field] = value.into();
+        }
+        self.objects.push((resource, object));
+        self
+    }
+
+    async fn scan(&self) -> Report {
+        fn sendable<F: Send>(future: F) -> F {
+            future
+        }
+        sendable(crate::scan(self, None, NOW.parse().unwrap())).await.unwrap()
+    }
+
+    async fn reasons(&self) -> Vec<String> {
+        self.scan().await.problems.into_iter().map(|problem| problem.cause.reason).collect()
+    }
+
+    async fn explain(&self, kind: &str, name: &str) -> Cause {
+        crate::explain(self, &ObjectRef::of_kind("v1", kind, "ns", name), NOW.parse().unwrap()).await.unwrap()
+    }
+}
+
+fn ready(status: &str) -> Value {
+    json!([{"type": "Ready", "status": status}])
+}
+
+fn owner(api_version: &str, kind: &str, name: &str) -> Value {
+    json!([{"apiVersion": api_version, "kind": kind, "name": name, "uid": name, "controller": true}])
+}
+
+fn pod(mut container: Value) -> Value {
+    container["name"] = "c".into();
+    let conditions = ready(if container["ready"] == true { "True" } else { "False" });
+    json!({
+        "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "a.test/web:1"}]},
+        "status": {"phase": "Running", "conditions": conditions, "containerStatuses": [container]},
+    })
+}
+
+fn running() -> Value {
+    pod(json!({"ready": true, "state": {"running": {"startedAt": EARLIER}}}))
+}
+
+fn crashing() -> Value {
+    pod(json!({"restartCount": 3, "state": {"terminated": {"exitCode": 2}}}))
+}
+
+#[tokio::test]
+async fn a_lost_node_is_one_problem() {
+    let report =
+        Cluster::new("Unknown").with("pods", "a", crashing()).with("pods", "b", crashing()).scan().await;
+    let [problem] = &report.problems[..] else { panic!("{report:?}") };
+    assert_eq!((&*problem.cause.about[0], problem.affected.len()), ("node/n", 2));
+}
+
+#[tokio::test]
+async fn replicas_are_counted_without_reading_every_log() {
+    let mut replica = crashing();
+    replica["metadata"]["ownerReferences"] = owner("apps/v1", "ReplicaSet", "web");
+    let cluster = (0..600).fold(Cluster::new("True"), |cluster, index| {
+        cluster.with("pods", &format!("web-{index}"), replica.clone())
+    });
+    let report = cluster.scan().await;
+    assert_eq!(Vec::from_iter(report.problems.iter().map(|problem| problem.cause.objects.len())), [600]);
+    assert_eq!(cluster.requests.lock().iter().filter(|path| path.contains("/log?")).count(), 3);
+}
+
+#[tokio::test]
+async fn a_running_container_is_reported_only_while_it_keeps_restarting() {
+    for (restarts, started, expected) in
+        [(5, JUST_NOW, &["CrashLoopBackOff"][..]), (1, JUST_NOW, &[]), (5, EARLIER, &[])]
+    {
+        let last = json!({"terminated": {"exitCode": 1, "startedAt": started, "finishedAt": started}});
+        let state = json!({"running": {"startedAt": started}});
+        let pod = pod(json!({"ready": true, "restartCount": restarts, "state": state, "lastState": last}));
+        assert_eq!(Cluster::new("True").with("pods", "p", pod).reasons().await, expected);
+    }
+}
+
+#[tokio::test]
+async fn only_the_latest_job_of_a_cron_job_counts() {
+    let job = |created: &str, outcome: &str| {
+        json!({
+            "metadata": {"creationTimestamp": created, "ownerReferences": owner("batch/v1", "CronJob", "c")},
+            "status": {"conditions": [{"type": outcome, "status": "True"}]},
+        })
+    };
+    let cluster =
+        Cluster::new("True").with("cronjobs", "c", json!({})).with("jobs", "old", job(EARLIER, "Failed"));
+    assert_eq!(cluster.reasons().await, ["Failed"]);
+    assert!(cluster.with("jobs", "new", job(JUST_NOW, "Complete")).reasons().await.is_empty());
+}
+
+#[tokio::test]
+async fn an_expired_lease_explains_an_unscheduled_pod() {
+    for (renewed, reason) in [(EARLIER, "LeaseExpired"), (JUST_NOW, "Pending")] {
+        let mut cluster = Cluster::new("True").with("pods", "p", json!({}));
+        let metadata = json!({"name": "kube-scheduler", "namespace": "kube-system"});
+        cluster.objects.push(("leases", json!({"metadata": metadata, "spec": {"renewTime": renewed}})));
+        assert_eq!(cluster.reasons().await, [reason]);
+        assert_eq!(
+            cluster.explain("Pod", "p").await.says.ends_with("the cause is unknown"),
+            reason == "Pending"
+        );
+    }
+}
+
+#[tokio::test]
+async fn free_resources_exclude_other_pods() {
+    let mut other = running();
+    other["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1500m"}});
+    let status = json!({"conditions": [{"type": "PodScheduled", "status": "False"}]});
+    let pending = json!({"spec": {"containers": other["spec"]["containers"]}, "status": status});
+    let cause = Cluster::new("True")
+        .with("pods", "other", other)
+        .with("pods", "p", pending)
+        .explain("Pod", "p")
+        .await;
+    assert!(cause.says.ends_with("Insufficient cpu: requests 1500m, 500m of 2 free"), "{cause}");
+}
+
+#[tokio::test]
+async fn pull_errors_are_told_apart() {
+    for (message, expected) in [
+        ("pull access denied", "create secret docker-registry p-registry --docker-server=a.test"),
+        ("invalid peer certificate: UnknownIssuer", "certificate is not trusted"),
+        ("no match for platform in manifest: not found", "Node's architecture"),
+        ("something new", "not recognised"),
+    ] {
+        let pod = pod(json!({"state": {"waiting": {"reason": "ErrImagePull", "message": message}}}));
+        let cause = Cluster::new("True").with("pods", "p", pod).explain("Pod", "p").await;
+        assert!(cause.to_string().contains(expected), "{cause}");
+    }
+}
+
+#[tokio::test]
+async fn a_forbidden_read_is_a_gap_and_not_a_fault() {
+    let cluster =
+        Cluster { forbidden: "endpointslices", ..Cluster::new("True") }.with("services", "s", json!({}));
+    let (report, cause) = (cluster.scan().await, cluster.explain("Service", "s").await);
+    assert_eq!(
+        (report.problems.len(), &*report.unreadable.concat()),
+        (0, "not allowed to list endpointslices")
+    );
+    assert_eq!(
+        (cause.health, &*cause.says),
+        (Health::Unknown, "cannot be diagnosed: not allowed to list endpointslices")
+    );
+}
+
+#[tokio::test]
+async fn a_log_yields_only_specific_permissions_for_its_own_account() {
+    for (account, verb, problems) in [("default", "list", 1), ("other", "list", 0), ("default", "*", 0)] {
+        let user = format!("system:serviceaccount:ns:{account}");
+        let log = format!(r#"User \"{user}\" cannot {verb} resource \"pods\" in API group \"\""#);
+        assert_eq!(
+            Cluster { log, ..Cluster::new("True") }.with("pods", "p", running()).reasons().await.len(),
+            problems
+        );
+    }
+}
+
+#[tokio::test]
+async fn json_keeps_the_released_fields() {
+    let cause = json!(Cluster::new("Unknown").with("pods", "p", running()).explain("Pod", "p").await);
+    assert_eq!((&cause["kind"], &cause["about"]), (&json!("Cause"), &json!(["pod/p"])));
+    assert_eq!(cause["says"], "is on Node n, which is NotReady");
+    assert!(cause["because"][0]["remedy"].is_string());
+}
+
+#[test]
+fn a_shell_reads_each_value_as_one_word() {
+    for value in ["", "a b", "it's", "$(echo x)", "`echo x`", "*", "~", "a;b", "<size>", "\\", "a\nb"] {
+        let line = kubectl!("", "get", value).line(&[format!("--context={value}")]);
+        let script = format!("kubectl() {{ printf '[%s]' \"$@\"; }}; {line}");
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), format!("[--context={value}][get][{value}]"));
+    }
+}
+
+#[test]
+fn lists_are_parsed_in_any_layout_and_rejected_when_truncated() {
+    let list = json!({"a": {"items": [1]}, "items": [{"metadata": {"name": "]}"}}, {}], "kind": "List"});
+    for text in [list.to_string(), format!("{list:#}")] {
+        let text = Bytes::from(text);
+        assert!(ObjectList::parse(&text).unwrap().named("", "]}").is_some());
+        assert!((0..text.len()).all(|length| ObjectList::parse(&text.slice(..length)).is_err()));
+    }
+    assert!(ObjectList::parse(&r#"{"items":null}"#.into()).unwrap().in_namespace("").is_empty());
+}

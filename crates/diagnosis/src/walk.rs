@@ -1,0 +1,92 @@
+//! Follows the links between findings, and builds the tree of causes.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use crate::command::Command;
+use crate::finding::{Finding, Health, Link, UNREADABLE};
+use crate::object_ref::ObjectRef;
+use crate::report::Cause;
+use crate::rules;
+use crate::snapshot::Snapshot;
+
+const MAX_DEPTH: usize = 10;
+
+#[derive(Default)]
+pub(crate) struct Walk {
+    /// The results of rules that had all their evidence.
+    findings: HashMap<ObjectRef, Option<Finding>>,
+    /// The objects between the subject and the current one.
+    path: Vec<ObjectRef>,
+}
+
+impl Walk {
+    /// `None` if the object is gone, closes a cycle, or awaits evidence.
+    pub(crate) fn follow(&mut self, snapshot: &Snapshot, link: &Link) -> Option<Cause> {
+        let (object, finding) = match link {
+            Link::Found(object, finding) => (object, Finding::clone(finding)),
+            Link::Object(object) if self.path.contains(object) || self.path.len() > MAX_DEPTH => return None,
+            Link::Object(object) => (object, self.diagnose(snapshot, object)?),
+        };
+        Some(self.expand(snapshot, object, finding))
+    }
+
+    pub(crate) fn expand(&mut self, snapshot: &Snapshot, object: &ObjectRef, mut finding: Finding) -> Cause {
+        self.path.push(object.clone());
+        let mut because: Vec<Cause> = Vec::new();
+        let causes = finding.links.iter().filter_map(|link| self.follow(snapshot, link));
+        for cause in causes.filter(|cause| cause.health != Health::Healthy && cause.reason != UNREADABLE) {
+            match because.iter_mut().find(|known| known.key() == cause.key()) {
+                Some(known) if known.objects.contains(&cause.objects[0]) => {}
+                Some(known) => known.add_object(&cause.objects[0]),
+                None => because.push(cause),
+            }
+        }
+        self.path.pop();
+        because.sort_by_key(|cause| Reverse(cause.health));
+        let health = because.first().map_or(finding.health, |worst| worst.health.max(finding.health));
+        if health == Health::Unknown && finding.health == Health::Unknown && finding.reason != UNREADABLE {
+            finding.says += "; the cause is unknown";
+        }
+        if because.iter().any(|cause| cause.health == Health::Failing) {
+            // The remedy belongs to the root cause.
+            (finding.remedy, finding.scripts) = (None, Vec::new());
+        }
+        finding.scripts.sort_by_key(|(effect, _)| *effect);
+        let commands = finding
+            .scripts
+            .iter()
+            .map(|(effect, script)| Command { line: script.line(&snapshot.kubectl_flags), effect: *effect });
+        Cause {
+            about: vec![object.to_string()],
+            objects: vec![object.clone()],
+            health,
+            reason: finding.reason.replace('\n', " "),
+            says: finding.says.trim().replace('\n', " "),
+            details: finding.details,
+            remedy: finding.remedy,
+            commands: commands.collect(),
+            change: None,
+            because,
+            suspects: finding.suspects,
+            origin: finding.workload.unwrap_or_else(|| object.clone()),
+        }
+    }
+
+    fn diagnose(&mut self, snapshot: &Snapshot, object: &ObjectRef) -> Option<Finding> {
+        if let Some(known) = self.findings.get(object) {
+            return known.clone();
+        }
+        let misses = snapshot.misses.borrow().len();
+        let result = rules::diagnose(snapshot, object);
+        if snapshot.misses.borrow().len() > misses {
+            return None;
+        }
+        let finding = result.unwrap_or_else(|status| {
+            snapshot.gaps.borrow_mut().insert(status.message.clone());
+            Some(Finding::unknown(UNREADABLE, format!("cannot be diagnosed: {}", status.message)))
+        });
+        self.findings.insert(object.clone(), finding.clone());
+        finding
+    }
+}

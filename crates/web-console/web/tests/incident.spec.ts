@@ -1,0 +1,85 @@
+import { button, confirm, expect, kubectl, link, screenshot, test } from "./fixtures";
+
+test("a broken rollout is explained, attributed, undone, and still visible in the past", async ({
+  page,
+  open,
+}) => {
+  await open();
+  await expect(page.getByText("No problems found")).toBeVisible();
+  await screenshot(page, "healthy");
+
+  kubectl("--as=alice set image deployment/checkout checkout=example.test/shop:1.5");
+  const problem = page.getByRole("main").getByRole("article");
+  await expect(problem.getByRole("heading")).toHaveText(/ImagePull/);
+  await expect(problem).toContainText("example.test/shop:1.5");
+  await expect(problem).toContainText(/alice.* changed Deployment checkout/);
+  await screenshot(page, "problems");
+
+  await link(page, "Map").click();
+  await expect(page.getByRole("link", { name: /checkout-.*ImagePull/ })).toBeVisible();
+  await screenshot(page, "map");
+  await page.getByRole("link", { name: /^checkout Deployment/ }).click();
+  await expect(page.getByRole("complementary").getByRole("article")).toContainText("ImagePull");
+  await screenshot(page, "deployment");
+
+  await page.keyboard.press("1");
+  await button(problem, "Undo").click();
+  await expect(page.getByRole("dialog").getByRole("deletion")).toContainText(["shop:1.5"]);
+  await expect(page.getByRole("dialog").getByRole("insertion")).toContainText(["shop:1.4"]);
+  await screenshot(page, "undo");
+  await confirm(page, "Undo");
+  await expect(page.getByText("No problems found")).toBeVisible();
+  expect(kubectl("get deployment/checkout -o jsonpath={.spec..image}")).toBe("example.test/shop:1.4");
+
+  await link(page, "Changes").click();
+  const undo = page.getByRole("listitem").first();
+  await expect(undo).toContainText("kubectl-console");
+  await button(undo, "Diff").click();
+  await expect(undo.locator(".diff")).toContainText("shop:1.5");
+  await screenshot(page, "changes");
+  await link(undo, "Before").click();
+  await page.keyboard.press("1");
+  await expect(problem).toContainText(/ImagePull.*alice/s);
+  await expect(button(page, "Undo")).toHaveCount(0);
+  await link(page, "Pods").click();
+  await expect(page.getByRole("grid")).toContainText("ImagePull");
+  await screenshot(page, "past");
+  await link(page, "Back to now").click();
+  await expect(page.getByRole("grid")).not.toContainText("ImagePull");
+});
+
+test("a deleted object is found on the timeline and restored", async ({ page, open }) => {
+  kubectl("create configmap prices --from-literal=apple=3");
+  await open("view=configmaps&object=configmaps/shop/prices");
+  const panel = page.getByRole("complementary");
+  await button(panel, "Delete").click();
+  await confirm(page, "Delete");
+  await expect(panel).toContainText("does not exist");
+
+  await page.getByTitle(/deleted ConfigMap prices/).waitFor();
+  await page.keyboard.type("[[");
+  await expect(panel).toContainText("apple");
+  await page.getByRole("slider").press("Home");
+  await expect(panel).toContainText("did not exist at that moment");
+  await page.getByRole("slider").press("End");
+
+  await link(panel, "History").click();
+  await button(panel, "Undo").first().click();
+  await confirm(page, "Undo");
+  expect(kubectl("get configmap prices -o jsonpath={.data.apple}")).toBe("3");
+  await screenshot(page, "history");
+});
+
+test("an undo is reviewed again if the object changed meanwhile", async ({ page, open }) => {
+  kubectl("create configmap limits --from-literal=a=1");
+  kubectl('patch configmap limits -p {"data":{"a":"2"}}');
+  await open("object=configmaps/shop/limits&tab=History");
+  await button(page.getByRole("complementary"), "Undo").first().click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.getByRole("deletion")).toContainText('"2"');
+  kubectl('patch configmap limits -p {"data":{"a":"3"}}');
+  await button(dialog, "Undo").click();
+  await expect(dialog.getByRole("alert")).toContainText("has been modified");
+  await expect(dialog.getByRole("deletion")).toContainText('"3"');
+  expect(kubectl("get configmap limits -o jsonpath={.data.a}")).toBe("3");
+});
