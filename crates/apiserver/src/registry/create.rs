@@ -102,13 +102,8 @@ impl Registry {
             success.extend(companions.operations.into_iter().chain(charge.operations));
             // On failure, learn whether it was the name or a companion.
             let failure = vec![Operation::get(key.clone())];
-            let write = Write {
-                kind: WriteKind::Create,
-                caller,
-                address: &address,
-                before: None,
-                after: Some(&value),
-            };
+            let after = Some(&value);
+            let write = Write { kind: WriteKind::Create, caller, address: &address, before: None, after };
             let outcome = self.commit(write, Txn { compare, success, failure }).await?;
             if outcome.succeeded {
                 let json = self.show(&kind, &key, &value, outcome.revision).await?;
