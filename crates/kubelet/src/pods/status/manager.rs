@@ -112,6 +112,22 @@ impl StatusManager {
         is_news
     }
 
+    /// Writes the status again if the node lifecycle controller has marked a ready Pod as unready,
+    /// which it does while the Node is unreachable. That controller leaves `ContainersReady` alone,
+    /// which tells its write from a late watch event of our own.
+    pub(crate) fn reconcile(&self, id: &PodId, published: Option<&PodStatus>) {
+        let holds = |status: Option<&PodStatus>, name: &str| {
+            let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
+            conditions.any(|condition| condition.type_ == name && condition.status == "True")
+        };
+        let is_marked = holds(published, "ContainersReady") && !holds(published, "Ready");
+        let mut board = self.board.lock();
+        if is_marked && holds(board.written.get(id), "Ready") {
+            board.written.remove(id);
+            self.work.notify_one();
+        }
+    }
+
     /// Says that a pod is static, and which mirror it has now. A new mirror gets
     /// the status anew.
     pub fn mirror(&self, id: &PodId, mirror: Option<PodId>) {
@@ -226,6 +242,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn readiness_is_restored_after_the_node_was_unreachable() {
+        let id = PodId { uid: "u".to_owned(), namespace: "n".to_owned(), name: "p".to_owned() };
+        let status = |ready: &str, containers: &str| -> PodStatus {
+            let conditions = json!([{"type": "Ready", "status": ready}, {"type": "ContainersReady", "status": containers}]);
+            serde_json::from_value(json!({"conditions": conditions})).expect("a status")
+        };
+        let writer = StatusManager { board: Arc::default(), work: Arc::default(), written: Arc::default() };
+        writer.set(&id, status("True", "True"));
+        writer.board.lock().written.insert(id.clone(), status("True", "True"));
+        for (ready, containers, is_due) in
+            [("True", "True", false), ("False", "False", false), ("False", "True", true)]
+        {
+            writer.reconcile(&id, Some(&status(ready, containers)));
+            assert_eq!(writer.board.lock().due(&id).is_some(), is_due);
+        }
+    }
 
     #[test]
     fn a_static_pods_status_goes_to_its_mirror() {

@@ -261,6 +261,7 @@ impl Worker {
         let pod = self.settle(&desired.pod, &observed).await?;
         self.follow_probes(&pod, &observed);
         let probes = self.prober.results();
+        self.tools.writer.reconcile(&self.id, desired.pod.status.as_ref());
         self.is_status_final = self.tools.writer.is_written(&self.id);
         let (stage, actions) = {
             let inputs = Inputs {
