@@ -60,7 +60,13 @@ fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<(Change, bool)>
         ..ChangeQuery::default()
     };
     let list: ChangeList = snapshot.document(Request::Document(query.to_path())).ok()?;
-    list.items.iter().find_map(|change| {
+    list.items.iter().enumerate().find_map(|(index, change)| {
+        // A kubelet or controller completes a graceful deletion; the user who began it is named.
+        let mut lifetime =
+            list.items[index..].iter().take_while(|earlier| earlier.operation != Operation::Create);
+        let author = lifetime
+            .find(|earlier| change.operation == Operation::Delete && earlier.terminating)
+            .unwrap_or(change);
         let time = change.time.as_deref().and_then(api::time::parse);
         let is_later =
             time.zip(suspect.before).is_some_and(|(time, limit)| time.as_second() > limit.as_second());
@@ -75,7 +81,7 @@ fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<(Change, bool)>
         let summary = Change {
             object: object.clone(),
             time: time.map_or("unknown".to_owned(), api::time::format),
-            user: change.actor(),
+            user: author.actor(),
             operation: format!("{:?}", change.operation),
             revision: change.revision,
             fields,

@@ -102,6 +102,7 @@ impl ObjectList {
                     let (entry, json) = cursor.value()?;
                     entries.push(Entry { json, ..entry });
                 }
+                cursor.skip(b',');
             } else {
                 cursor.value::<IgnoredAny>()?;
             }

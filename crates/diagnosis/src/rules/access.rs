@@ -126,7 +126,10 @@ fn with_bindings(snapshot: &Snapshot, mut finding: Finding, account: &ObjectRef,
 }
 
 pub(super) fn role_binding(snapshot: &Snapshot, binding: &RoleBinding) -> Read<Finding> {
-    let accounts = items(at!(binding.subjects)).filter(|subject| subject.kind == "ServiceAccount");
+    // The default bindings also cover controllers that do not run.
+    let is_default = binding.name().starts_with("system:");
+    let accounts =
+        items(at!(binding.subjects)).filter(|subject| subject.kind == "ServiceAccount" && !is_default);
     let missing = accounts.filter_map(|account| {
         link_if_missing::<ServiceAccount>(
             snapshot,

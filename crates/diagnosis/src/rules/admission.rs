@@ -161,7 +161,9 @@ fn pod_security(finding: Finding, template: &Template, spec: Option<&PodSpec>, e
     let relax =
         kubectl!("", "label --overwrite", namespace, format!("pod-security.kubernetes.io/enforce={level}"));
     let user = at!(spec.security_context.run_as_user).filter(|user| **user != 0).unwrap_or(&65534);
-    let mut patch = json!({"securityContext": {"runAsNonRoot": true, "runAsUser": user, "seccompProfile": {"type": "RuntimeDefault"}}});
+    let context =
+        json!({"runAsNonRoot": true, "runAsUser": user, "seccompProfile": {"type": "RuntimeDefault"}});
+    let mut patch = json!({"securityContext": context});
     let restricted = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
     for (field, list) in [("containers", at!(spec.containers)), ("initContainers", at!(spec.init_containers))]
     {

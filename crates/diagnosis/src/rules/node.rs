@@ -43,7 +43,10 @@ pub(super) fn explain(snapshot: &Snapshot, node: &Node) -> Read<Finding> {
                 None => "is NotReady: its kubelet has never posted a status".to_owned(),
             };
             return Ok(Finding::failing("NodeStatusUnknown", says)
-                .remedy("check that the host is up and reaches the API server, and run there: systemctl restart kubelet. Delete the Node only if the host is gone for good")
+                .remedy(
+                    "check that the host is up and reaches the API server, and run there: \
+                     systemctl restart kubelet. Delete the Node only if the host is gone for good",
+                )
                 .choice(kubectl!("", "delete", node.reference()))
                 .once_overdue(ready.is_some() || snapshot.is_past_grace(&node.metadata)));
         }

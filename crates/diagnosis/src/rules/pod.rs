@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use api::types::apps::v1::StatefulSet;
 use api::types::core::v1::{Node, Pod};
 use component_rules::typed::{at, condition, items, lookup, number, text};
 use serde_json::json;
@@ -13,7 +14,7 @@ use super::template::{PodContainer, Template};
 use super::{crash, generic, image, policy, probes, scheduling, startup};
 use crate::command::kubectl;
 use crate::finding::{Finding, Health, Link};
-use crate::object_ref::Kind as _;
+use crate::object_ref::{Kind as _, ObjectRef};
 use crate::snapshot::{GRACE, RECENT, Read, Snapshot};
 
 /// Seconds after which a Pod that is still starting is reported, even without an error.
@@ -33,11 +34,33 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod) -> Read<Finding> {
     if finding.health == Health::Failing && !finding.suspects.is_empty() {
         finding = finding.fix(template.rollback(snapshot, pod));
     }
+    if finding.health == Health::Failing
+        && let Some(cause) = blocked_rollout(snapshot, pod, &template.object)
+    {
+        finding.links = vec![cause];
+    }
     Ok(Finding { workload: Some(template.object), ..finding })
 }
 
+/// A StatefulSet does not replace an unready Pod, even after its template was corrected.
+fn blocked_rollout(snapshot: &Snapshot, pod: &Pod, owner: &ObjectRef) -> Option<Link> {
+    let owner =
+        Some(owner).filter(|owner| owner.is::<StatefulSet>() && pod.metadata.deletion_timestamp.is_none())?;
+    let set = snapshot.get::<StatefulSet>(&owner.namespace, &owner.name).ok()??;
+    let is_outdated =
+        lookup(at!(pod.metadata.labels), "controller-revision-hash")? != at!(set.status.update_revision)?;
+    let is_held_back = number(at!(set.spec.update_strategy.rolling_update.partition)) > 0;
+    let finding = Finding::failing(
+        "RolloutBlocked",
+        format!("has a newer template, but does not replace the unready Pod {}", pod.name()),
+    )
+    .remedy("delete the Pod; it is recreated from the new template")
+    .fix(kubectl!(pod.namespace(), "delete", pod.reference()));
+    (is_outdated && !is_held_back).then(|| finding.about(owner.clone()))
+}
+
 /// A link to the Pod's Node if it is NotReady or gone.
-pub(super) fn lost_node(snapshot: &Snapshot, pod: &Pod) -> Option<Link> {
+fn lost_node(snapshot: &Snapshot, pod: &Pod) -> Option<Link> {
     let name = at!(pod.spec.node_name)?;
     match snapshot.entry::<Node>("", name).ok()? {
         Some(node) => (!node.has_condition("Ready")).then(|| Link::to::<Node>("", name)),

@@ -95,9 +95,7 @@ pub(super) fn denials(
         let labels = stable_labels(&peer.metadata.labels);
         let selector = match is_true(at!(peer.spec.host_network)) {
             true => json!({"ipBlock": {"cidr": IpNet::from(address).to_string()}}),
-            false => {
-                json!({"namespaceSelector": {"matchLabels": {NAME_LABEL: peer.namespace()}}, "podSelector": {"matchLabels": labels}})
-            }
+            false => pod_peer(peer.namespace(), &json!(labels)),
         };
         let workload = Template::of(snapshot, peer).object;
         let traffic = format!("{} {workload} on port {port}/{protocol}", verdict.fields().1);
@@ -159,9 +157,13 @@ pub(super) fn dns_denial(snapshot: &Snapshot, pod: &Pod) -> Read<Option<Link>> {
     let dns = cluster_dns(snapshot, pod);
     let verdict = evaluate(snapshot, pod, Direction::Egress, &[], &dns)?;
     Ok(verdict.filter(|verdict| !verdict.isolation.allows_dns()).map(|verdict| {
-        let peer = json!({"namespaceSelector": {"matchLabels": {NAME_LABEL: "kube-system"}}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}});
+        let peer = pod_peer("kube-system", &json!({"k8s-app": "kube-dns"}));
         let ports = json!([{"port": DNS_PORT, "protocol": "UDP"}, {"port": DNS_PORT, "protocol": "TCP"}]);
-        verdict.link(verdict.finding("DNSBlocked", "to the cluster DNS on port 53/UDP").choice(verdict.allow(snapshot, pod, "dns", &peer, &ports)))
+        verdict.link(
+            verdict
+                .finding("DNSBlocked", "to the cluster DNS on port 53/UDP")
+                .choice(verdict.allow(snapshot, pod, "dns", &peer, &ports)),
+        )
     }))
 }
 
@@ -242,6 +244,13 @@ pub(super) fn check_ingress(
         .because([verdict.link(denial)]))
 }
 
+fn pod_peer(namespace: &str, labels: &Value) -> Value {
+    json!({
+        "namespaceSelector": {"matchLabels": {NAME_LABEL: namespace}},
+        "podSelector": {"matchLabels": labels},
+    })
+}
+
 fn parse_protocol(name: &str) -> Protocol {
     Protocol::parse(Some(name)).unwrap_or(Protocol::Tcp)
 }
@@ -299,7 +308,11 @@ impl Verdict<'_> {
         );
         let name = format!("allow-{}-{preposition}-{peer_name}", Template::of(snapshot, pod).object.name)
             .replace(':', "-");
-        let spec = json!({"podSelector": selector, "policyTypes": [format!("{:?}", self.isolation.direction)], list: [{preposition: [peer], "ports": ports}]});
+        let spec = json!({
+            "podSelector": selector,
+            "policyTypes": [format!("{:?}", self.isolation.direction)],
+            list: [{preposition: [peer], "ports": ports}],
+        });
         Script::create(&ObjectRef::new::<NetworkPolicy>(pod.namespace(), &name), &spec)
     }
 }

@@ -88,36 +88,37 @@ fn failure(snapshot: &Snapshot, container: &PodContainer<'_>, kind: &str, probe:
     let declared: Vec<i32> = items(at!(container.spec.ports)).map(|port| port.container_port).collect();
     let is_undeclared =
         port.is_some() && port_number.is_none_or(|port| is_refused && !declared.contains(&port));
-    let finding = if let Some(port) =
-        port_number.filter(|port| kind == "Readiness" && is_refused && is_open(*port))
-    {
-        finding.remedy(format!(
-            "port {port} is open on the loopback address only; make the program listen on 0.0.0.0"
-        ))
-    } else if is_undeclared
-        && let Some(port) =
-            ports::serving_port(snapshot, container.pod, &declared).filter(|port| Some(*port) != port_number)
-    {
-        finding
-            .remedy(format!("the container serves port {port}; probe that port"))
-            .fix(patch(json!({handler: {"port": port}})))
-    } else if mentions(message, &["statuscode: 40"]) {
-        finding
-            .remedy("probe a path that the program serves without authentication")
-            .choice(patch(json!({"httpGet": {"path": "<path>"}})))
-    } else if mentions(message, &["timeout", "timed out", "deadline"]) {
-        let timeout = number(at!(probe.timeout_seconds));
-        finding
-            .remedy(format!("raise timeoutSeconds, now {timeout}, or the CPU limit"))
-            .choice(patch(json!({"timeoutSeconds": timeout * 5})))
-    } else if is_refused && kind != "Readiness" {
-        let startup = Probe { failure_threshold: Some(150), period_seconds: Some(2), ..probe.clone() };
-        finding.remedy("nothing listens on that port in time: correct the port, or allow a slow start with a startup probe").choice(container.patch(json!({"startupProbe": startup})))
-    } else {
-        finding
-            .remedy("find out from the log why the check fails, or correct or remove the probe")
-            .choice(patch(Value::Null))
-    };
+    let finding =
+        if let Some(port) = port_number.filter(|port| kind == "Readiness" && is_refused && is_open(*port)) {
+            finding.remedy(format!(
+                "port {port} is open on the loopback address only; make the program listen on 0.0.0.0"
+            ))
+        } else if is_undeclared
+            && let Some(port) = ports::serving_port(snapshot, container.pod, &declared)
+                .filter(|port| Some(*port) != port_number)
+        {
+            finding
+                .remedy(format!("the container serves port {port}; probe that port"))
+                .fix(patch(json!({handler: {"port": port}})))
+        } else if mentions(message, &["statuscode: 40"]) {
+            finding
+                .remedy("probe a path that the program serves without authentication")
+                .choice(patch(json!({"httpGet": {"path": "<path>"}})))
+        } else if mentions(message, &["timeout", "timed out", "deadline"]) {
+            let timeout = number(at!(probe.timeout_seconds));
+            finding
+                .remedy(format!("raise timeoutSeconds, now {timeout}, or the CPU limit"))
+                .choice(patch(json!({"timeoutSeconds": timeout * 5})))
+        } else if is_refused && kind != "Readiness" {
+            let startup = Probe { failure_threshold: Some(150), period_seconds: Some(2), ..probe.clone() };
+            finding
+                .remedy("correct the port, or allow a slow start with a startup probe")
+                .choice(container.patch(json!({"startupProbe": startup})))
+        } else {
+            finding
+                .remedy("find out from the log why the check fails, or correct or remove the probe")
+                .choice(patch(Value::Null))
+        };
     let log = Log::read(snapshot, container);
     container.template.blame(log.attach(finding).because(log.causes(snapshot)), &["containers"])
 }

@@ -1,11 +1,13 @@
 //! Pods whose volumes, sandbox or containers cannot be set up.
 
-use api::types::core::v1::{ConfigMap, Pod, Secret};
+use api::Quantity;
+use api::pod_resources::parse_list;
+use api::types::core::v1::{ConfigMap, Container, Pod, Secret};
 use component_rules::typed::{at, entries, items, lookup, text};
 use serde_json::json;
 
 use super::missing::{link_if_missing, not_found};
-use super::parse::{between, mentions, quoted};
+use super::parse::{between, containers, mentions, quoted};
 use super::template::{PodContainer, Template};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
@@ -62,6 +64,19 @@ pub(super) fn sandbox_fault(snapshot: &Snapshot, pod: &Pod, template: &Template)
     let finding =
         Finding::failing(reason, format!("is stuck in ContainerCreating: {reason}")).details([message]);
     let node = text(at!(pod.spec.node_name));
+    if let Some((container, limit)) =
+        containers(pod).find_map(|container| Some((container, unusable_memory_limit(container)?)))
+    {
+        let resources = json!({"resources": {"limits": {"memory": "<size>"}}});
+        let finding = finding.remedy(format!(
+            "the memory limit of container {} is {limit} bytes; the suffix for mebibytes is Mi",
+            container.name
+        ));
+        return Some(template.blame(
+            finding.choice(template.patch_container(pod, &container.name, resources)),
+            &["resources"],
+        ));
+    }
     if message.contains("hostPath type check failed") {
         let volume =
             items(at!(pod.spec.volumes)).find(|volume| Some(&*volume.name) == quoted(message, "volume"));
@@ -101,6 +116,13 @@ pub(super) fn sandbox_fault(snapshot: &Snapshot, pod: &Pod, template: &Template)
         }
     };
     Some(finding.remedy(advice).once_overdue(snapshot.is_past_grace(&pod.metadata)))
+}
+
+/// A limit such as `128m` or `512`, under which not even the sandbox can be set up.
+fn unusable_memory_limit(container: &Container) -> Option<Quantity> {
+    parse_list(at!(container.resources.limits))
+        .remove("memory")
+        .filter(|limit| (1..1 << 20).contains(&limit.units()))
 }
 
 /// Links to the ConfigMap or Secret that a kubelet error names.

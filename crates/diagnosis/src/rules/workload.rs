@@ -7,7 +7,6 @@ use serde_json::json;
 
 use super::control_plane::{CONTROLLER_MANAGER, leader};
 use super::node_filters::Obstacle;
-use super::pod::lost_node;
 use super::template::{Template, replica_sets};
 use super::{MAX_LINKS, admission, node_filters, unstable_pods};
 use crate::command::kubectl;
@@ -80,17 +79,6 @@ pub(super) fn stateful_set(snapshot: &Snapshot, set: &StatefulSet) -> Read<Findi
     };
     let partition = number(at!(set.spec.update_strategy.rolling_update.partition));
     let is_manual = partition > 0 || text(at!(set.spec.update_strategy.type_)) == "OnDelete";
-    let stuck = pods.iter().find(|pod| pod.is_active() && is_outdated(pod) && !pod.has_condition("Ready"));
-    if let Some(pod) = stuck.filter(|_| !is_manual) {
-        return Ok(Finding::failing(
-            "RolloutBlocked",
-            format!("waits for Pod {}, which has an old template and is not ready", pod.metadata.name),
-        )
-        .because(lost_node(snapshot, pod.decode()?))
-        .remedy("delete the Pod; it is recreated from the current template")
-        .fix(kubectl!(set.namespace(), "delete", pod.reference::<Pod>()))
-        .once_overdue(snapshot.is_past_grace(&pod.decode::<Pod>()?.metadata)));
-    }
     let mut finding = replicas(snapshot, set, at!(set.spec.template.spec), desired, None)?;
     if is_manual && pods.iter().any(|pod| is_outdated(pod)) {
         finding = finding.details([format!(

@@ -23,7 +23,8 @@ pub(crate) use source::ApiSource;
 pub(crate) struct Why {
     /// TYPE/NAME, TYPE NAME, or TYPE. Without arguments, all problems are listed
     words: Vec<String>,
-    /// Check the connection from the given Pod or workload to service/NAME[.NAMESPACE][:PORT] or pod/NAME[:PORT]. PORT is a name, or a number with an optional /UDP or /SCTP
+    /// Check the connection from the given Pod or workload to service/NAME[.NAMESPACE][:PORT] or
+    /// pod/NAME[:PORT]. PORT is a name, or a number with an optional /UDP or /SCTP
     #[arg(long, value_name = "DESTINATION")]
     to: Option<String>,
     /// Namespace of the destination. Defaults to that of the source
@@ -54,7 +55,9 @@ impl Verb for Why {
             (causes.iter().map(Cause::to_string).collect::<Vec<_>>().join("\n"), value)
         } else {
             let (report, namespace) = self.scan(kube, &source).await?;
-            (report_text(&report, namespace.as_deref()), json!(report))
+            let kinds = self.words.iter().map(|kinds| format!(" for {kinds}"));
+            let scope: String = kinds.chain(namespace.map(|name| format!(" in namespace {name}"))).collect();
+            (report_text(&report, &scope), json!(report))
         };
         printers::write(&if format.is_table() {
             printers::escape(&text)
@@ -179,17 +182,14 @@ fn parse_destination(text: &str) -> Result<(&str, &str, Option<String>), Error> 
     Ok((kind, name, port.transpose()?))
 }
 
-fn report_text(report: &Report, namespace: Option<&str>) -> String {
+fn report_text(report: &Report, scope: &str) -> String {
     let mut text: String = report.problems.iter().map(|problem| format!("{problem}\n")).collect();
     let count = match report.problems.len() {
         0 => "No problems".to_owned(),
         1 => "1 problem".to_owned(),
         count => format!("{count} problems"),
     };
-    text += &format!(
-        "{count} found{}.\n",
-        namespace.map(|name| format!(" in namespace {name}")).unwrap_or_default()
-    );
+    text += &format!("{count} found{scope}.\n");
     text.extend(report.unreadable.iter().map(|gap| format!("Incomplete: {gap}\n")));
     text
 }
