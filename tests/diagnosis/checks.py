@@ -1,0 +1,167 @@
+"""The steps of the test for one fault, and the checks that need no fault."""
+
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from fault import (
+    CONNECTS,
+    ROLLED_OUT,
+    SERVE,
+    Fault,
+    Object,
+    claim,
+    container,
+    job,
+    mounting,
+    pod,
+    policy,
+    probe,
+    service,
+    web,
+)
+
+T = TypeVar("T")
+DEADLINE = 150
+# Polling must leave CPU time for the cluster.
+COMMAND_SLOTS = threading.Semaphore(4)
+FUNCTIONS = """
+k() { kubectl -n "$NS" "$@"; }
+name() { k get pods -o 'jsonpath={.items[0].metadata.name}'; }
+signal() { kill -s "$1" "$(cat "$2.pid")"; }
+"""
+
+
+def shell(namespace: str, command: str, stdin: str = "") -> str:
+    with COMMAND_SLOTS:
+        result = subprocess.run(
+            ["sh", "-c", FUNCTIONS + command],
+            input=stdin,
+            env=os.environ | {"NS": namespace},
+            capture_output=True,
+            text=True,
+            timeout=DEADLINE,
+            check=False,
+        )
+    assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
+    return result.stdout
+
+
+def eventually(check: Callable[..., T], *arguments: object) -> T:
+    """Repeats a check, ever less often, until its assertions hold."""
+    waited = 0.0
+    while True:
+        try:
+            return check(*arguments)
+        except AssertionError:
+            if waited > DEADLINE:
+                raise
+            pause = min(1 + waited, 10)
+            time.sleep(pause)
+            waited += pause
+
+
+def why(namespace: str, arguments: str = "") -> Object:
+    return json.loads(shell(namespace, f"k why {arguments} -o json"))
+
+
+def roots(cause: Object) -> list[Object]:
+    deeper = [root for child in cause.get("because", []) for root in roots(child)]
+    return deeper or ([cause] if cause["health"] in ("Failing", "Unknown") else [])
+
+
+def set_up(namespace: str, steps: list[Object | str]) -> None:
+    for step in ["k create ns $NS", "k get sa default", *steps]:
+        if isinstance(step, str):
+            eventually(shell, namespace, step)
+        else:
+            shell(namespace, "k create -f -", json.dumps(step).replace("$PWD", os.getcwd()))
+
+
+def diagnose(fault: Fault) -> Object:
+    """The root cause, which must be the only one."""
+    found = roots(why(fault.name, fault.subject))
+    assert [root["reason"] for root in found] == [fault.reason], f"expected only {fault.reason}"
+    root = found[0]
+    assert fault.value in str([root.get(key) for key in ("about", "says", "details", "remedy")]), f"no {fault.value}"
+    if fault.change:
+        assert fault.change in str(root.get("change")) and "admin" in root["change"]["user"], "wrong change"
+    if fault.listed:
+        problems = why(fault.name, "-A" if fault.subject.startswith("node/") else "")["problems"]
+        assert fault.reason in [problem["cause"]["reason"] for problem in problems], "not in the list of problems"
+    if fault.works:
+        shell(fault.name, f"! ({fault.works})")
+    return root
+
+
+def repair(fault: Fault, root: Object) -> str:
+    """Runs the printed command, and returns its effect."""
+    commands = [{"line": fault.manual, "effect": "Manual"}] if fault.manual else root.get("commands", [])
+    commands = [command for command in commands if fault.command in command["line"]]
+    assert commands, "no command"
+    line, effect = commands[0]["line"], commands[0]["effect"]
+    if effect == "Choice":
+        line = re.sub(r"<([\w-]+)>", lambda placeholder: fault.answers[placeholder[1]], line)
+    shell(fault.name, line, stdin="y\n")
+    if fault.works:
+        eventually(shell, fault.name, fault.works)
+    eventually(shell, fault.name, f"k why {fault.subject} -o 'jsonpath={{.health}}' 2>&1 | grep -E '^Healthy|NotFound'")
+    return effect
+
+
+def assert_no_problems() -> None:
+    report = shell("", "kubectl why")
+    assert report == "No problems found.\n", report
+
+
+def healthy_cluster() -> None:
+    """Nothing is reported at any moment of a start, a rolling update or a deletion."""
+    unused = claim() | {"metadata": {"name": "unused"}}
+    slow = container(f"sleep 2; {SERVE}", readinessProbe=probe(), ports=[{"containerPort": 9100}])
+    database = pod("db", **mounting(persistentVolumeClaim={"claimName": "data"})["spec"]["template"]["spec"])
+    sets = [web(slow), web(kind="StatefulSet", name="store"), web(kind="DaemonSet", name="agent")]
+    same_namespace = policy("Ingress", {"from": [{"podSelector": {}}]})
+    set_up("healthy", [*sets, service(), job("true"), unused, claim(), database, pod("client"), same_namespace])
+    for action, condition in [
+        ("true", f"{ROLLED_OUT} && k get job | grep Complete && {CONNECTS}"),
+        ("k rollout restart deploy,sts,ds", ROLLED_OUT),
+        ("k delete ds/agent pod/db pvc/data --wait=false", "! k get pvc data"),
+    ]:
+        shell("healthy", action)
+        deadline = time.monotonic() + DEADLINE
+        while not shell("healthy", f"if ({condition}) >&2; then echo done; fi"):
+            assert_no_problems()
+            assert time.monotonic() < deadline, condition
+    assert_no_problems()
+    assert "ConnectionRefused" in shell("healthy", "k why deploy/web --to pod/client:81")
+    assert "admin" in roots(why("healthy", "pod/client --to pod/db:8080"))[0]["change"]["user"]
+    for subject in [
+        "deploy/web --to pod/client:8080 --to-namespace=healthy",
+        "rolebinding/system:controller:token-cleaner -n kube-system",
+        "service/web",
+        "job/task",
+        "node/node1",
+        "pod/client --to service/web",
+        "deploy/web --to svc/kubernetes.default:443",
+    ]:
+        assert not roots(why("healthy", subject)), shell("healthy", f"k why {subject}")
+
+
+def restricted_user() -> None:
+    """A user who may read only Pods is told what could not be checked."""
+    access = [
+        "k create role pods --verb=get,list --resource=pods",
+        "k create rolebinding pods --role=pods --user=guest",
+    ]
+    set_up("guest", [*access, pod("web", container("exit 1"), restartPolicy="Never"), "k get pods | grep Error"])
+    report = shell("guest", "k why --as=guest")
+    for expected in ["exited with code 1", "not allowed to get pods/log", "not allowed to list services"]:
+        assert expected in report, report
+    for arguments, error in [("pod/absent", "NotFound"), ("-n absent", "NotFound"), ("-A --as=guest", "Forbidden")]:
+        assert error in shell("guest", f"k why {arguments} 2>&1; [ $? = 1 ]")
+    shell("guest", "k delete pod web")
