@@ -53,11 +53,8 @@ export function formatMemory(bytes: number): string {
 export function formatTime(time: string | number): string {
   const date = new Date(time);
   const isToday = date.toDateString() === new Date().toDateString();
-  return date.toLocaleString([], {
-    dateStyle: isToday ? undefined : "medium",
-    timeStyle: "medium",
-    hourCycle: "h23",
-  });
+  const day = isToday ? "" : `${date.toDateString().slice(4, 10)} `;
+  return day + date.toTimeString().slice(0, 8);
 }
 
 export function sum(numbers: number[]): number {

@@ -29,7 +29,7 @@ export function MapView() {
     const chosen = vertices.filter(({ kind, namespace = "", name, note }) =>
       matches(`${kind} ${namespace}/${name} ${note}`),
     );
-    return layOut([...onPathsThrough(vertices, chosen)]);
+    return layOut(query ? [...onPathsThrough(vertices, chosen)] : vertices);
   }, [vertices, query]);
   const placeholder =
     isLoading || tables.pods.error ? (
@@ -112,7 +112,7 @@ function Diagram({ layout: { rows, headings, height } }: { layout: Layout }) {
       ))}
       {[...rows.keys()].map((vertex) => (
         <Box
-          key={`${vertex.kind}/${vertex.namespace}/${vertex.name}`}
+          key={vertex.key}
           vertex={vertex}
           onFocus={setFocused}
           style={{ left: `${x(vertex)}%`, width: `${BOX_WIDTH}%`, top: y(vertex), opacity: opacity(vertex) }}

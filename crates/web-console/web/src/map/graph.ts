@@ -23,6 +23,7 @@ export interface Tables {
 }
 
 export interface Vertex {
+  key: string;
   apiVersion: string;
   kind: string;
   namespace?: string;
@@ -44,9 +45,11 @@ class Graph {
     apiVersion: string,
     kind: string,
     { namespace, name }: Pick<Vertex, "namespace" | "name">,
+    copy = "",
   ): Vertex {
-    const key = `${kind}/${namespace}/${name}`;
+    const key = `${kind}/${namespace}/${name}/${copy}`;
     const vertex = this.vertices.get(key) ?? {
+      key,
       apiVersion,
       kind,
       namespace,
@@ -61,9 +64,10 @@ class Graph {
   }
 }
 
-/** A Pod's labels, and the vertex that a Service which selects it points to. */
+/** A Pod, and the vertex that a Service which selects it points to. */
 interface Backend {
-  labels: Record<string, string>;
+  row: Row;
+  pod: Vertex;
   vertex: Vertex;
 }
 
@@ -82,12 +86,9 @@ export function buildGraph(tables: Tables): Vertex[] {
       );
     }
   }
-  for (const row of tables.nodes.rows) {
-    const status = cell(tables.nodes.columns, row, "Status");
-    mark(graph.vertex(COLUMN.node, "v1", "Node", row.object.metadata), status, statusTone(status));
-  }
   const replicaSets = new Map(tables.replicaSets.rows.map((row) => [rowKey(row), row]));
   const backends = tables.pods.rows.map((row) => addPod(graph, tables.pods.columns, row, replicaSets));
+  addNodes(graph, tables, backends);
   addServices(graph, tables, backends);
   addRoutes(graph, tables);
   return [...graph.vertices.values()];
@@ -105,22 +106,36 @@ export function onPathsThrough(vertices: Vertex[], chosen: Vertex[]): Set<Vertex
 }
 
 function addPod(graph: Graph, columns: Column[], row: Row, replicaSets: Map<string, Row>): Backend {
-  const { namespace, labels = {} } = row.object.metadata;
-  const [status, node] = [cell(columns, row, "Status"), cell(columns, row, "Node")];
+  const { namespace } = row.object.metadata;
+  const status = cell(columns, row, "Status");
   const pod = graph.vertex(COLUMN.pod, "v1", "Pod", row.object.metadata);
   mark(pod, status, podTone(status, cell(columns, row, "Ready")));
-  if (node && node !== "<none>") pod.next.add(graph.vertex(COLUMN.node, "v1", "Node", { name: node }));
   let owner = controller(row);
   if (owner?.kind === "ReplicaSet")
     owner = controller(replicaSets.get(`${namespace}/${owner.name}`)) ?? owner;
   if (!owner || owner.kind === "Node" || owner.kind === "Pod" || owner.kind === "Service")
-    return { labels, vertex: pod };
+    return { row, pod, vertex: pod };
   const workload = graph.vertex(COLUMN.workload, owner.apiVersion, owner.kind, {
     namespace,
     name: owner.name,
   });
   workload.next.add(pod);
-  return { labels, vertex: workload };
+  return { row, pod, vertex: workload };
+}
+
+/** A Node is repeated beside each of its workloads, so that no edge crosses the whole map. */
+function addNodes(graph: Graph, { nodes, pods }: Tables, backends: Backend[]): void {
+  const statuses = new Map(
+    nodes.rows.map((row) => [row.object.metadata.name, cell(nodes.columns, row, "Status")]),
+  );
+  for (const { row, pod, vertex } of backends) {
+    const name = cell(pods.columns, row, "Node");
+    if (!name || name === "<none>") continue;
+    const node = graph.vertex(COLUMN.node, "v1", "Node", { name }, vertex.key);
+    const status = statuses.get(name) ?? "";
+    mark(node, status, statusTone(status));
+    pod.next.add(node);
+  }
 }
 
 function addServices(graph: Graph, { services, pods }: Tables, backends: Backend[]): void {
@@ -135,8 +150,9 @@ function addServices(graph: Graph, { services, pods }: Tables, backends: Backend
       spec?.externalName ?? `port ${[...new Set(spec?.ports?.map(({ port }) => port))].join(", ") || "none"}`,
     );
     if (selector.length === 0 || spec?.externalName) continue;
-    for (const { labels, vertex } of byNamespace.get(metadata.namespace) ?? []) {
-      if (selector.every(([key, value]) => labels[key] === value)) service.next.add(vertex);
+    for (const { row, vertex } of byNamespace.get(metadata.namespace) ?? []) {
+      if (selector.every(([key, value]) => row.object.metadata.labels?.[key] === value))
+        service.next.add(vertex);
     }
     if (service.next.size === 0 && !pods.error) mark(service, "selects no Pods", "bad");
   }

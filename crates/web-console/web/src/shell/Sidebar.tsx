@@ -13,7 +13,10 @@ export function Sidebar() {
   const resources = useListableResources();
   const problems = useProblems(IN_BACKGROUND).data?.problems.length ?? 0;
   const [showsAll, setShowsAll] = useState(false);
-  const others = resources.filter(({ id }) => !EVERYDAY.includes(id));
+  // Custom resources come before the rarely used built-in groups.
+  const others = resources
+    .filter(({ id }) => !EVERYDAY.includes(id))
+    .sort((a, b) => Number(a.group.endsWith(".k8s.io")) - Number(b.group.endsWith(".k8s.io")));
   const groups = Map.groupBy(
     others.filter(({ id }) => showsAll || id === route.view),
     ({ group }) => group || "core",

@@ -27,8 +27,6 @@ interface GridProps {
 /** A table that renders only the rows in view. */
 export function Grid({ resource, columns, rows, order, onOrder }: GridProps) {
   const scroller = useRef<HTMLDivElement>(null);
-  const { object } = useRoute();
-  const [cursor, setCursor] = useState<string>();
   const sorted = useMemo(
     () =>
       sortRows(
@@ -47,28 +45,14 @@ export function Grid({ resource, columns, rows, order, onOrder }: GridProps) {
     scrollPaddingEnd: ROW_HEIGHT,
   });
   const idOf = (row: Row) => `${resource}/${rowKey(row)}`;
-  const selected = object ?? cursor;
-  const move = (step: number) => {
-    const index = sorted.findIndex((row) => idOf(row) === selected) + step;
-    const row = sorted[index];
-    if (!row) return;
-    setCursor(idOf(row));
+  const { selected, onKeyDown } = useCursor(sorted, idOf, (index) => {
     virtualizer.scrollToIndex(index);
     scroller.current?.focus();
-    if (object) navigate({ object: idOf(row) }, "replaceState");
-  };
-  const onKeyDown = (event: KeyboardEvent) => {
-    if (event.key === "Enter" && event.target === scroller.current) navigate({ object: selected });
-    if (event.key !== "ArrowDown" && event.key !== "ArrowUp") return;
-    event.preventDefault();
-    move(event.key === "ArrowDown" ? 1 : -1);
-  };
-  const tabKeys = cursor && !object ? Object.entries(TAB_KEYS) : [];
-  useHotkeys({
-    ...Object.fromEntries(tabKeys.map(([tab, key]) => [key, () => navigate({ object: cursor, tab })])),
-    j: () => move(1),
-    k: () => move(-1),
   });
+  const reorder = (order: Order) => {
+    onOrder(order);
+    virtualizer.scrollToOffset(0);
+  };
   return (
     <div
       ref={scroller}
@@ -81,7 +65,7 @@ export function Grid({ resource, columns, rows, order, onOrder }: GridProps) {
       onKeyDown={onKeyDown}
       style={{ "--columns": widths } as CSSProperties}
     >
-      <Header columns={columns} order={order} onOrder={onOrder} />
+      <Header columns={columns} order={order} onOrder={reorder} />
       <div role="rowgroup" style={{ height: virtualizer.getTotalSize() }}>
         {virtualizer.getVirtualItems().map(({ index }) => {
           const row = sorted[index];
@@ -101,6 +85,34 @@ export function Grid({ resource, columns, rows, order, onOrder }: GridProps) {
       </div>
     </div>
   );
+}
+
+/** The selected row. While the panel is open, it follows the selection. */
+function useCursor(rows: Row[], idOf: (row: Row) => string, reveal: (index: number) => void) {
+  const { object } = useRoute();
+  const [cursor, setCursor] = useState<string>();
+  const selected = object ?? cursor;
+  const move = (step: number) => {
+    const index = rows.findIndex((row) => idOf(row) === selected) + step;
+    const row = rows[index];
+    if (!row) return;
+    setCursor(idOf(row));
+    reveal(index);
+    if (object) navigate({ object: idOf(row) }, "replaceState");
+  };
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (event.key === "Enter" && event.target === event.currentTarget) navigate({ object: selected });
+    if (event.key !== "ArrowDown" && event.key !== "ArrowUp") return;
+    event.preventDefault();
+    move(event.key === "ArrowDown" ? 1 : -1);
+  };
+  const tabKeys = cursor && !object ? Object.entries(TAB_KEYS) : [];
+  useHotkeys({
+    ...Object.fromEntries(tabKeys.map(([tab, key]) => [key, () => navigate({ object: cursor, tab })])),
+    j: () => move(1),
+    k: () => move(-1),
+  });
+  return { selected, onKeyDown };
 }
 
 function Header({ columns, order, onOrder }: Pick<GridProps, "columns" | "order" | "onOrder">) {

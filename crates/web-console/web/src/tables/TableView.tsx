@@ -52,7 +52,7 @@ export function TableView({ resource }: { resource: Resource }) {
       ) : (
         <>
           <InlineError error={table.error} />
-          <Grid resource={id} columns={columns} rows={rows} order={order} onOrder={setOrder} />
+          <Grid key={query} resource={id} columns={columns} rows={rows} order={order} onOrder={setOrder} />
         </>
       )}
     </>
