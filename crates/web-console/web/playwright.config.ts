@@ -20,7 +20,9 @@ export default defineConfig({
     locale: "en-US",
     screenshot: "only-on-failure",
     launchOptions: {
-      executablePath: process.env.CHROMIUM ?? execSync("command -v chromium").toString().trim(),
+      executablePath:
+        process.env.CHROMIUM ??
+        execSync("command -v chromium-headless-shell || command -v chromium").toString().trim(),
       args: [
         "--disable-gpu",
         "--disable-quic",

@@ -31,6 +31,8 @@ test("console", async ({ browser, startConsole }) => {
   const allRows = `[aria-rowcount="${Number(process.env.PODS) + 1}"]`;
   for (let run = 0; run < RUNS; run++) {
     const page = await browser.newPage();
+    // A new window keeps the browser busy for a moment.
+    await page.waitForTimeout(2000);
     const measure = async (action: () => Promise<void>, milestones: Record<string, string>) => {
       const start = await page.evaluate(() => performance.now());
       await action();

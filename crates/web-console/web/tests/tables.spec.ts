@@ -73,6 +73,17 @@ test("the keyboard reaches namespaces, kinds, rows, tabs and search", async ({ p
   await screenshot(page, "shortcuts");
 });
 
+test("the theme follows the system until one is chosen", async ({ page, open }) => {
+  await open();
+  const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+  const light = await background();
+  await page.emulateMedia({ colorScheme: "dark" });
+  expect(await background()).not.toBe(light);
+  await button(page, "Switch theme").click();
+  await page.reload();
+  expect(await background()).toBe(light);
+});
+
 test("the map follows an Ingress to its Nodes", async ({ page, open }) => {
   await open("view=map");
   await page.getByRole("textbox").fill("service checkout");

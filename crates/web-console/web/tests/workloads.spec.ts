@@ -117,6 +117,9 @@ test("Nodes are cordoned and workloads restarted", async ({ page, open }) => {
     expect(kubectl("get nodes").includes("SchedulingDisabled")).toBe(verb === "Cordon");
   }
   await screenshot(page, "node");
+  await button(page, "Delete").click();
+  await expect(page.getByRole("dialog").locator("input:invalid")).toBeVisible();
+  await confirm(page, "Cancel");
   await link(page, "Deployments").click();
   await link(page, "checkout").click();
   await button(page, "Restart").click();
