@@ -107,12 +107,6 @@ fn goes_first(one: &Pod, two: &Pod, neighbours: &HashMap<String, usize>, now: Ti
         let nanoseconds = now.duration_since(time).as_secs_f64() * 1e9;
         if nanoseconds > 0.0 { nanoseconds.log2() as i64 } else { -1 }
     };
-    let by_age = |one_time: Option<Timestamp>, two_time: Option<Timestamp>| {
-        if one_time == two_time {
-            return Ordering::Equal;
-        }
-        magnitude(one_time).cmp(&magnitude(two_time)).then_with(|| one.metadata.uid.cmp(&two.metadata.uid))
-    };
     let ready = |pod: &Pod| {
         let condition = pods::condition(pod, "Ready").filter(|condition| condition.status == "True");
         condition.and_then(|condition| condition.last_transition_time.as_ref()).map(|time| time.0)
@@ -124,9 +118,11 @@ fn goes_first(one: &Pod, two: &Pod, neighbours: &HashMap<String, usize>, now: Ti
         .then_with(|| pods::is_ready(one).cmp(&pods::is_ready(two)))
         .then_with(|| deletion_cost(one).cmp(&deletion_cost(two)))
         .then_with(|| Reverse(near(one)).cmp(&Reverse(near(two))))
-        .then_with(|| by_age(ready(one), ready(two)))
+        .then_with(|| magnitude(ready(one)).cmp(&magnitude(ready(two))))
         .then_with(|| pods::restarts(two).cmp(&pods::restarts(one)))
-        .then_with(|| by_age(created(one), created(two)))
+        .then_with(|| magnitude(created(one)).cmp(&magnitude(created(two))))
+        // Upstream compares UIDs after each time that differs. That is not transitive, and `sort_by` panics.
+        .then_with(|| one.metadata.uid.cmp(&two.metadata.uid))
 }
 
 fn deletion_cost(pod: &Pod) -> i32 {

@@ -271,3 +271,18 @@ fn replication_controllers_keep_pods_too() {
         "an empty selector selects nothing"
     );
 }
+
+#[test]
+fn pods_that_became_ready_within_seconds_have_one_deletion_order() {
+    let pods = (0..60).map(|number| {
+        let time = format!("2026-01-01T00:00:0{}Z", number % 3);
+        let status = serde_json::json!({"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": time}]});
+        let pod = serde_json::json!({"metadata": {"uid": format!("{:02}", number * 37 % 61)}, "status": status});
+        std::sync::Arc::new(serde_json::from_value(pod).unwrap())
+    });
+    let pods: Vec<_> = pods.collect();
+    let now = "2026-01-01T01:00:00Z".parse().unwrap();
+    let ranked =
+        super::plan::ranked(&pods.iter().collect::<Vec<_>>(), &std::collections::HashMap::new(), now);
+    assert!(ranked.is_sorted_by_key(|pod| &pod.metadata.uid));
+}
