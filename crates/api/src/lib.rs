@@ -5,6 +5,7 @@
 //! reading in [`object`] for what travels through the system, then [`schema`]
 //! for what is known about its shape.
 
+pub mod delta;
 pub mod duration;
 pub mod field;
 pub mod json;

@@ -86,6 +86,11 @@ pub struct Requirement {
     pub test: Test,
 }
 
+/// Whether `labels` has every pair of an equality selector, such as a Service's.
+pub fn matches_all(selector: &std::collections::BTreeMap<String, String>, labels: &impl Labels) -> bool {
+    selector.iter().all(|(key, value)| labels.label(key) == Some(value))
+}
+
 impl Requirement {
     fn matches(&self, labels: &impl Labels) -> bool {
         let value = labels.label(&self.key);

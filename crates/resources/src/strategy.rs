@@ -187,9 +187,11 @@ pub fn keep_other_parts(part: Part<'_>, new: &mut Object, old: &Object) {
             }
         },
         Part::Status | Part::Other(_) => {
-            new.as_map_mut().retain(|name, _| matches!(name.as_str(), "metadata" | "status"));
+            new.as_map_mut().retain(|name, value| {
+                matches!(name.as_str(), "metadata" | "status") || old.get(name) == Some(value)
+            });
             for (name, value) in old.as_map() {
-                if !matches!(name.as_str(), "metadata" | "status") {
+                if !matches!(name.as_str(), "metadata" | "status") && new.get(name).is_none() {
                     new.set(name, value.clone());
                 }
             }

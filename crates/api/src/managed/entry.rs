@@ -50,7 +50,7 @@ impl Identity {
 }
 
 impl Entry {
-    fn read(value: &Value) -> Option<Self> {
+    fn read(mut value: Value) -> Option<Self> {
         let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         let operation = match text("operation").as_str() {
             "Apply" => Operation::Apply,
@@ -67,7 +67,7 @@ impl Entry {
             api_version: text("apiVersion"),
             subresource: text("subresource"),
         };
-        let fields = value.get("fieldsV1").map(FieldSet::from_value).unwrap_or_default();
+        let fields = value.get_mut("fieldsV1").map(Value::take).map(FieldSet::from_owned).unwrap_or_default();
         Some(Self { identity, time, fields })
     }
 
@@ -94,12 +94,13 @@ impl Entry {
 
 /// An object's entries; `None` where one cannot be read.
 pub(super) fn read(object: &Object) -> Option<Vec<Entry>> {
-    read_list(object.at(&["metadata", "managedFields"]))
+    read_list(object.at(&["metadata", "managedFields"]).cloned())
 }
 
 /// The entries of a list that an object has, or had.
-pub(super) fn read_list(list: Option<&Value>) -> Option<Vec<Entry>> {
-    list.and_then(Value::as_array).into_iter().flatten().map(Entry::read).collect()
+pub(super) fn read_list(list: Option<Value>) -> Option<Vec<Entry>> {
+    let Some(Value::Array(entries)) = list else { return Some(Vec::new()) };
+    entries.into_iter().map(Entry::read).collect()
 }
 
 /// Whether a list asks to forget all owners.

@@ -52,14 +52,14 @@ impl Ownership<'_> {
         let (given, kept) = (new.remove_at(&OWNERS), live.at(&OWNERS));
         let own = self.compare(live, new);
         if let Some(kept) = kept
-            && given.as_ref().is_none_or(|given| given == kept)
             && own.as_ref().is_ok_and(Comparison::is_same)
+            && given.as_ref().is_none_or(|given| given == kept)
         {
             // It changes neither fields nor owners.
-            new.set_at(&OWNERS, kept.clone());
+            new.set_at(&OWNERS, given.unwrap_or_else(|| kept.clone()));
             return;
         }
-        let mut entries = starting_entries(live, given.as_ref(), identity);
+        let mut entries = starting_entries(live, given, identity);
         self.fit(&mut entries, new.api_version());
         if entries.is_empty() && !is_create {
             // Nobody owned anything before: that begins with the first apply.
@@ -181,9 +181,10 @@ pub(super) static SYSTEM_FIELDS: LazyLock<FieldSet> = LazyLock::new(|| {
 });
 
 /// The owners before a write that gives these.
-fn starting_entries(live: &Object, given: Option<&Value>, identity: &Identity) -> Vec<Entry> {
-    if identity.subresource.is_empty() {
-        if entry::is_reset(given) {
+fn starting_entries(live: &Object, given: Option<Value>, identity: &Identity) -> Vec<Entry> {
+    // A subresource cannot set owners, but reusing an unchanged list saves a copy.
+    if identity.subresource.is_empty() || given.as_ref() == live.at(&OWNERS) {
+        if entry::is_reset(given.as_ref()) {
             return Vec::new();
         }
         if let Some(entries) = entry::read_list(given).filter(|entries| !entries.is_empty()) {

@@ -50,8 +50,19 @@ fn is_member(value: &Value) -> bool {
     value.as_object().is_none_or(|map| map.is_empty() || map.contains_key(SELF))
 }
 
-fn below(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    value.as_object().into_iter().flatten().filter(|(key, _)| *key != SELF)
+fn drop_unknown(elements: &mut Map<String, Value>) {
+    elements.retain(|key, value| {
+        let below = parts(value);
+        if key == SELF {
+            below.clear();
+        } else if !below.is_empty() {
+            drop_unknown(below);
+        }
+        matches!(key.as_bytes(), [b'.'] | [b'f' | b'k' | b'v' | b'i', b':', ..])
+    });
+    if elements.len() == 1 {
+        elements.remove(SELF);
+    }
 }
 
 impl FieldSet {
@@ -64,15 +75,15 @@ impl FieldSet {
     /// A set from its JSON form; elements of unknown types are dropped.
     #[must_use]
     pub fn from_value(value: &Value) -> Self {
-        let elements = below(value).filter(|(key, _)| {
-            let mut bytes = key.bytes();
-            matches!(bytes.next(), Some(b'f' | b'k' | b'v' | b'i')) && bytes.next() == Some(b':')
-        });
-        let clean = |value: &Value| {
-            let node = Node { is_member: is_member(value), below: Self::from_value(value) };
-            node.into_value()
-        };
-        Self(elements.map(|(key, value)| (key.clone(), clean(value))).collect())
+        Self::from_owned(value.clone())
+    }
+
+    /// [`Self::from_value`] without the copy.
+    pub(super) fn from_owned(mut value: Value) -> Self {
+        let mut elements = std::mem::take(parts(&mut value));
+        elements.remove(SELF);
+        drop_unknown(&mut elements);
+        Self(elements)
     }
 
     /// Whether nothing is in it.

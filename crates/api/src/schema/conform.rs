@@ -78,7 +78,7 @@ impl<'s> Walk<'s> {
             object.remove(&name);
             self.note_unknown(&name);
         }
-        for (name, field) in &of.fields {
+        for (name, field) in of.fields.iter().filter(|(_, field)| is_always_written(field)) {
             if !object.contains_key(name)
                 && let Some(value) = self.filled(field)
             {
@@ -184,16 +184,7 @@ impl<'s> Walk<'s> {
 
     /// What Go writes for a field that was not given, if anything.
     fn filled(&self, field: &Field) -> Option<Value> {
-        if field.pointer || field.omit_zero {
-            return None;
-        }
-        match &field.shape {
-            Shape::Struct(id) => Some(Value::Object(self.empty_struct(*id))),
-            // Go cannot leave out a time that may be empty.
-            Shape::Time | Shape::MicroTime => Some(Value::Null),
-            _ if field.omit_empty => None,
-            shape => Some(self.zero(shape)),
-        }
+        is_always_written(field).then(|| self.zero(&field.shape))
     }
 
     fn empty_struct(&self, id: StructId) -> Map<String, Value> {
@@ -328,6 +319,12 @@ fn illegal_base64(text: &str, error: &base64::DecodeError) -> String {
         base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => text.len() / 4 * 4,
     };
     format!("illegal base64 data at input byte {at}")
+}
+
+/// Whether Go writes the field's zero value. `omitempty` has no effect on structs and times.
+const fn is_always_written(field: &Field) -> bool {
+    let is_struct = matches!(field.shape, Shape::Struct(_) | Shape::Time | Shape::MicroTime);
+    !field.pointer && !field.omit_zero && (is_struct || !field.omit_empty)
 }
 
 #[cfg(test)]
