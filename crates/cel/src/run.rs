@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use api::regexp::{self, RegexpError};
+use lru::LruCache;
 use regex::Regex;
 
 use super::value::Value;
@@ -26,7 +28,7 @@ pub(super) type Outcome = Result<Value, Error>;
 pub(super) struct Run<'r> {
     pub(super) variables: &'r dyn Variables,
     pub(super) budget: &'r Budget,
-    regexes: RefCell<HashMap<String, Regex>>,
+    regexes: RefCell<HashMap<String, Rc<Regex>>>,
 }
 
 impl<'r> Run<'r> {
@@ -51,15 +53,15 @@ impl<'r> Run<'r> {
     }
 
     /// A regular expression, compiled once.
-    pub(super) fn regex(&self, pattern: &str) -> Result<Regex, Error> {
+    pub(super) fn regex(&self, pattern: &str) -> Result<Rc<Regex>, Error> {
         if let Some(known) = self.regexes.borrow().get(pattern) {
             return Ok(known.clone());
         }
         self.charge(10 + pattern.len() as u64)?;
-        let mut made = regexp::compile_stored(pattern, SMALL_REGEX_SIZE);
+        let mut made = compile_small(pattern);
         if matches!(made, Err(RegexpError::TooLarge)) {
             self.charge(LARGE_REGEX_COST)?;
-            made = regexp::compile_stored(pattern, regexp::SIZE_LIMIT);
+            made = regexp::compile_stored(pattern, regexp::SIZE_LIMIT).map(Rc::new);
         }
         let made = made.map_err(|error| Error::Failed(error.to_string()))?;
         self.charge(100)?;
@@ -69,6 +71,28 @@ impl<'r> Run<'r> {
         }
         Ok(made)
     }
+}
+
+/// Compiles through a per-thread cache: validation rules repeat their patterns for every object.
+/// The cost is charged either way, so that an evaluation's result does not depend on the cache.
+fn compile_small(pattern: &str) -> Result<Rc<Regex>, RegexpError> {
+    const LONGEST_CACHED: usize = 1024;
+    thread_local! {
+        static RECENT: RefCell<LruCache<String, Rc<Regex>>> = RefCell::new(LruCache::unbounded());
+    }
+    RECENT.with_borrow_mut(|recent| {
+        if let Some(regex) = recent.get(pattern) {
+            return Ok(Rc::clone(regex));
+        }
+        let regex = Rc::new(regexp::compile_stored(pattern, SMALL_REGEX_SIZE)?);
+        if pattern.len() <= LONGEST_CACHED {
+            recent.put(pattern.to_owned(), Rc::clone(&regex));
+        }
+        if recent.len() > REGEXES {
+            recent.pop_lru();
+        }
+        Ok(regex)
+    })
 }
 
 /// An error in the expression's own terms.

@@ -93,6 +93,11 @@ fn texts_lists_and_expressions() {
 }
 
 #[test]
+fn nan_sorts_last() {
+    all_true(&["lists.range(60).map(n, n % 3 == 1 ? 0.0 / 0.0 : double(60 - n)).sort()[39] == 60.0"]);
+}
+
+#[test]
 fn kubernetes_libraries() {
     all_true(&[
         "url('https://u:p@h.x.io:8080/p?q=1&q=2').getHost() == 'h.x.io:8080'",

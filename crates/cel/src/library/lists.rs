@@ -109,7 +109,11 @@ fn sorted(run: &Run<'_>, items: &[Value], keys: &[Value]) -> Outcome {
         run.charge(u64::from(keys.len().ilog2()))?;
     }
     let mut order: Vec<usize> = (0..keys.len()).collect();
-    order.sort_by(|one, other| keys[*one].order(&keys[*other]).unwrap_or(Ordering::Equal));
+    // NaN goes last: `sort_by` panics without a total order.
+    let is_nan = |at: &usize| keys[*at].order(&keys[*at]) != Some(Ordering::Equal);
+    order.sort_by(|one, other| {
+        keys[*one].order(&keys[*other]).unwrap_or_else(|| is_nan(one).cmp(&is_nan(other)))
+    });
     Ok(Value::list(order.into_iter().map(|at| items[at].clone()).collect()))
 }
 
