@@ -9,10 +9,11 @@
 //! assert!(daemon::Health::default().metrics_text().contains(r#"pulls_total{result="ok"} 1"#));
 //! ```
 
+use std::collections::HashMap;
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::TypedMetric;
 use prometheus_client::metrics::counter::Counter;
@@ -40,12 +41,21 @@ pub struct Metric<M, const N: usize> {
     labels: [&'static str; N],
     create: fn() -> M,
     family: OnceLock<Family<Vec<(&'static str, String)>, M>>,
+    /// The family's series by their joined label values, which are cheaper to build than its keys.
+    series: LazyLock<RwLock<HashMap<String, M>>>,
 }
 
 impl<M: Default, const N: usize> Metric<M, N> {
     /// Declares counters or gauges.
     pub const fn new(name: &'static str, help: &'static str, labels: [&'static str; N]) -> Self {
-        Self { name, help, labels, create: M::default, family: OnceLock::new() }
+        Self {
+            name,
+            help,
+            labels,
+            create: M::default,
+            family: OnceLock::new(),
+            series: LazyLock::new(RwLock::default),
+        }
     }
 }
 
@@ -62,7 +72,7 @@ impl<const N: usize> Histograms<N> {
         labels: [&'static str; N],
         create: fn() -> Histogram,
     ) -> Self {
-        Self { name, help, labels, create, family: OnceLock::new() }
+        Self { name, help, labels, create, family: OnceLock::new(), series: LazyLock::new(RwLock::default) }
     }
 }
 
@@ -71,17 +81,25 @@ impl<M: EncodeMetric + TypedMetric + Clone + std::fmt::Debug + Send + Sync + 'st
 {
     /// The series with these label values. Keep it where a lookup per use is too slow.
     pub fn with(&self, values: [&str; N]) -> M {
+        let key = values.join("\n");
+        if let Some(series) = self.series.read().get(&key) {
+            return series.clone();
+        }
         let family = self.family.get_or_init(|| {
             let family = Family::new_with_constructor(self.create);
             GLOBAL.lock().register(self.name, self.help, family.clone());
             family
         });
-        family.get_or_create_owned(&self.labels.into_iter().zip(values.map(label_value)).collect())
+        let create =
+            || family.get_or_create_owned(&self.labels.into_iter().zip(values.map(label_value)).collect());
+        self.series.write().entry(key).or_insert_with(create).clone()
     }
 
     /// Drops all series, such as those of deleted objects.
     pub fn clear(&self) {
         if let Some(family) = self.family.get() {
+            let mut series = self.series.write();
+            series.clear();
             family.clear();
         }
     }

@@ -21,6 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
+use crate::coalesce::Coalesced;
 use crate::tls::{Acceptance, ServerTls};
 use crate::{Shutdown, tasks};
 
@@ -179,7 +180,7 @@ impl<S: Service> Connection<S> {
         if stream.set_nodelay(true).is_err() {
             return;
         }
-        let handshake = TlsAcceptor::from(Arc::clone(&self.acceptance.config)).accept(stream);
+        let handshake = Box::pin(TlsAcceptor::from(Arc::clone(&self.acceptance.config)).accept(stream));
         let stream = match tokio::time::timeout(self.limits.handshake, handshake).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
@@ -208,10 +209,13 @@ impl<S: Service> Connection<S> {
             let (service, peer) = (Arc::clone(&service), Arc::clone(&peer));
             async move {
                 let is_head = request.method() == Method::HEAD;
-                let answer = service.answer(request, peer).await;
+                // Boxed, so that a watch does not keep the handler's state for as long as it streams.
+                let answer = Box::pin(service.answer(request, peer)).await;
                 Ok::<_, Infallible>(if is_head { without_body(answer) } else { answer.map(Either::Left) })
             }
         });
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let stream = Coalesced::new(Box::new(stream), is_http2);
         let builder = http_builder(&self.limits);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), answer).into_owned();
         let mut connection = std::pin::pin!(connection);
