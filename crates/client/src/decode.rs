@@ -18,7 +18,7 @@ pub fn decode<K: DeserializeOwned>(json: &[u8]) -> serde_json::Result<K> {
 /// The text without the list of managed fields. Inside a string the quotes of its name
 /// would be escaped, so the name is found by its bytes.
 fn without_managed_fields(json: &[u8]) -> Cow<'_, [u8]> {
-    let Some(start) = json.windows(MANAGED_FIELDS.len()).position(|part| part == MANAGED_FIELDS) else {
+    let Some(start) = memchr::memmem::find(json, MANAGED_FIELDS) else {
         return json.into();
     };
     let list = &json[start + MANAGED_FIELDS.len()..];

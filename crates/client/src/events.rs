@@ -10,7 +10,7 @@ use api::{Reason, metav1};
 use jiff::Timestamp;
 use tokio::sync::mpsc;
 
-use crate::verbs::{Client, Patch};
+use crate::verbs::{Client, Patch, WriteOptions, target};
 
 /// Events waiting to be sent; more are dropped, events are advice.
 const QUEUE: usize = 1024;
@@ -174,16 +174,15 @@ impl Sender {
             }
         }
         let event = self.event(&note);
-        let created = self.client.create(&event).await?;
+        let namespace = event.metadata.namespace.clone().unwrap_or_default();
+        let json = serde_json::to_vec(&event).map_err(api::Status::internal)?;
+        self.client
+            .create_json(target::<Event>(&namespace, ""), json.into(), &WriteOptions::default())
+            .await?;
         if self.sent.len() > CACHE_SIZE {
             self.sent.clear();
         }
-        let sent = Sent {
-            namespace: created.metadata.namespace.unwrap_or_default(),
-            name: created.metadata.name.unwrap_or_default(),
-            count: 1,
-            last: note.at,
-        };
+        let sent = Sent { namespace, name: event.metadata.name.unwrap_or_default(), count: 1, last: note.at };
         self.sent.insert(identity, sent);
         Ok(())
     }

@@ -7,9 +7,10 @@ use api::{Reason, Status};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use wire::objects::watch_event::Type;
-use wire::objects::{Target, WatchRequest};
+use wire::objects::{Form, ListRequest, Target, WatchRequest};
 
-use crate::verbs::{Client, ListOptions, of_grpc};
+use crate::metrics::observed;
+use crate::verbs::{Client, of_grpc};
 
 /// An update from the reflector.
 #[derive(Debug)]
@@ -53,6 +54,66 @@ pub struct Watched {
     pub fields: String,
 }
 
+/// gRPC metadata by which a list or watch asks for objects without `metadata.managedFields`. A
+/// server may ignore it.
+pub const OMIT_MANAGED_FIELDS: &str = "corten-omit-managed-fields";
+
+/// The part of each object that a [`Sink`] reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Projection {
+    /// Everything.
+    Whole,
+    /// Everything but `metadata.managedFields`.
+    WithoutManagedFields,
+    /// `metadata`, without `managedFields`.
+    Metadata,
+}
+
+impl Projection {
+    fn request<T>(self, message: impl FnOnce(i32) -> T) -> tonic::Request<T> {
+        let form = if self == Self::Metadata { Form::Metadata } else { Form::Object };
+        let mut request = tonic::Request::new(message(form.into()));
+        if self != Self::Whole {
+            request
+                .metadata_mut()
+                .insert(OMIT_MANAGED_FIELDS, tonic::metadata::MetadataValue::from_static("true"));
+        }
+        request
+    }
+}
+
+/// The receiver of a reflector's updates. Returning `false` stops the reflector.
+pub trait Sink {
+    /// A decoded item of a list.
+    type Item;
+    /// The fields to ask the server for.
+    const PROJECTION: Projection;
+
+    /// Decodes an item as it arrives, so that the JSON of a large list is never in memory at once.
+    fn decode(&self, json: Bytes) -> Option<Self::Item>;
+    /// Takes the complete state at a revision.
+    fn replace(&mut self, items: Vec<Self::Item>, revision: u64) -> bool;
+    /// Takes a watch event.
+    fn apply(&mut self, step: Step) -> bool;
+}
+
+impl<F: FnMut(Step) -> bool> Sink for F {
+    type Item = Bytes;
+    const PROJECTION: Projection = Projection::Whole;
+
+    fn decode(&self, json: Bytes) -> Option<Bytes> {
+        Some(json)
+    }
+
+    fn replace(&mut self, items: Vec<Bytes>, revision: u64) -> bool {
+        self(Step::Listed { items, revision })
+    }
+
+    fn apply(&mut self, step: Step) -> bool {
+        self(step)
+    }
+}
+
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_secs(5);
 
@@ -77,12 +138,17 @@ impl Client {
 
 /// Follows until `take` returns `false`, reporting every step in order. Errors
 /// are logged and retried for ever.
-pub async fn follow(client: &Client, watched: &Watched, mut take: impl FnMut(Step) -> bool) {
+pub async fn follow(client: &Client, watched: &Watched, take: impl FnMut(Step) -> bool) {
+    reflect(client, watched, take).await;
+}
+
+/// [`follow`] for any [`Sink`].
+pub async fn reflect(client: &Client, watched: &Watched, mut sink: impl Sink) {
     let mut relists = client.relists.subscribe();
     let mut pending = None;
     loop {
         tokio::select! {
-            () = list_and_watch(client, watched, pending.take(), &mut take) => return,
+            () = list_and_watch(client, watched, pending.take(), &mut sink) => return,
             request = relists.recv() => pending = request.ok(),
         }
     }
@@ -92,24 +158,16 @@ async fn list_and_watch(
     client: &Client,
     watched: &Watched,
     mut pending: Option<mpsc::Sender<()>>,
-    take: &mut impl FnMut(Step) -> bool,
+    sink: &mut impl Sink,
 ) {
     let mut revision = None;
     let mut delay = FIRST_DELAY;
     loop {
-        let mut progressed = false;
-        let outcome = {
-            let mut noted = |step: Step| {
-                progressed = true;
-                let goes_on = take(step);
-                drop(pending.take());
-                goes_on
-            };
-            once(client, watched, &mut revision, &mut noted).await
-        };
-        if progressed {
+        let progressed = || {
             delay = FIRST_DELAY;
-        }
+            drop(pending.take());
+        };
+        let outcome = Box::pin(once(client, watched, &mut revision, sink, progressed)).await;
         match outcome {
             Ok(Ended::ByUs) => return,
             Ok(Ended::ByServer) => {}
@@ -138,37 +196,57 @@ enum Ended {
     ByServer,
 }
 
-async fn once(
+async fn list<S: Sink>(
+    client: &Client,
+    watched: &Watched,
+    sink: &mut S,
+) -> Result<(Vec<S::Item>, u64), Status> {
+    let request = S::PROJECTION.request(|form| ListRequest {
+        target: Some(watched.target.clone()),
+        label_selector: watched.labels.clone(),
+        field_selector: watched.fields.clone(),
+        form,
+        ..Default::default()
+    });
+    let mut pages = observed(&client.host, "GET", client.objects().list(request)).await?;
+    let (mut items, mut revision) = (Vec::new(), 0);
+    while let Some(page) = pages.message().await.map_err(|status| of_grpc(&status))? {
+        items.extend(page.items.into_iter().filter_map(|json| sink.decode(json)));
+        revision = page.revision.max(revision);
+        // Leader election shares the runtime.
+        tokio::task::yield_now().await;
+    }
+    Ok((items, revision))
+}
+
+async fn once<S: Sink>(
     client: &Client,
     watched: &Watched,
     revision: &mut Option<u64>,
-    take: &mut impl FnMut(Step) -> bool,
+    sink: &mut S,
+    mut progressed: impl FnMut(),
 ) -> Result<Ended, Status> {
     let from = match *revision {
         Some(from) => from,
         None => {
-            let options = ListOptions {
-                namespace: watched.target.namespace.clone(),
-                labels: watched.labels.clone(),
-                fields: watched.fields.clone(),
-                ..ListOptions::default()
-            };
-            let list = client.list_json(watched.target.clone(), &options).await?;
-            *revision = Some(list.revision);
-            if !take(Step::Listed { items: list.items, revision: list.revision }) {
+            let (items, listed_at) = Box::pin(list(client, watched, sink)).await?;
+            *revision = Some(listed_at);
+            if !sink.replace(items, listed_at) {
                 return Ok(Ended::ByUs);
             }
-            list.revision
+            progressed();
+            listed_at
         }
     };
-    let request = WatchRequest {
+    let request = S::PROJECTION.request(|form| WatchRequest {
         target: Some(watched.target.clone()),
         label_selector: watched.labels.clone(),
         field_selector: watched.fields.clone(),
         resource_version: from.to_string(),
         allow_bookmarks: true,
+        form,
         ..Default::default()
-    };
+    });
     let mut batches = client.objects().watch(request).await.map_err(|status| of_grpc(&status))?.into_inner();
     while let Some(batch) = batches.message().await.map_err(|status| of_grpc(&status))? {
         for event in batch.events {
@@ -179,7 +257,8 @@ async fn once(
                 Type::Error | Type::Unspecified => return Err(failure(&event.json)),
             };
             *revision = Some(event.revision);
-            if !take(step) {
+            progressed();
+            if !sink.apply(step) {
                 return Ok(Ended::ByUs);
             }
         }

@@ -31,7 +31,7 @@ const MAX_MESSAGE: usize = 64 << 20;
 /// A client of one API server as one user. Clones share the connection.
 #[derive(Clone)]
 pub struct Client {
-    host: Arc<str>,
+    pub(crate) host: Arc<str>,
     objects: ObjectsClient<InterceptedService<Channel, Credentials>>,
     node: NodeClient<InterceptedService<Channel, Credentials>>,
     service: InterceptedService<Channel, Credentials>,

@@ -245,7 +245,15 @@ impl Announcement {
 }
 
 fn name_in(json: &[u8]) -> String {
-    Object::from_slice(json).map(|object| object.name().to_owned()).unwrap_or_default()
+    #[derive(serde::Deserialize)]
+    struct Created {
+        metadata: Name,
+    }
+    #[derive(serde::Deserialize)]
+    struct Name {
+        name: String,
+    }
+    serde_json::from_slice::<Created>(json).map(|object| object.metadata.name).unwrap_or_default()
 }
 
 fn record(recorder: &Recorder, note: Note) {

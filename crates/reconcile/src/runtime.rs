@@ -180,7 +180,11 @@ impl Active {
         if !plan.actions.is_empty() {
             tracing::debug!(controller = self.control.name, %key, actions = plan.actions.len(), "applying a plan");
         }
-        let executed = self.executor.carry_out(&plan.actions).await;
+        let executed = if plan.actions.is_empty() {
+            Executed { written: Vec::new(), outcome: Outcome::Done }
+        } else {
+            Box::pin(self.executor.carry_out(&plan.actions)).await
+        };
         self.metrics.duration.observe(began.elapsed().as_secs_f64());
         executed
     }

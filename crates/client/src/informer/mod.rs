@@ -1,17 +1,28 @@
 //! Informers: indexed local caches of one kind, kept current by list and watch.
 
-use std::collections::{BTreeSet, HashMap};
+mod slot;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use api::openapi::{Metadata, Resource};
 use api::{ObjectKey, metav1};
+use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch as latest;
 
+use self::slot::{Encode, Slot};
 use crate::decode::decode;
-use crate::reflector::{Step, Watched, follow};
+use crate::reflector::{Projection, Sink, Step, Watched, reflect};
 use crate::verbs::{Client, target};
+
+/// An object that is unused for a whole interval is compressed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
+/// Smaller caches are not worth compressing.
+const COMPRESS_ABOVE: usize = 1000;
 
 /// Kinds that can be cached.
 pub trait Cached:
@@ -54,11 +65,13 @@ pub type IndexTerms<K> = fn(&K) -> Vec<String>;
 struct Index<K> {
     name: &'static str,
     terms: IndexTerms<K>,
-    keys: HashMap<String, BTreeSet<ObjectKey>>,
+    keys: HashMap<String, BTreeSet<Arc<ObjectKey>>>,
 }
 
 struct State<K> {
-    objects: HashMap<ObjectKey, Arc<K>>,
+    objects: HashMap<Arc<ObjectKey>, Slot<K>>,
+    /// The JSON that objects are compressed against; set once.
+    base: Vec<u8>,
     indexes: Vec<Index<K>>,
 }
 
@@ -68,6 +81,7 @@ pub struct Informer<K> {
     subscribers: Mutex<Vec<Subscriber<K>>>,
     /// Transform that strips unused fields before an object is cached.
     lighten: fn(&mut K),
+    encode: Option<Encode<K>>,
     /// The revision up to which the cache is complete; 0 before the first list.
     revision: latest::Sender<u64>,
 }
@@ -97,8 +111,11 @@ impl<K: Cached> Informer<K> {
             Watched { target: target::<K>(&scope.namespace, ""), labels: scope.labels, fields: scope.fields };
         let weak = Arc::downgrade(&cache);
         let client = client.clone();
+        if cache.encode.is_some() {
+            crate::tasks::spawn_task(sweep_periodically(weak.clone()));
+        }
         crate::tasks::spawn_task(async move {
-            follow(&client, &watched, |step| apply(&weak, step)).await;
+            reflect(&client, &watched, Feed(weak)).await;
         });
         cache
     }
@@ -109,15 +126,30 @@ impl<K: Cached> Informer<K> {
         Self { lighten, ..self }
     }
 
+    /// Compresses the objects of a large cache that are neither changed nor read for a while. The
+    /// next read decodes them again, so readers should use indexes instead of [`Self::list`].
+    #[must_use]
+    pub fn compressing(self) -> Self
+    where
+        K: Serialize + PartialEq,
+    {
+        let encode: Encode<K> = |object| {
+            let json = serde_json::to_vec(object).ok()?;
+            (serde_json::from_slice::<K>(&json).ok()? == *object).then_some(json)
+        };
+        Self { encode: Some(encode), ..self }
+    }
+
     /// A cache that nobody fills but its caller, for tests and simulations.
     #[must_use]
     pub fn empty(indexes: Vec<(&'static str, IndexTerms<K>)>) -> Self {
         let indexes =
             indexes.into_iter().map(|(name, terms)| Index { name, terms, keys: HashMap::new() }).collect();
         Self {
-            state: RwLock::new(State { objects: HashMap::new(), indexes }),
+            state: RwLock::new(State { objects: HashMap::new(), base: Vec::new(), indexes }),
             subscribers: Mutex::new(Vec::new()),
             lighten: |_| {},
+            encode: None,
             revision: latest::Sender::new(0),
         }
     }
@@ -131,13 +163,20 @@ impl<K: Cached> Informer<K> {
     /// An object by key.
     #[must_use]
     pub fn get_key(&self, key: &ObjectKey) -> Option<Arc<K>> {
-        self.state.read().objects.get(key).cloned()
+        self.state.read().get(key)
     }
 
     /// All objects, in no order.
     #[must_use]
     pub fn list(&self) -> Vec<Arc<K>> {
-        self.state.read().objects.values().cloned().collect()
+        let state = self.state.read();
+        state.objects.values().map(|slot| slot.get(&state.base)).collect()
+    }
+
+    /// Whether an object satisfies `predicate`, which must not use this informer.
+    pub fn any(&self, predicate: impl Fn(&K) -> bool) -> bool {
+        let state = self.state.read();
+        state.objects.values().any(|slot| predicate(&slot.get(&state.base)))
     }
 
     /// The objects of one namespace, in no order.
@@ -148,7 +187,7 @@ impl<K: Cached> Informer<K> {
             .objects
             .iter()
             .filter(|(key, _)| key.namespace == namespace)
-            .map(|(_, object)| object.clone())
+            .map(|(_, slot)| slot.get(&state.base))
             .collect()
     }
 
@@ -158,7 +197,14 @@ impl<K: Cached> Informer<K> {
         let state = self.state.read();
         let Some(index) = state.indexes.iter().find(|entry| entry.name == index) else { return Vec::new() };
         let keys = index.keys.get(term).into_iter().flatten();
-        keys.filter_map(|key| state.objects.get(key).cloned()).collect()
+        keys.filter_map(|key| state.get(key)).collect()
+    }
+
+    /// How many objects have a term in an index; `None` if there is no such index.
+    #[must_use]
+    pub fn count_indexed(&self, index: &str, term: &str) -> Option<usize> {
+        let state = self.state.read();
+        Some(state.indexes.iter().find(|entry| entry.name == index)?.keys.get(term).map_or(0, BTreeSet::len))
     }
 
     /// How many objects there are.
@@ -179,10 +225,9 @@ impl<K: Cached> Informer<K> {
     pub fn subscribe(&self, subscriber: impl Fn(&Change<'_, K>) + Send + Sync + 'static) {
         // Holding the subscribers' lock keeps changes from slipping in between.
         let mut subscribers = self.subscribers.lock();
-        let present: Vec<(ObjectKey, Arc<K>)> =
-            self.state.read().objects.iter().map(|(key, object)| (key.clone(), object.clone())).collect();
-        for (key, object) in &present {
-            subscriber(&Change { key, old: None, new: Some(object) });
+        let present: Vec<Arc<ObjectKey>> = self.state.read().objects.keys().cloned().collect();
+        for key in &present {
+            subscriber(&Change { key, old: None, new: self.get_key(key).as_ref() });
         }
         subscribers.push(Box::new(subscriber));
     }
@@ -220,23 +265,51 @@ impl<K: Cached> Informer<K> {
 
     /// Takes the complete state at a revision.
     pub fn replace(&self, objects: Vec<K>, revision: u64) {
-        let keep: std::collections::HashSet<ObjectKey> = objects.iter().map(ObjectKey::of).collect();
-        let gone: Vec<ObjectKey> =
-            self.state.read().objects.keys().filter(|key| !keep.contains(*key)).cloned().collect();
+        self.replace_with(objects.into_iter().map(|object| self.listed(object)).collect(), revision);
+    }
+
+    fn listed(&self, mut object: K) -> Listed<K> {
+        let (key, state) = (ObjectKey::of(&object), self.state.read());
+        let is_cached = state.objects.get(&key).map(|slot| slot.peek(&state.base)).is_some_and(|old| {
+            old.metadata().resource_version == object.metadata().resource_version
+                && old.metadata().uid == object.metadata().uid
+        });
+        (self.lighten)(&mut object);
+        Listed { key, changed: (!is_cached).then(|| Arc::new(object)) }
+    }
+
+    fn replace_with(&self, items: Vec<Listed<K>>, revision: u64) {
+        let keep: HashSet<&ObjectKey> = items.iter().map(|item| &item.key).collect();
+        let gone: Vec<_> =
+            self.state.read().objects.keys().filter(|key| !keep.contains(&***key)).cloned().collect();
         for key in gone {
             self.remove(&key);
         }
-        for object in objects {
-            let key = ObjectKey::of(&object);
-            let same = self.get_key(&key).is_some_and(|old| {
-                old.metadata().resource_version == object.metadata().resource_version
-                    && old.metadata().uid == object.metadata().uid
-            });
-            if !same {
-                self.insert(object);
-            }
+        for item in items.into_iter().filter(|item| item.changed.is_some()) {
+            self.change(&item.key, item.changed);
         }
         self.advance(revision);
+    }
+
+    /// Compresses the objects that were not used since the last sweep.
+    async fn sweep(&self) {
+        let Some(encode) = self.encode else { return };
+        let cold: Vec<Arc<ObjectKey>> = {
+            let state = self.state.read();
+            state
+                .objects
+                .iter()
+                .filter(|(_, slot)| slot.has_cooled())
+                .map(|(key, _)| Arc::clone(key))
+                .collect()
+        };
+        for keys in cold.chunks(64) {
+            tokio::task::yield_now().await;
+            let State { objects, base, .. } = &mut *self.state.write();
+            for key in keys {
+                objects.get_mut(key).into_iter().for_each(|slot| slot.compress(encode, base));
+            }
+        }
     }
 
     /// Takes one object, new or changed.
@@ -265,12 +338,15 @@ impl<K: Cached> Informer<K> {
         let subscribers = self.subscribers.lock();
         let old = {
             let mut state = self.state.write();
-            let old = match &new {
-                Some(object) => state.objects.insert(key.clone(), object.clone()),
-                None => state.objects.remove(key),
+            let (key, old) = match state.objects.remove_entry(key) {
+                Some((shared, slot)) => (shared, Some(slot.peek(&state.base))),
+                None => (Arc::new(key.clone()), None),
             };
             for index in &mut state.indexes {
-                index.update(key, old.as_deref(), new.as_deref());
+                index.update(&key, old.as_deref(), new.as_deref());
+            }
+            if let Some(object) = &new {
+                state.objects.insert(key, Slot::new(Arc::clone(object)));
             }
             old
         };
@@ -283,9 +359,19 @@ impl<K: Cached> Informer<K> {
     }
 }
 
+impl<K: Cached> State<K> {
+    fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
+        Some(self.objects.get(key)?.get(&self.base))
+    }
+}
+
 impl<K> Index<K> {
-    fn update(&mut self, key: &ObjectKey, old: Option<&K>, new: Option<&K>) {
-        for term in old.map(self.terms).into_iter().flatten() {
+    fn update(&mut self, key: &Arc<ObjectKey>, old: Option<&K>, new: Option<&K>) {
+        let (old, new) = (old.map(self.terms), new.map(self.terms));
+        if old == new {
+            return;
+        }
+        for term in old.into_iter().flatten() {
             if let Some(keys) = self.keys.get_mut(&term) {
                 keys.remove(key);
                 if keys.is_empty() {
@@ -293,33 +379,66 @@ impl<K> Index<K> {
                 }
             }
         }
-        for term in new.map(self.terms).into_iter().flatten() {
+        for term in new.into_iter().flatten() {
             self.keys.entry(term).or_default().insert(key.clone());
         }
     }
 }
 
-fn apply<K: Cached>(cache: &Weak<Informer<K>>, step: Step) -> bool {
-    let Some(cache) = cache.upgrade() else { return false };
-    match step {
-        Step::Listed { items, revision } => {
-            cache.replace(items.iter().filter_map(|json| read(json)).collect(), revision);
+async fn sweep_periodically<K: Cached>(informer: Weak<Informer<K>>) {
+    loop {
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+        let Some(informer) = informer.upgrade() else { return };
+        if informer.len() > COMPRESS_ABOVE {
+            informer.sweep().await;
         }
-        Step::Applied { json, revision } => {
-            if let Some(object) = read(&json) {
-                cache.insert(object);
-            }
-            cache.advance(revision);
-        }
-        Step::Deleted { json, revision } => {
-            if let Some(object) = read::<K>(&json) {
-                cache.remove(&ObjectKey::of(&object));
-            }
-            cache.advance(revision);
-        }
-        Step::Progress { revision } => cache.advance(revision),
     }
-    true
+}
+
+/// An item of a list.
+struct Listed<K> {
+    key: ObjectKey,
+    /// `None` if the cache has this version already.
+    changed: Option<Arc<K>>,
+}
+
+/// Fills an informer until it is dropped.
+struct Feed<K>(Weak<Informer<K>>);
+
+impl<K: Cached> Sink for Feed<K> {
+    type Item = Listed<K>;
+    const PROJECTION: Projection = Projection::WithoutManagedFields;
+
+    fn decode(&self, json: Bytes) -> Option<Listed<K>> {
+        Some(self.0.upgrade()?.listed(read(&json)?))
+    }
+
+    fn replace(&mut self, items: Vec<Listed<K>>, revision: u64) -> bool {
+        self.0.upgrade().map(|cache| cache.replace_with(items, revision)).is_some()
+    }
+
+    fn apply(&mut self, step: Step) -> bool {
+        let Some(cache) = self.0.upgrade() else { return false };
+        match step {
+            Step::Listed { items, revision } => {
+                cache.replace(items.iter().filter_map(|json| read(json)).collect(), revision);
+            }
+            Step::Applied { json, revision } => {
+                if let Some(object) = read(&json) {
+                    cache.insert(object);
+                }
+                cache.advance(revision);
+            }
+            Step::Deleted { json, revision } => {
+                if let Some(object) = read::<K>(&json) {
+                    cache.remove(&ObjectKey::of(&object));
+                }
+                cache.advance(revision);
+            }
+            Step::Progress { revision } => cache.advance(revision),
+        }
+        true
+    }
 }
 
 fn read<K: Cached>(json: &[u8]) -> Option<K> {
@@ -348,6 +467,22 @@ mod tests {
 
     fn by_label(object: &ConfigMap) -> Vec<String> {
         object.metadata.labels.iter().flatten().map(|(_, value)| value.clone()).collect()
+    }
+
+    #[tokio::test]
+    async fn unused_objects_are_compressed_and_read_back_unchanged() {
+        let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]).compressing();
+        let objects = ["a", "b", "c"].map(|name| config_map(name, "1", name));
+        cache.replace(objects.to_vec(), 1);
+        let decoded = ["a", "b", "c"].map(|name| Arc::downgrade(&cache.get("", name).unwrap()));
+        cache.sweep().await;
+        assert!(cache.get("", "c").is_some());
+        cache.sweep().await;
+        cache.replace(objects.to_vec(), 2);
+        assert_eq!(decoded.map(|object| object.strong_count()), [0, 0, 1]);
+        assert_eq!(*cache.indexed("label", "a")[0], objects[0]);
+        cache.insert(config_map("b", "3", "a"));
+        assert_eq!(["a", "b"].map(|term| cache.count_indexed("label", term)), [Some(2), Some(0)]);
     }
 
     #[test]
