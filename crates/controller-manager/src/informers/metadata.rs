@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::Object;
 use api::metav1::OwnerReference;
-use client::reflector::{Step, Watched, follow};
+use client::reflector::{Projection, Sink, Step, Watched, reflect};
 use client::{Client, Target};
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
@@ -147,10 +147,10 @@ fn read(kind: &Arc<Kind>, json: &[u8]) -> Option<Entry> {
 
 #[derive(Default)]
 struct State {
-    entries: HashMap<String, Arc<Entry>>,
+    entries: HashMap<Arc<str>, Arc<Entry>>,
     /// Uids by the uid of an owner.
-    dependents: HashMap<String, BTreeSet<String>>,
-    by_namespace: HashMap<String, BTreeSet<String>>,
+    dependents: HashMap<String, BTreeSet<Arc<str>>>,
+    by_namespace: HashMap<String, BTreeSet<Arc<str>>>,
     /// Every resource, and of those followed whether they were listed.
     kinds: Vec<Arc<Kind>>,
     listed: HashMap<Arc<Kind>, bool>,
@@ -325,10 +325,14 @@ impl MetadataInformer {
 
 impl State {
     fn change(&mut self, uid: &str, new: Option<Arc<Entry>>) -> Option<Arc<Entry>> {
-        let old = match &new {
-            Some(entry) => self.entries.insert(uid.to_owned(), Arc::clone(entry)),
-            None => self.entries.remove(uid),
-        };
+        let (key, old) = self.entries.remove_entry(uid).unzip();
+        let key = key.unwrap_or_else(|| uid.into());
+        if let Some(new) = &new {
+            self.entries.insert(Arc::clone(&key), Arc::clone(new));
+            if old.as_ref().is_some_and(|old| old.owners == new.owners && old.namespace == new.namespace) {
+                return old;
+            }
+        }
         if let Some(old) = &old {
             for owner in &old.owners {
                 unlink(&mut self.dependents, &owner.uid, uid);
@@ -337,17 +341,17 @@ impl State {
         }
         if let Some(new) = &new {
             for owner in &new.owners {
-                self.dependents.entry(owner.uid.clone()).or_default().insert(uid.to_owned());
+                self.dependents.entry(owner.uid.clone()).or_default().insert(Arc::clone(&key));
             }
             if !new.namespace.is_empty() {
-                self.by_namespace.entry(new.namespace.clone()).or_default().insert(uid.to_owned());
+                self.by_namespace.entry(new.namespace.clone()).or_default().insert(Arc::clone(&key));
             }
         }
         old
     }
 }
 
-fn unlink(index: &mut HashMap<String, BTreeSet<String>>, term: &str, uid: &str) {
+fn unlink(index: &mut HashMap<String, BTreeSet<Arc<str>>>, term: &str, uid: &str) {
     if let Some(uids) = index.get_mut(term) {
         uids.remove(uid);
         if uids.is_empty() {
@@ -402,10 +406,33 @@ fn take_kinds(inventory: &Arc<MetadataInformer>, kinds: Vec<Arc<Kind>>, client: 
 
 async fn follow_kind(inventory: Weak<MetadataInformer>, kind: Arc<Kind>, client: Client) {
     let watched = Watched { target: kind.target("", ""), labels: String::new(), fields: String::new() };
-    follow(&client, &watched, |step| {
-        inventory.upgrade().is_some_and(|inventory| inventory.take(&kind, step))
-    })
-    .await;
+    reflect(&client, &watched, KindFeed { inventory, kind }).await;
+}
+
+/// Fills the inventory with one kind, until either is gone.
+struct KindFeed {
+    inventory: Weak<MetadataInformer>,
+    kind: Arc<Kind>,
+}
+
+impl Sink for KindFeed {
+    type Item = Entry;
+    const PROJECTION: Projection = Projection::Metadata;
+
+    fn decode(&self, json: bytes::Bytes) -> Option<Entry> {
+        read(&self.kind, &json)
+    }
+
+    fn replace(&mut self, entries: Vec<Entry>, revision: u64) -> bool {
+        if let Some(inventory) = self.inventory.upgrade() {
+            inventory.replace(&self.kind, entries);
+        }
+        self.apply(Step::Progress { revision })
+    }
+
+    fn apply(&mut self, step: Step) -> bool {
+        self.inventory.upgrade().is_some_and(|inventory| inventory.take(&self.kind, step))
+    }
 }
 
 /// The resources in a discovery document (`apidiscovery.k8s.io/v2`), each in

@@ -26,6 +26,8 @@ use client::informer::{Cached, IndexTerms};
 use client::{Change, Client, Informer, Scope};
 use reconcile::wiring::controller_of;
 
+use crate::informers::pod_indexes;
+pub use crate::informers::pod_indexes::NAMESPACE;
 use crate::informers::trimmed_crd::Crd;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
@@ -33,8 +35,6 @@ use crate::objects::{owners, pods};
 /// Index of objects by the uid of their controller; those without one are found
 /// with the owner's own by [`claimable`].
 pub const CONTROLLER: &str = "controller";
-/// Index of objects by namespace.
-pub const NAMESPACE: &str = "namespace";
 /// Index of pods by node, of endpoint slices by service, of claims by the volume that they name,
 /// and of volumes by the claim that they refer to.
 pub const TIED_TO: &str = "tied to";
@@ -202,6 +202,15 @@ impl SharedInformers {
         self.filled(shared, scope, || Informer::empty(indexes))
     }
 
+    /// For kinds that are numerous, and read through keys or indexes.
+    fn compressing<K: Cached + serde::Serialize + PartialEq>(
+        &self,
+        shared: &Shared<K>,
+        indexes: Vec<(&'static str, IndexTerms<K>)>,
+    ) -> Arc<Informer<K>> {
+        self.filled(shared, Scope::default(), || Informer::empty(indexes).compressing())
+    }
+
     fn filled<K: Cached>(
         &self,
         shared: &Shared<K>,
@@ -324,7 +333,7 @@ impl SharedInformers {
     /// Deployments.
     #[must_use]
     pub fn deployments(&self) -> Arc<Informer<Deployment>> {
-        self.of(&self.deployments, Scope::default(), vec![(NAMESPACE, namespace)])
+        self.compressing(&self.deployments, vec![(NAMESPACE, namespace)])
     }
 
     /// Disruption budgets.
@@ -354,7 +363,7 @@ impl SharedInformers {
     /// Endpoints.
     #[must_use]
     pub fn endpoints(&self) -> Arc<Informer<Endpoints>> {
-        self.of(&self.endpoints, Scope::default(), vec![])
+        self.compressing(&self.endpoints, vec![])
     }
 
     /// Addresses of services.
@@ -397,9 +406,12 @@ impl SharedInformers {
     /// Pods.
     #[must_use]
     pub fn pods(&self) -> Arc<Informer<Pod>> {
-        let indexes: Vec<(&'static str, IndexTerms<Pod>)> =
+        let mut indexes: Vec<(&'static str, IndexTerms<Pod>)> =
             vec![(CONTROLLER, controller), (NAMESPACE, namespace), (TIED_TO, node), (TRACKED, tracking_job)];
-        self.filled(&self.pods, Scope::default(), || Informer::empty(indexes).lightened(pods::lighten))
+        indexes.extend(pod_indexes::ALL);
+        self.filled(&self.pods, Scope::default(), || {
+            Informer::empty(indexes).lightened(pods::lighten).compressing()
+        })
     }
 
     /// Classes of volume attributes.
@@ -459,7 +471,7 @@ impl SharedInformers {
     /// Replica sets.
     #[must_use]
     pub fn replica_sets(&self) -> Arc<Informer<ReplicaSet>> {
-        self.of(&self.replica_sets, Scope::default(), vec![(CONTROLLER, controller), (NAMESPACE, namespace)])
+        self.compressing(&self.replica_sets, vec![(CONTROLLER, controller), (NAMESPACE, namespace)])
     }
 
     /// Replication controllers.
@@ -499,7 +511,7 @@ impl SharedInformers {
     /// Endpoint slices.
     #[must_use]
     pub fn slices(&self) -> Arc<Informer<EndpointSlice>> {
-        self.of(&self.slices, Scope::default(), vec![(TIED_TO, service)])
+        self.compressing(&self.slices, vec![(TIED_TO, service)])
     }
 }
 

@@ -1,6 +1,6 @@
 //! Endpoint data of a Service's Pods, shared by the Endpoints and EndpointSlice controllers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use api::types::core::v1::{ObjectReference, Service, ServicePort};
 use api::{IntOrString, LabelSelector, ObjectKey};
 use client::{Change, Informer};
 
+use crate::informers::pod_indexes;
 use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
@@ -16,9 +17,13 @@ use crate::objects::{owners, pods};
 /// business.
 #[must_use]
 pub fn selector(service: &Service) -> Option<LabelSelector> {
+    selector_labels(service).map(LabelSelector::from_map)
+}
+
+fn selector_labels(service: &Service) -> Option<&BTreeMap<String, String>> {
     let spec = service.spec.as_ref()?;
     let selector = spec.selector.as_ref().filter(|selector| !selector.is_empty())?;
-    (spec.type_.as_deref() != Some("ExternalName")).then(|| LabelSelector::from_map(selector))
+    (spec.type_.as_deref() != Some("ExternalName")).then_some(selector)
 }
 
 /// Whether the service has no address of its own.
@@ -124,8 +129,8 @@ pub fn triggered(
 #[must_use]
 pub fn selected(service: &Service, cache: &Informer<Pod>) -> Vec<Arc<Pod>> {
     let Some(selector) = selector(service) else { return Vec::new() };
-    let mut found = cache.indexed(NAMESPACE, owners::namespace(service));
-    found.retain(|pod| selector.matches(&pod.metadata.labels) && !pods::has_ended(pod));
+    let mut found = pod_indexes::matching(cache, owners::namespace(service), &selector);
+    found.retain(|pod| !pods::has_ended(pod));
     found
 }
 
@@ -134,9 +139,18 @@ pub fn selected(service: &Service, cache: &Informer<Pod>) -> Vec<Arc<Pod>> {
 pub fn selecting(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let candidates = services.indexed(NAMESPACE, &change.key.namespace);
     let selects = |service: &Service| {
-        let selector = selector(service);
+        let selector = selector_labels(service);
         let mut pods = [change.old, change.new].into_iter().flatten();
-        selector.is_some_and(|selector| pods.any(|pod| selector.matches(&pod.metadata.labels)))
+        selector.is_some_and(|selector| {
+            pods.any(|pod| api::selector::matches_all(selector, &pod.metadata.labels))
+        })
     };
     candidates.iter().filter(|service| selects(service)).map(|service| ObjectKey::of(&**service)).collect()
+}
+
+/// The Services whose endpoints a Pod's change can alter. A Pod without an IP address is no endpoint.
+pub(super) fn affected(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
+    let mut statuses = [change.old, change.new].into_iter().filter_map(|pod| pod?.status.as_ref());
+    let has_address = statuses.any(|status| status.pod_ip.is_some() || status.pod_ips.is_some());
+    if has_address { selecting(services, change) } else { Vec::new() }
 }

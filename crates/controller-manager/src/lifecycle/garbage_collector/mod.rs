@@ -51,6 +51,10 @@ pub fn start(context: &Context) -> Loop {
     let weak = Arc::downgrade(&inventory);
     let wake = move |uid: &str| waker.wake(ObjectKey::new("", uid));
     inventory.subscribe(move |old, new| {
+        // Heartbeats and status updates. A plan that they make conflict is retried anyway.
+        if old.zip(new).is_some_and(|(old, new)| !new.deleting && old.owners == new.owners) {
+            return;
+        }
         let either = [old, new].into_iter().flatten();
         for entry in either.clone() {
             // Most objects have no owner and are not being deleted: nothing to look at.

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::pod_indexes;
 use crate::informers::shared::TIED_TO;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, pods};
@@ -94,8 +95,7 @@ impl Reconciler for PodGc {
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
         if key.name.is_empty() {
-            let mut pods = self.pods.list();
-            pods.retain(|pod| pods::has_ended(pod) || pods::is_being_deleted(pod));
+            let pods = self.pods.indexed(pod_indexes::TERMINATING, "");
             return Some(Observed::Loose { pods, threshold: self.threshold });
         }
         let mut missing = self.missing.lock();

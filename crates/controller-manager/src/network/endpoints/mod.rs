@@ -59,7 +59,7 @@ pub fn start(context: &Context) -> Loop {
             vec![change.key.clone()]
         })
         .own(&endpoints)
-        .mapped(&pods, move |change| service_pods::selecting(&by_pod, change))
+        .mapped(&pods, move |change| service_pods::affected(&by_pod, change))
 }
 
 impl Reconciler for Endpoints {

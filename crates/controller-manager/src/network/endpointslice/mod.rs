@@ -54,7 +54,7 @@ pub fn start(context: &Context) -> Loop {
     };
     Loop::new(reconciler, context.flags.concurrent_service_endpoint_syncs)
         .own(&services)
-        .mapped(&pods, move |change| service_pods::selecting(&by_pod, change))
+        .mapped(&pods, move |change| service_pods::affected(&by_pod, change))
         .mapped(&slices, |change| {
             // A slice may have changed hands.
             let slices = [change.old, change.new].into_iter().flatten();
@@ -65,9 +65,14 @@ pub fn start(context: &Context) -> Loop {
             let moved = change.old.map(|node| nodes::zone(node)) != change.new.map(|node| nodes::zone(node));
             let weighs = |node: &Arc<Node>| topology::weight(node);
             let shifted = change.old.map(weighs) != change.new.map(weighs);
-            let mut all = if moved || shifted { by_node.list() } else { Vec::new() };
-            all.retain(|service| moved || topology::is_wanted(service));
-            all.iter().map(|service| ObjectKey::of(&**service)).collect()
+            let mut balanced = if moved || shifted { by_node.list() } else { Vec::new() };
+            balanced.retain(|service| topology::is_wanted(service));
+            let mut keys: Vec<_> = balanced.iter().map(|service| ObjectKey::of(&**service)).collect();
+            for pod in if moved { pods.indexed(TIED_TO, &change.key.name) } else { Vec::new() } {
+                let change = client::Change { key: &ObjectKey::of(&*pod), old: None, new: Some(&pod) };
+                keys.extend(service_pods::affected(&by_node, &change));
+            }
+            keys
         })
 }
 

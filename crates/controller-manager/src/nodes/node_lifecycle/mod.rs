@@ -144,11 +144,10 @@ impl Reconciler for NodeLifecycle {
         };
         let uid = owners::uid(&*node).to_owned();
         let before = self.known.lock().insert(key.name.clone(), uid.clone());
-        let mut all = self.nodes.list();
-        all.retain(|node| zones::counts(node));
-        let well = all.is_empty() || all.iter().any(|node| nodes::is_ready(node));
+        let well = self.nodes.any(|node| zones::counts(node) && nodes::is_ready(node))
+            || !self.nodes.any(zones::counts);
         let last_sign = self.signs.lock().get(owners::name(&*node)).copied();
-        let pods = self.pods.indexed(TIED_TO, &key.name);
+        let pods = if nodes::is_ready(&node) { Vec::new() } else { self.pods.indexed(TIED_TO, &key.name) };
         let turn = if well { self.turn(&node) } else { Turn::Now };
         let is_new = before != Some(uid);
         Some(Observed::Present(Present {

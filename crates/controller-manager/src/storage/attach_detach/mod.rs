@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
-use crate::informers::shared::{NAMESPACE, TIED_TO};
+use crate::informers::pod_indexes;
+use crate::informers::shared::TIED_TO;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
 use crate::storage::pvc_protection::claims_of;
@@ -112,7 +113,7 @@ struct Shared(Arc<AttachDetach>);
 impl AttachDetach {
     /// The nodes of the pods that use a claim.
     fn users(&self, namespace: &str, claim: &str) -> Vec<ObjectKey> {
-        let all = self.pods.indexed(NAMESPACE, namespace);
+        let all = self.pods.indexed(pod_indexes::WITH_CLAIMS, namespace);
         let users = all.iter().filter(|pod| claims_of(pod).iter().any(|one| one == claim));
         let placed = users.filter(|pod| !pods::node_name(pod).is_empty());
         placed.map(|pod| ObjectKey::new("", pods::node_name(pod))).collect()

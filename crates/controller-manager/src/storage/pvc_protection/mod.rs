@@ -13,7 +13,7 @@ use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
-use crate::informers::shared::NAMESPACE;
+use crate::informers::pod_indexes;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
 
@@ -58,7 +58,7 @@ impl Reconciler for ClaimProtection {
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
         let claim = self.claims.get_key(key)?;
-        Some(Observed { claim, pods: self.pods.indexed(NAMESPACE, &key.namespace) })
+        Some(Observed { claim, pods: self.pods.indexed(pod_indexes::WITH_CLAIMS, &key.namespace) })
     }
 
     fn plan(&self, observed: &Observed, _: &Moment) -> Plan {

@@ -22,6 +22,7 @@ use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::pod_indexes;
 use crate::informers::shared::{NAMESPACE, TIED_TO, UNBOUND};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
@@ -205,7 +206,7 @@ impl Recycler {
     fn users(&self, volume: &PersistentVolume) -> Vec<String> {
         let claim = matching::claim_key(volume).filter(|key| self.claims.get_key(key).is_none());
         let Some(claim) = claim else { return Vec::new() };
-        let pods = self.pods.indexed(NAMESPACE, &claim.namespace);
+        let pods = self.pods.indexed(pod_indexes::WITH_CLAIMS, &claim.namespace);
         let uses =
             |pod: &&Arc<Pod>| !pods::has_ended(pod) && pvc_protection::claims_of(pod).contains(&claim.name);
         let mut users: Vec<String> =

@@ -22,6 +22,7 @@ use reconcile::wiring::controller_of;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::pod_indexes;
 use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::owners;
@@ -86,8 +87,7 @@ impl Reconciler for Budgets {
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
         let budget = self.budgets.get_key(key)?;
         let selector = selector(&budget);
-        let mut pods = self.pods.indexed(NAMESPACE, &key.namespace);
-        pods.retain(|pod| selector.matches(&pod.metadata.labels));
+        let pods = pod_indexes::matching(&self.pods, &key.namespace, &selector);
         let mut sizes = BTreeMap::new();
         if plan::needs_sizes(&budget) {
             for owner in pods.iter().filter_map(|pod| controller_of(&pod.metadata)) {

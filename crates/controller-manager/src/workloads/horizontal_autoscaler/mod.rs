@@ -28,7 +28,7 @@ use reconcile::{Loop, Moment, Plan, Reconciler};
 use crate::context::Context;
 use crate::informers::live_queries::{Answer, LiveQueries};
 use crate::informers::metadata::{Kind, MetadataInformer};
-use crate::informers::shared::NAMESPACE;
+use crate::informers::pod_indexes;
 use crate::informers::trimmed_pod::Pod;
 
 use behavior::History;
@@ -177,8 +177,7 @@ impl Autoscalers {
     /// The pods of a target, and who else scales some of them.
     fn fleet(&self, scale: &Scale, key: &ObjectKey) -> (Vec<Arc<Pod>>, Vec<ObjectKey>) {
         let Ok(selector) = LabelSelector::parse(scale.selector()) else { return (Vec::new(), Vec::new()) };
-        let mut pods = self.pods.indexed(NAMESPACE, &key.namespace);
-        pods.retain(|pod| selector.matches(&pod.metadata.labels));
+        let pods = pod_indexes::matching(&self.pods, &key.namespace, &selector);
         let mut memory = self.memory.lock();
         memory.retain(|known, _| self.autoscalers.get_key(known).is_some());
         memory.entry(key.clone()).or_default().selector = Some(selector);

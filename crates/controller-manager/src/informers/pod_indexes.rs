@@ -1,0 +1,60 @@
+//! Pod indexes that keep the cost of a reconciliation independent of its namespace's size.
+
+use std::sync::Arc;
+
+use api::LabelSelector;
+use api::selector::Test;
+use client::Informer;
+use client::informer::IndexTerms;
+
+use super::trimmed_pod::Pod;
+use crate::objects::{owners, pods};
+
+/// Index of objects by namespace.
+pub const NAMESPACE: &str = "namespace";
+/// Pods that have terminated or are being deleted; the term is empty.
+pub(crate) const TERMINATING: &str = "terminating";
+/// Pods with a PersistentVolumeClaim or an ephemeral volume, by namespace.
+pub(crate) const WITH_CLAIMS: &str = "with claims";
+const LABEL: &str = "label";
+
+pub(super) const ALL: [(&str, IndexTerms<Pod>); 3] =
+    [(LABEL, labels), (TERMINATING, terminating), (WITH_CLAIMS, with_claims)];
+
+/// The Pods of a namespace that match a selector, by name. Looks only at those with its rarest label.
+pub(crate) fn matching(pods: &Informer<Pod>, namespace: &str, selector: &LabelSelector) -> Vec<Arc<Pod>> {
+    let terms = selector.requirements().iter().filter_map(|requirement| match &requirement.test {
+        Test::In(values) if values.len() == 1 => Some(label_term(namespace, &requirement.key, &values[0])),
+        _ => None,
+    });
+    let mut found = match terms.filter_map(|term| Some((pods.count_indexed(LABEL, &term)?, term))).min() {
+        Some((_, rarest)) => pods.indexed(LABEL, &rarest),
+        None => pods.indexed(NAMESPACE, namespace),
+    };
+    found.retain(|pod| selector.matches(&pod.metadata.labels));
+    found
+}
+
+fn label_term(namespace: &str, key: &str, value: &str) -> String {
+    [namespace, key, value].join("=")
+}
+
+fn labels(pod: &Pod) -> Vec<String> {
+    pod.metadata
+        .labels
+        .iter()
+        .flatten()
+        .map(|(key, value)| label_term(owners::namespace(pod), key, value))
+        .collect()
+}
+
+fn terminating(pod: &Pod) -> Vec<String> {
+    (pods::has_ended(pod) || pods::is_being_deleted(pod)).then(String::new).into_iter().collect()
+}
+
+fn with_claims(pod: &Pod) -> Vec<String> {
+    let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let has_claim =
+        volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
+    has_claim.then(|| owners::namespace(pod).to_owned()).into_iter().collect()
+}
