@@ -2,6 +2,13 @@
 
 use scheduler::config::Settings;
 
+/// See docs/decisions/0013.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+#[expect(unsafe_code, reason = "jemalloc reads its options from this pointer to a C string")]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_OPTIONS: &[u8; 48] = b"background_thread:true,max_background_threads:1\0";
+
 fn main() -> anyhow::Result<()> {
     let settings = Settings::parse()?;
     client::observe_requests(daemon::metrics::api_request);

@@ -8,6 +8,7 @@ use api::types::core::v1::Node;
 
 use crate::cache::pod_info::PodInfo;
 use crate::cache::snapshot::Snapshot;
+use crate::cache::templates::Templates;
 
 /// How long after a successful binding the caches may take to show it.
 const ASSUMED_FOR: Duration = Duration::from_secs(60);
@@ -34,6 +35,7 @@ pub struct Cluster {
     /// Pods that were bound, and when to stop waiting for the caches to show it.
     bound: BTreeSet<(Instant, String)>,
     snapshot: Snapshot,
+    templates: Templates,
 }
 
 impl Cluster {
@@ -63,6 +65,18 @@ impl Cluster {
         let node = pod.node().unwrap_or_default().to_owned();
         self.withdraw(&pod.uid);
         self.place(pod, node, None)
+    }
+
+    /// The node of a Pod whose binding the informer has shown.
+    pub(crate) fn bound_node(&self, uid: &str) -> Option<&str> {
+        self.placed.get(uid).filter(|placed| placed.assumed.is_none()).map(|placed| &*placed.node)
+    }
+
+    /// [`Self::set_pod`], keeping only what tells the Pod from the other replicas of its template.
+    pub(crate) fn set_replica(&mut self, pod: &Arc<PodInfo>) -> Option<Arc<PodInfo>> {
+        self.withdraw(&pod.uid);
+        let shared = self.templates.share(pod);
+        self.place(&shared, pod.node().unwrap_or_default().to_owned(), None)
     }
 
     /// Counts a pod on the node that was chosen for it.

@@ -7,3 +7,4 @@ pub mod pod_affinity;
 pub mod pod_info;
 pub mod resources;
 pub mod snapshot;
+mod templates;

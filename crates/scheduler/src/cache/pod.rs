@@ -16,14 +16,14 @@ use api::types::core::v1::{
 };
 use api::{Metadata, Resource};
 use component_rules::node_affinity::NodeConstraints;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 
 /// Amounts by the names of resources.
 type Amounts = BTreeMap<String, Quantity>;
 
 /// A pod.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pod {
     pub metadata: ObjectMeta,
@@ -32,7 +32,7 @@ pub struct Pod {
 }
 
 /// What it is to be.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodSpec {
     pub affinity: Option<Box<Affinity>>,
@@ -56,7 +56,7 @@ pub struct PodSpec {
 }
 
 /// A container of any sort.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Container {
     pub name: String,
@@ -68,18 +68,19 @@ pub struct Container {
 }
 
 /// What it asks for.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resources {
     pub requests: Option<Amounts>,
 }
 
 /// A volume, with the sources that matter to where its pod can run.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Volume {
     pub name: String,
     pub aws_elastic_block_store: Option<Box<AWSElasticBlockStoreVolumeSource>>,
+    #[serde(skip_serializing)]
     pub ephemeral: Option<IgnoredAny>,
     pub gce_persistent_disk: Option<Box<GCEPersistentDiskVolumeSource>>,
     pub image: Option<Box<ImageVolumeSource>>,
@@ -89,7 +90,7 @@ pub struct Volume {
 }
 
 /// How it is.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodStatus {
     pub allocated_resources: Option<Amounts>,
@@ -104,7 +105,7 @@ pub struct PodStatus {
 }
 
 /// What a container has.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerStatus {
     pub name: String,
@@ -128,6 +129,8 @@ impl Pod {
         self.metadata.annotations = None;
         self.metadata.finalizers = None;
         let is_placed = self.node().is_some();
+        self.metadata.generate_name = None;
+        keep(&mut self.metadata.owner_references, |_| !is_placed);
         let Some(spec) = &mut self.spec else { return };
         for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
             keep(&mut container.ports, |port| port.host_port.is_some_and(|port| port > 0));

@@ -17,7 +17,7 @@ static PLACED: LazyLock<Arc<PodSignature>> = LazyLock::new(Arc::default);
 /// A pod with what decisions need to know of it.
 #[derive(Clone, Debug)]
 pub struct PodInfo {
-    /// The pod.
+    /// The Pod. In a snapshot it may be shared by replicas: take name and UID from the fields below.
     pub pod: Arc<Pod>,
     /// Its uid.
     pub uid: String,

@@ -44,7 +44,9 @@ impl Evictor {
     /// The event about a pod whose place is taken, with more words if there is more to say.
     pub(crate) fn announce(&self, recorder: &Recorder, victim: &PodInfo, more: &str) {
         let message = format!("Preempted by pod {} on node {}{more}", self.pod.uid, self.node);
-        recorder.normal(client::events::reference(&*victim.pod), "Preempted", message);
+        let mut reference = client::events::reference(&*victim.pod);
+        (reference.name, reference.uid) = (Some(victim.key.name.clone()), Some(victim.uid.clone()));
+        recorder.normal(reference, "Preempted", message);
     }
 
     async fn evict(&self, client: &Client, recorder: &Recorder, victim: &PodInfo, now: Timestamp) -> bool {

@@ -81,7 +81,7 @@ impl Loop {
         self.queue.remove(&pod.uid);
         self.parts.verdicts.forget(&pod.key);
         let was_assumed = self.cluster.is_assumed(&pod.uid);
-        match self.cluster.set_pod(pod).filter(|_| !was_assumed) {
+        match self.cluster.set_replica(pod).filter(|_| !was_assumed) {
             None => self.happened(&Event::PodAdded(pod)),
             Some(old) if pod_matters(&old, pod) => self.happened(&Event::PodChanged { old: &old, new: pod }),
             Some(_) => {}
@@ -130,9 +130,8 @@ impl Loop {
     }
 
     /// A pod left its node. Where it made way for others, they get what it had.
-    fn left_node(&mut self, pod: &PodInfo) {
+    fn left_node(&mut self, pod: &PodInfo, node: &str) {
         let (now, snapshot) = (self.now(), self.cluster.surroundings());
-        let node = pod.node().unwrap_or_default();
         let Some(left) = snapshot.leftover(node) else {
             self.happened(&Event::PodRemoved(pod));
             return;
@@ -157,8 +156,9 @@ impl Loop {
             self.parts.verdicts.forget(&pod.key);
         }
         let was_nominated = self.cluster.withdraw(uid).is_some();
+        let node = self.cluster.bound_node(uid).unwrap_or_default().to_owned();
         if let Some(pod) = self.cluster.remove_pod(uid) {
-            self.left_node(&pod);
+            self.left_node(&pod, &node);
         } else if let Some(pod) = waiting.filter(|_| was_nominated) {
             self.gave_up_node(&pod);
         }

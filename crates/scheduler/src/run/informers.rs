@@ -108,15 +108,16 @@ impl Informers {
     #[must_use]
     pub fn start(client: &Client) -> Self {
         let nodes = Informer::start(client, Scope::default());
+        let replica_sets = Informer::empty(vec![]).lightened(keep_selector).follow(client, Scope::default());
         Self {
             nodes: Arc::clone(&nodes),
-            pods: Informer::empty(vec![]).lightened(Pod::lighten).follow(client, living_pods()),
+            pods: Informer::empty(vec![]).lightened(Pod::lighten).compressing().follow(client, living_pods()),
             // What says how to place pods comes before the pods.
             others: vec![
                 follow(client, LoopEvent::Namespace),
                 follow(client, LoopEvent::Service),
                 follow(client, LoopEvent::Controller),
-                follow(client, LoopEvent::ReplicaSet),
+                Box::new(Feed { cache: replica_sets, news: LoopEvent::ReplicaSet }),
                 follow(client, LoopEvent::StatefulSet),
                 follow(client, LoopEvent::Budget),
                 follow(client, LoopEvent::Class),
@@ -209,4 +210,10 @@ impl<K: Cached> Followed for Feed<K> {
 
 fn follow<K: Cached>(client: &Client, news: fn(ObjectKey, Option<Arc<K>>) -> LoopEvent) -> Box<dyn Followed> {
     Box::new(Feed { cache: Informer::start(client, Scope::default()), news })
+}
+
+/// Drops the bulk of a ReplicaSet; only its selector is read.
+fn keep_selector(set: &mut ReplicaSet) {
+    (set.metadata.annotations, set.metadata.labels, set.metadata.owner_references) = (None, None, None);
+    set.spec.iter_mut().for_each(|spec| spec.template = None);
 }

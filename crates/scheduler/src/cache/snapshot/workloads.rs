@@ -66,7 +66,7 @@ impl Workloads {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let mut labels = Labels::new();
         for selector in self.services.get(namespace).into_iter().flat_map(HashMap::values) {
-            if LabelSelector::from_map(selector).matches(&pod.metadata.labels) {
+            if api::selector::matches_all(selector, &pod.metadata.labels) {
                 labels.extend(selector.clone());
             }
         }
