@@ -86,6 +86,10 @@ fn is_create(request: &Request<'_>) -> bool {
 }
 
 impl Plugin for Requester {
+    fn resource(&self) -> Option<&str> {
+        Some("certificatesigningrequests")
+    }
+
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             if is_create(request)
@@ -115,6 +119,10 @@ impl Plugin for Requester {
 }
 
 impl Plugin for CertificateApproval {
+    fn resource(&self) -> Option<&str> {
+        Some("certificatesigningrequests")
+    }
+
     fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             if is_update(request, "approval") { check(&self.0, request, "approve") } else { Ok(()) }
@@ -123,6 +131,10 @@ impl Plugin for CertificateApproval {
 }
 
 impl Plugin for CertificateSigning {
+    fn resource(&self) -> Option<&str> {
+        Some("certificatesigningrequests")
+    }
+
     fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             let at = |object: &Option<Object>, field: &str| {
@@ -136,6 +148,10 @@ impl Plugin for CertificateSigning {
 }
 
 impl Plugin for CertificateSubjectRestriction {
+    fn resource(&self) -> Option<&str> {
+        Some("certificatesigningrequests")
+    }
+
     fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             let Some(new) = request.object.as_ref().filter(|_| is_create(request)) else { return Ok(()) };

@@ -42,6 +42,10 @@ impl PersistentVolumeClaimResize {
 }
 
 impl Plugin for PersistentVolumeClaimResize {
+    fn resource(&self) -> Option<&str> {
+        Some("persistentvolumeclaims")
+    }
+
     fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move { self.judge(request).await })
     }

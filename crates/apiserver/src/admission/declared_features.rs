@@ -54,6 +54,10 @@ impl NodeDeclaredFeatureValidator {
 }
 
 impl Plugin for NodeDeclaredFeatureValidator {
+    fn resource(&self) -> Option<&str> {
+        Some("pods")
+    }
+
     fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move { self.judge(request).await })
     }

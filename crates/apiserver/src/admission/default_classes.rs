@@ -55,6 +55,10 @@ impl DefaultClass {
 }
 
 impl Plugin for DefaultClass {
+    fn resource(&self) -> Option<&str> {
+        Some(self.what.of.1)
+    }
+
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             let (group, resource) = self.what.of;

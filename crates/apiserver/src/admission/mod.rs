@@ -127,6 +127,11 @@ impl Request<'_> {
 
 /// A plugin.
 pub trait Plugin: Send + Sync + 'static {
+    /// The only resource that it acts on, if there is one. Other requests skip it.
+    fn resource(&self) -> Option<&str> {
+        None
+    }
+
     /// Changes the object, or refuses the request.
     fn mutate<'a>(&'a self, _request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async { Ok(()) })
@@ -190,6 +195,9 @@ impl Chain {
         for (plugin, metrics) in
             self.plugins.iter().filter(|(plugin, _)| !(is_reinvocation && plugin.is_last_word()))
         {
+            if plugin.resource().is_some_and(|resource| resource != request.kind.resource) {
+                continue;
+            }
             let timer = Timer::start(step, request.operation);
             result =
                 if step == Step::Mutate { plugin.mutate(request) } else { plugin.validate(request) }.await;

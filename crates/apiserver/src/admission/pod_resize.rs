@@ -45,6 +45,10 @@ impl PodResizeValidator {
 }
 
 impl Plugin for PodResizeValidator {
+    fn resource(&self) -> Option<&str> {
+        Some("pods")
+    }
+
     fn validate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move { self.judge(request).await })
     }

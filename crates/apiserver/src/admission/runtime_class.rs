@@ -38,6 +38,10 @@ fn is_new_pod(request: &Request<'_>) -> bool {
 }
 
 impl Plugin for RuntimeClass {
+    fn resource(&self) -> Option<&str> {
+        Some("pods")
+    }
+
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             if !is_new_pod(request) {

@@ -77,6 +77,10 @@ impl ServiceAccount {
 }
 
 impl Plugin for ServiceAccount {
+    fn resource(&self) -> Option<&str> {
+        Some("pods")
+    }
+
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(self.admit(request))
     }

@@ -14,6 +14,10 @@ const EFFECT: &str = "NoSchedule";
 pub(super) struct TaintNodesByCondition;
 
 impl Plugin for TaintNodesByCondition {
+    fn resource(&self) -> Option<&str> {
+        Some("nodes")
+    }
+
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             if request.is("", "nodes", "")
