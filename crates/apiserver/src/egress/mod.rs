@@ -27,6 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
+use crate::storage::stored::Stored;
 use crate::storage::watch_cache::{Selected, WatchCache};
 use tunnel::tunnel;
 
@@ -321,6 +322,19 @@ impl EgressClient {
         Ok(Box::new(stream))
     }
 
+    /// The EndpointSlices of a Service.
+    pub(crate) fn endpoint_slices(&self, namespace: &str, name: &str) -> Vec<Arc<Stored>> {
+        let selected = Selected {
+            namespace: namespace.to_owned(),
+            labels: api::LabelSelector::from_requirements(vec![api::selector::Requirement {
+                key: "kubernetes.io/service-name".to_owned(),
+                test: api::selector::Test::In(vec![name.to_owned()]),
+            }]),
+            ..Selected::default()
+        };
+        self.cache.resource("discovery.k8s.io", "endpointslices").list(&selected, 0, None).0
+    }
+
     /// The ready endpoints of a service's port.
     fn endpoints(&self, namespace: &str, name: &str, port: u16) -> Result<Vec<Endpoint>, String> {
         let found = self.cache.resource("", "services").get(namespace, name);
@@ -335,16 +349,8 @@ impl EgressClient {
             .find(|one| one["port"] == port)
             .ok_or_else(|| format!("service {name:?} has no port {port}"))?;
         let wanted = wanted["name"].as_str().unwrap_or_default();
-        let selected = Selected {
-            namespace: namespace.to_owned(),
-            labels: api::LabelSelector::from_requirements(vec![api::selector::Requirement {
-                key: "kubernetes.io/service-name".to_owned(),
-                test: api::selector::Test::In(vec![name.to_owned()]),
-            }]),
-            ..Selected::default()
-        };
         let mut ready = Vec::new();
-        for slice in self.cache.resource("discovery.k8s.io", "endpointslices").list(&selected, 0, None).0 {
+        for slice in self.endpoint_slices(namespace, name) {
             let slice = slice.object().map_err(|error| error.to_string())?;
             ready.extend(ready_in(&slice, wanted));
         }

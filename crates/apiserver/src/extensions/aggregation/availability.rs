@@ -165,6 +165,10 @@ impl Aggregation {
             let message = format!("service/{name} in {namespace:?} is not listening on port {port}");
             return Err((false, "ServicePortError", message));
         };
+        if self.outward.endpoint_slices(namespace, name).is_empty() {
+            let message = format!("cannot find endpointslices for service/{name} in {namespace:?}");
+            return Err((false, "EndpointsNotFound", message));
+        }
         if !self.outward.has_endpoints(namespace, name, port) {
             let port = found["name"].as_str().unwrap_or_default();
             let message = format!(
