@@ -65,7 +65,9 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         .into_iter()
         .map(|listener| {
             let (tls, startup) = (Arc::clone(&tls), Arc::clone(&startup));
-            tasks::spawn("serve", serve(listener, tls, Limits::default(), startup, shell.shutdown.clone()))
+            // Each node connects three times: its kubelet, kube-proxy and kube-dns.
+            let limits = Limits { connections: 100_000, ..Limits::default() };
+            tasks::spawn("serve", serve(listener, tls, limits, startup, shell.shutdown.clone()))
         })
         .collect();
 

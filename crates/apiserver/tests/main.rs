@@ -18,6 +18,7 @@ mod hostile;
 mod identity;
 mod impersonation;
 mod import;
+mod large_lists;
 mod members;
 mod mutating_policies;
 mod optional_plugins;

@@ -100,11 +100,12 @@ impl ApiService {
         audit::begin(&sender.user, ask).await?;
         let user = match &sender.wanted {
             None => Arc::clone(&sender.user),
-            Some(wanted) => self.become_wanted(&sender.user, wanted, ask).await?,
+            Some(wanted) => Box::pin(self.become_wanted(&sender.user, wanted, ask)).await?,
         };
         let impersonator = sender.wanted.as_ref().map(|_| Arc::clone(&sender.user));
         client::set(&user, RequestClient { user_agent: sender.user_agent.clone(), impersonator });
         let queued = tokio::time::Instant::now();
+        super::heartbeats::align(ask, self.registry().cache()).await;
         let throttled = |busy| {
             metrics::update(|sample| sample.is_throttled = true);
             RejectedRequest::Busy(busy)

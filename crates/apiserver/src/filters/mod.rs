@@ -6,6 +6,7 @@ pub mod authn;
 pub mod authz;
 pub mod chain;
 pub mod flow_control;
+mod heartbeats;
 pub(crate) mod impersonation;
 pub mod limits;
 pub(crate) mod metrics;

@@ -21,6 +21,7 @@ mod table;
 mod update;
 mod view;
 mod virtual_resource;
+mod watch;
 
 use std::sync::Arc;
 
@@ -44,11 +45,12 @@ pub use decode::{BodyKind, Decoded, FieldValidation, MediaType, decode, decode_o
 pub use delete::{DeleteOptions, Deleted};
 pub use field_manager::FieldManagement;
 pub use paced::{Beat, PacedWatch};
-pub use read::{Continue, ListQuery, Listed, Matching, Watch, WatchBatch, WatchItem, WatchQuery};
+pub use read::{Continue, ListQuery, Listed, Matching};
 pub use table::{IncludeObject, MetaVersion};
 pub use update::{Guard, PatchKind, UpdateOptions};
 pub use view::{Shape, View};
 pub use virtual_resource::VirtualResource;
+pub use watch::{Watch, WatchBatch, WatchItem, WatchQuery};
 
 /// Where the form of a stored object is kept, among its fields; no selector has it.
 const FORM: &str = "/form";

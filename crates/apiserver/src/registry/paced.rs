@@ -83,7 +83,7 @@ impl PacedWatch {
                     self.next_bookmark = Instant::now() + BOOKMARK;
                     let until = self.ends.map_or(self.next_bookmark, |ends| ends.min(self.next_bookmark));
                     self.alarm.as_mut().reset(until);
-                    if self.bookmarks {
+                    if self.bookmarks && self.watch.is_initialized() {
                         return Some(Ok(Beat::Bookmark(self.watch.progress())));
                     }
                 }

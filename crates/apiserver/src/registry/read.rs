@@ -1,23 +1,20 @@
-//! Get, list and watch: bytes from the watch cache.
+//! Get and list: bytes from the watch cache.
 
 use std::sync::Arc;
 
 use api::{FieldSelector, LabelSelector, Status};
 use base64::Engine as _;
 use jiff::Timestamp;
-use resources::Descriptor;
 use serde::{Deserialize, Serialize};
 use store::RangeRequest;
-use tokio::sync::watch as latest;
 
 use super::{Registry, corrupt};
-use crate::extensions::conversion::Converter;
 use crate::request::Address;
-use crate::storage::stored::{Stored, store_failed};
-use crate::storage::watch_cache::{self, ChangeKind, Resource, Selected};
+use crate::storage::stored::{Entry, Stored, store_failed};
+use crate::storage::watch_cache;
+use crate::storage::watch_cache::{Resource, Selected};
 
-/// Changes looked at in one go, so that a watcher that is far behind does not
-/// hold the lock for long.
+/// Keys read from the store at once.
 const BATCH: usize = 512;
 
 /// How a resource version is meant.
@@ -51,9 +48,9 @@ pub struct ListQuery {
 
 /// A list, and everything that its metadata says.
 #[derive(Debug)]
-pub struct Listed {
+pub struct Listed<T = Arc<Stored>> {
     /// The objects, in the order of their keys.
-    pub objects: Vec<Arc<Stored>>,
+    pub objects: Vec<T>,
     /// The revision at which they were all true.
     pub revision: u64,
     /// Where to go on; empty: that was all.
@@ -62,20 +59,11 @@ pub struct Listed {
     pub remaining: Option<usize>,
 }
 
-/// What a watch asks for.
-#[derive(Clone, Debug, Default)]
-pub struct WatchQuery {
-    /// Which objects.
-    pub labels: LabelSelector,
-    /// Which objects.
-    pub fields: FieldSelector,
-    /// Empty: from the newest state, which is sent first; `0`: likewise, from
-    /// any state; else: changes after that revision.
-    pub resource_version: String,
-    /// How that is meant.
-    pub matching: Matching,
-    /// Send the state first, whatever the resource version, and a bookmark after it.
-    pub send_initial_events: Option<bool>,
+impl<T> Listed<T> {
+    pub(crate) fn map<U>(self, convert: impl FnMut(T) -> U) -> Listed<U> {
+        let Self { objects, revision, continue_token, remaining } = self;
+        Listed { objects: objects.into_iter().map(convert).collect(), revision, continue_token, remaining }
+    }
 }
 
 /// How long a continue token is good for, in seconds: upstream's are for as long as
@@ -107,7 +95,7 @@ impl Continue {
     }
 }
 
-fn parse_version(text: &str) -> Result<Option<u64>, Status> {
+pub(super) fn parse_version(text: &str) -> Result<Option<u64>, Status> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -119,14 +107,14 @@ fn parse_version(text: &str) -> Result<Option<u64>, Status> {
 }
 
 impl Registry {
-    fn resource_of(&self, address: &Address) -> Arc<Resource> {
+    pub(super) fn resource_of(&self, address: &Address) -> Arc<Resource> {
         let (group, resource) = &address.kind.storage;
         self.cache.resource(group, resource)
     }
 
     /// Waits for the freshness that a resource version asks for; the revision
     /// up to which the cache is complete then.
-    async fn freshness(&self, version: Option<u64>) -> Result<u64, Status> {
+    pub(super) async fn freshness(&self, version: Option<u64>) -> Result<u64, Status> {
         match version {
             None => self.cache.refreshed().await.map_err(|error| store_failed(&error)),
             Some(0) => Ok(self.cache.revision()),
@@ -179,17 +167,30 @@ impl Registry {
     /// # Errors
     /// A query that makes no sense, or a past that is gone.
     pub async fn list(&self, address: &Address, query: &ListQuery) -> Result<Listed, Status> {
-        let mut listed = self.select(address, query).await?;
+        Ok(self.list_entries(address, query).await?.map(|entry| entry.object()))
+    }
+
+    /// [`Self::list`] with objects left compressed, for a response that streams them.
+    pub(crate) async fn list_entries(
+        &self,
+        address: &Address,
+        query: &ListQuery,
+    ) -> Result<Listed<Entry>, Status> {
+        let listed = self.select(address, query).await?;
+        if address.kind.conversion.is_none() {
+            return Ok(listed);
+        }
+        let mut listed = listed.map(|entry| entry.object());
         listed.objects = self.converter.stored(&address.kind, listed.objects).await?;
-        Ok(listed)
+        Ok(listed.map(Entry::Plain))
     }
 
     /// The objects that a query selects, as the store has them.
-    async fn select(&self, address: &Address, query: &ListQuery) -> Result<Listed, Status> {
+    async fn select(&self, address: &Address, query: &ListQuery) -> Result<Listed<Entry>, Status> {
         self.check_fields(address, &query.fields)?;
         let selected = selection(address, &query.labels, &query.fields);
         if let Some(made) = self.made(address, &selected).await {
-            return made;
+            return Ok(made?.map(Entry::Plain));
         }
         let version = parse_version(&query.resource_version)?;
         if !query.continue_token.is_empty() {
@@ -226,19 +227,55 @@ impl Registry {
             }
         }
         let revision = self.freshness(version).await?;
-        let (objects, remaining) = self.resource_of(address).list(&selected, query.limit, None);
-        // Changes may have come in since: the list is as new as its newest object.
-        let revision = objects.iter().map(|object| object.revision).fold(revision, u64::max);
-        if remaining == Some(0) || query.limit == 0 {
-            return Ok(Listed { objects, revision, continue_token: String::new(), remaining: None });
-        }
-        // Later pages are read at a revision from the store: take the first one
-        // there too, or the pages would not be of one moment.
-        self.list_at(address, &selected, query.limit, revision, "").await
+        Ok(self.cached_page(address, &selected, query.limit, revision, ""))
     }
 
-    /// A page of the past.
+    /// A page from the watch cache; of a later revision if `revision` is no longer there.
+    fn cached_page(
+        &self,
+        address: &Address,
+        selected: &Selected,
+        limit: usize,
+        revision: u64,
+        after: &str,
+    ) -> Listed<Entry> {
+        // A token names its key without the list's namespace.
+        let scope =
+            if address.namespace.is_empty() { String::new() } else { format!("{}/", address.namespace) };
+        let after = (!after.is_empty()).then(|| format!("{scope}{after}"));
+        let page = self.resource_of(address).page(selected, limit, after.as_deref(), revision);
+        let token = page
+            .continue_after
+            .map(|key| Continue::encode(page.revision, &key[scope.len()..], self.clock.now()));
+        let remaining = page.remaining.filter(|_| token.is_some());
+        Listed {
+            objects: page.entries,
+            revision: page.revision,
+            continue_token: token.unwrap_or_default(),
+            remaining,
+        }
+    }
+
+    /// A page at exactly `revision`.
     async fn list_at(
+        &self,
+        address: &Address,
+        selected: &Selected,
+        limit: usize,
+        revision: u64,
+        after: &str,
+    ) -> Result<Listed<Entry>, Status> {
+        if (self.store.compacted_revision()..=self.cache.revision()).contains(&revision) {
+            let page = self.cached_page(address, selected, limit, revision, after);
+            if page.revision == revision {
+                return Ok(page);
+            }
+        }
+        Ok(Box::pin(self.stored_page(address, selected, limit, revision, after)).await?.map(Entry::Plain))
+    }
+
+    /// A page from the store's history.
+    async fn stored_page(
         &self,
         address: &Address,
         selected: &Selected,
@@ -257,7 +294,7 @@ impl Registry {
             // Just behind the last key of the page before.
             request.start = format!("{prefix}{after}\0").into();
         }
-        let filtered = !(selected.labels.is_everything() && selected.fields.is_everything());
+        let filtered = selected.is_filtered();
         let mut objects = Vec::new();
         loop {
             request.limit = if limit == 0 { BATCH } else { (limit - objects.len()).max(1) };
@@ -293,60 +330,6 @@ impl Registry {
         }
     }
 
-    /// Begins a watch.
-    ///
-    /// # Errors
-    /// A query that makes no sense, or a past that is gone.
-    pub async fn watch(&self, address: &Address, query: &WatchQuery) -> Result<Watch, Status> {
-        self.check_fields(address, &query.fields)?;
-        let selected = selection(address, &query.labels, &query.fields);
-        let version = parse_version(&query.resource_version)?;
-        match (query.send_initial_events, query.matching) {
-            (Some(_), Matching::NotOlderThan) | (None, Matching::Unset) => {}
-            (Some(_), _) => {
-                return Err(invalid_list(
-                    "sendInitialEvents: Forbidden: sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
-                ));
-            }
-            (None, _) => {
-                return Err(invalid_list(
-                    "resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
-                ));
-            }
-        }
-        let initial = query.send_initial_events.unwrap_or(!matches!(version, Some(1..)));
-        let resource = self.resource_of(address);
-        let changed = resource.changed_for(&selected);
-        let (at, objects) = if initial {
-            let revision = self.freshness(version).await?;
-            let (objects, _) = resource.list(&selected, 0, None);
-            // What changed after `revision` may be in the list already; then it
-            // comes again as a change, never out of order.
-            (objects.iter().map(|object| object.revision).fold(revision, u64::max), objects)
-        } else {
-            let from = match version {
-                None | Some(0) => self.freshness(version).await?,
-                Some(from) => {
-                    self.freshness(version).await?;
-                    from
-                }
-            };
-            (from, Vec::new())
-        };
-        Ok(Watch {
-            converter: Arc::clone(&self.converter),
-            kind: Arc::clone(&address.kind),
-            resource,
-            cache: Arc::clone(&self.cache),
-            selected,
-            at,
-            changed,
-            has_more: true,
-            initial: Some(objects).filter(|_| initial),
-            bookmark_after_initial: query.send_initial_events == Some(true),
-        })
-    }
-
     /// A token whose revision is gone, and one with which the list goes on otherwise.
     fn expired_token(&self, after: &str) -> Status {
         let continue_token = Continue::encode(0, after, self.clock.now());
@@ -354,7 +337,7 @@ impl Registry {
         Status { continue_token, ..Status::expired(message) }
     }
 
-    fn check_fields(&self, address: &Address, fields: &FieldSelector) -> Result<(), Status> {
+    pub(super) fn check_fields(&self, address: &Address, fields: &FieldSelector) -> Result<(), Status> {
         let known = address.kind.strategy.selectable_names();
         for term in fields.terms() {
             let field = term.field.as_str();
@@ -368,119 +351,12 @@ impl Registry {
     }
 }
 
-fn selection(address: &Address, labels: &LabelSelector, fields: &FieldSelector) -> Selected {
+pub(super) fn selection(address: &Address, labels: &LabelSelector, fields: &FieldSelector) -> Selected {
     let fields = fields.renamed(|name| address.kind.strategy.stored_field(name));
     // A definition may have got its fields after its objects.
     let kind =
         Some(&address.kind).filter(|kind| !fields.is_everything() && kind.strategy.document().is_some());
     Selected { namespace: address.namespace.clone(), labels: labels.clone(), fields, kind: kind.cloned() }
-}
-
-fn invalid_list(why: &str) -> Status {
-    Status::new(api::Reason::Invalid, format!("ListOptions.meta.k8s.io \"\" is invalid: {why}"))
-}
-
-/// A watch that is under way.
-pub struct Watch {
-    converter: Arc<Converter>,
-    kind: Arc<Descriptor>,
-    resource: Arc<Resource>,
-    cache: Arc<crate::storage::watch_cache::WatchCache>,
-    selected: Selected,
-    /// Everything up to this revision was delivered.
-    at: u64,
-    changed: latest::Receiver<u64>,
-    /// There are changes to look at already.
-    has_more: bool,
-    initial: Option<Vec<Arc<Stored>>>,
-    bookmark_after_initial: bool,
-}
-
-/// One thing for the watcher to see.
-#[derive(Clone, Debug)]
-pub struct WatchItem {
-    /// What happened.
-    pub kind: ChangeKind,
-    /// The object.
-    pub object: Arc<Stored>,
-}
-
-/// What a watcher gets at once.
-#[derive(Debug)]
-pub struct WatchBatch {
-    /// In order.
-    pub items: Vec<WatchItem>,
-    /// All changes up to here were delivered.
-    pub revision: u64,
-    /// The initial state ends with this batch, and a bookmark must say so.
-    pub initial_end: bool,
-}
-
-impl Watch {
-    /// Waits until there may be something to see.
-    ///
-    /// # Errors
-    /// The server is stopping.
-    pub async fn ready(&mut self) -> Result<(), Status> {
-        if self.initial.is_some() || self.has_more {
-            return Ok(());
-        }
-        self.changed.changed().await.map_err(|_| Status::unavailable("the server is stopping"))
-    }
-
-    /// The next changes that concern the watcher; there may be none yet.
-    ///
-    /// # Errors
-    /// The watcher is too far behind: it has to list again.
-    pub async fn take(&mut self) -> Result<WatchBatch, Status> {
-        let mut batch = self.changes()?;
-        if self.kind.conversion.is_some() {
-            let objects = batch.items.iter().map(|item| Arc::clone(&item.object)).collect();
-            let converted = self.converter.shared(&self.kind, objects).await?;
-            for (item, object) in batch.items.iter_mut().zip(converted) {
-                item.object = object;
-            }
-        }
-        Ok(batch)
-    }
-
-    /// The next changes, of objects as the store has them.
-    fn changes(&mut self) -> Result<WatchBatch, Status> {
-        if let Some(objects) = self.initial.take() {
-            // What changed meanwhile comes next.
-            self.has_more = true;
-            let items =
-                objects.into_iter().map(|object| WatchItem { kind: ChangeKind::Added, object }).collect();
-            return Ok(WatchBatch { items, revision: self.at, initial_end: self.bookmark_after_initial });
-        }
-        self.changed.mark_unchanged();
-        let (changes, seen) = self
-            .resource
-            .since(self.at, &self.selected, BATCH)
-            .map_err(|oldest| Status::expired(format!("too old resource version: {} ({oldest})", self.at)))?;
-        self.has_more = self.resource.last_change() > seen && seen > self.at;
-        self.at = seen;
-        let items = changes
-            .into_iter()
-            .map(|change| WatchItem { kind: change.kind, object: change.object })
-            .collect();
-        Ok(WatchBatch { items, revision: self.at, initial_end: false })
-    }
-
-    /// The revision up to which nothing is missing, for a bookmark.
-    pub fn progress(&mut self) -> u64 {
-        let complete = self.cache.revision();
-        // Only if nothing of ours lies between: else `next` will report it first.
-        if let Ok((changes, seen)) = self.resource.since(self.at, &self.selected, BATCH)
-            && changes.is_empty()
-        {
-            self.at = seen.max(self.at);
-            if self.resource.last_change() <= self.at {
-                self.at = self.at.max(complete);
-            }
-        }
-        self.at
-    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,19 @@
 //! Other shapes of objects: tables for people, metadata alone for controllers
 //! that need no more.
 
+use std::sync::Arc;
+
+use api::time::human_duration;
 use api::{Object, Status};
 use bytes::Bytes;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use resources::Descriptor;
 use serde_json::{Value, json};
 
-use crate::storage::stored::Stored;
+use crate::storage::stored::{Stored, TableCells};
+
+/// Stands for the age in cached cells; JSON never contains it unescaped.
+const AGE: char = '\0';
 
 /// How much of each object a table carries with its row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,66 +51,108 @@ impl MetaVersion {
 /// Makes tables of one kind.
 pub(super) struct Tables<'a> {
     /// The kind.
-    pub(super) kind: &'a Descriptor,
+    pub(super) kind: &'a Arc<Descriptor>,
     /// For ages.
     pub(super) now: Timestamp,
     /// What goes with each row.
     pub(super) include: IncludeObject,
     /// The version of the table, and of what goes with its rows.
     pub(super) version: MetaVersion,
+    pub(super) omits_managed_fields: bool,
 }
 
 impl Tables<'_> {
-    /// A table of objects; `headings` are left out in later events of a watch.
-    ///
-    /// # Errors
-    /// An object that cannot be read.
+    /// A Table up to its first row; `]}` closes it. Later events of a watch have no `headings`.
+    pub(super) fn head(&self, metadata: &Value, headings: bool) -> Vec<u8> {
+        let column = |column: &resources::Column| {
+            json!({
+                "name": column.name, "type": column.kind, "format": column.format,
+                "description": "", "priority": column.priority,
+            })
+        };
+        let columns = if headings { self.kind.columns.iter().map(column).collect() } else { Value::Null };
+        let version = self.version.api_version();
+        format!(r#"{{"kind":"Table","apiVersion":"{version}","metadata":{metadata},"columnDefinitions":{columns},"rows":["#).into_bytes()
+    }
+
     pub(super) fn table<'o>(
         &self,
         objects: impl IntoIterator<Item = &'o Stored>,
-        metadata: Value,
+        metadata: &Value,
         headings: bool,
     ) -> Result<Bytes, Status> {
-        let objects: Vec<Object> = objects
-            .into_iter()
-            .map(|stored| {
-                let mut object = stored.object().map_err(Status::internal)?;
-                if self.kind.strategy.converts() {
-                    self.kind.strategy.from_stored(&mut object);
-                }
-                Ok(object)
-            })
-            .collect::<Result<_, Status>>()?;
-        self.table_of(objects, metadata, headings)
+        let mut table = self.head(metadata, headings);
+        for (index, stored) in objects.into_iter().enumerate() {
+            table.extend((index > 0).then_some(b','));
+            self.append_row(&mut table, stored)?;
+        }
+        table.extend_from_slice(b"]}");
+        Ok(table.into())
     }
 
-    /// The same of objects that are decoded.
-    ///
-    /// # Errors
-    /// A table that cannot be encoded.
-    pub(super) fn table_of(
-        &self,
-        objects: Vec<Object>,
-        metadata: Value,
-        headings: bool,
-    ) -> Result<Bytes, Status> {
-        let rows: Vec<Value> = objects.into_iter().map(|object| self.row(object)).collect();
-        let columns: Value = if headings {
-            let column = |one: &resources::Column| {
-                json!({
-                    "name": one.name, "type": one.kind, "format": one.format,
-                    "description": "", "priority": one.priority,
-                })
-            };
-            self.kind.columns.iter().map(column).collect()
-        } else {
-            Value::Null
-        };
-        let table = json!({
-            "kind": "Table", "apiVersion": self.version.api_version(),
-            "metadata": metadata, "columnDefinitions": columns, "rows": rows,
+    /// The Table of one decoded object.
+    pub(super) fn table_of(&self, object: Object, metadata: &Value) -> Bytes {
+        [&self.head(metadata, true), self.row(object).to_string().as_bytes(), b"]}"].concat().into()
+    }
+
+    pub(super) fn append_row(&self, out: &mut Vec<u8>, stored: &Stored) -> Result<(), Status> {
+        if super::needs_conversion(self.kind, stored) {
+            let mut object = stored.object().map_err(Status::internal)?;
+            self.kind.strategy.from_stored(&mut object);
+            return serde_json::to_writer(out, &self.row(object)).map_err(Status::internal);
+        }
+        out.extend_from_slice(b"{\"cells\":");
+        out.extend_from_slice(self.cells(stored)?.as_bytes());
+        if self.include != IncludeObject::None {
+            out.extend_from_slice(b",\"object\":");
+        }
+        match self.include {
+            IncludeObject::None => {}
+            IncludeObject::Metadata => append_metadata(out, stored, self.version, self.omits_managed_fields)?,
+            IncludeObject::Object => out.extend_from_slice(&stored.json),
+        }
+        out.push(b'}');
+        Ok(())
+    }
+
+    /// The cells as a JSON array. They are computed once per revision, unless they show a time other
+    /// than the object's age.
+    fn cells(&self, stored: &Stored) -> Result<String, Status> {
+        let cached = stored.table_cells().get_or_init(|| {
+            let template = self.decode(stored).ok().and_then(|object| self.template(&object));
+            Box::new(TableCells { kind: Arc::downgrade(self.kind), template })
         });
-        serde_json::to_vec(&table).map(Bytes::from).map_err(Status::internal)
+        Ok(match &cached.template {
+            Some((created, cells)) if cached.kind.as_ptr() == Arc::as_ptr(self.kind) => {
+                cells.replace(AGE, &human_duration(self.now.as_second() - created.as_second()))
+            }
+            _ => Value::from(self.kind.strategy.cells(&self.decode(stored)?, self.now)).to_string(),
+        })
+    }
+
+    /// Finds the cells that depend on the clock by computing them at two ages.
+    fn template(&self, object: &Object) -> Option<(Timestamp, Box<str>)> {
+        const AGES: [i64; 2] = [1, 100 * 365 * 86_400];
+        let created = api::time::parse(object.text(&["metadata", "creationTimestamp"]))?;
+        let [young, old] = AGES.map(|age| {
+            Some(self.kind.strategy.cells(object, created.checked_add(SignedDuration::from_secs(age)).ok()?))
+        });
+        let cells = young?.into_iter().zip(old?).map(|(young, old)| {
+            if young == old {
+                return Some(young.to_string());
+            }
+            ([young, old] == AGES.map(human_duration)).then(|| format!("\"{AGE}\""))
+        });
+        Some((created, format!("[{}]", cells.collect::<Option<Vec<_>>>()?.join(",")).into()))
+    }
+
+    fn decode(&self, stored: &Stored) -> Result<Object, Status> {
+        // Only a CRD's printer column can name a managed field.
+        if self.kind.strategy.document().is_some() {
+            return stored.object().map_err(Status::internal);
+        }
+        Object::from_slice(&stored.without_managed_fields().map_err(Status::internal)?)
+            .map_err(Status::internal)
     }
 
     fn row(&self, mut object: Object) -> Value {
@@ -128,15 +176,52 @@ fn metadata_of(object: &mut Object, version: MetaVersion) -> Value {
     partial(object.remove("metadata").unwrap_or_default(), version)
 }
 
-/// `metav1.PartialObjectMetadata` of an object.
-///
-/// # Errors
-/// An object that cannot be read.
-pub(super) fn partial_metadata(stored: &Stored, version: MetaVersion) -> Result<Bytes, Status> {
-    partial_metadata_of(&mut stored.object().map_err(Status::internal)?, version)
+/// Appends the `PartialObjectMetadata` of an object.
+pub(super) fn append_metadata(
+    out: &mut Vec<u8>,
+    stored: &Stored,
+    version: MetaVersion,
+    omits_managed_fields: bool,
+) -> Result<(), Status> {
+    let outline = stored.outline().map_err(Status::internal)?;
+    let [before, after] = outline.around_managed_fields(&stored.json, outline.metadata.clone());
+    let managed = if omits_managed_fields { &[] } else { &stored.json[outline.managed_fields.clone()] };
+    let (start, kind) = (br#"{"apiVersion":""#, br#"","kind":"PartialObjectMetadata","metadata":"#);
+    for part in [start, version.api_version().as_bytes(), kind, before, managed, after, b"}"] {
+        out.extend_from_slice(part);
+    }
+    Ok(())
 }
 
-/// The same of an object that is decoded.
+/// The `PartialObjectMetadata` of a decoded object.
 pub(super) fn partial_metadata_of(object: &mut Object, version: MetaVersion) -> Result<Bytes, Status> {
     serde_json::to_vec(&metadata_of(object, version)).map(Bytes::from).map_err(Status::internal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::stored::encode;
+
+    #[test]
+    fn cached_rows_equal_computed_ones_for_every_kind_as_time_passes() {
+        let (created, later) = ("2026-01-01T00:00:00Z", "2026-01-01T00:00:30Z");
+        let restarted = json!({"restartCount": 1, "lastState": {"terminated": {"finishedAt": later}}});
+        let timed = json!({"startTime": later, "lastScheduleTime": later, "containerStatuses": [restarted]});
+        for kind in resources::Catalogue::built_in().iter().filter(|kind| !kind.strategy.converts()) {
+            for status in [&json!({}), &timed] {
+                let metadata = json!({"name": "a\0", "creationTimestamp": created, "managedFields": [{}]});
+                let object = Object::from_value(json!({"metadata": metadata, "status": status})).unwrap();
+                let stored = Stored::read(b"k", &encode(&object, &[]), 1).unwrap();
+                for age in [0, 45, 7200, 900_000] {
+                    let now = created.parse::<Timestamp>().unwrap() + SignedDuration::from_secs(age);
+                    let (include, version) = Default::default();
+                    let tables = Tables { kind, now, include, version, omits_managed_fields: false };
+                    let table: Value =
+                        serde_json::from_slice(&tables.table([&*stored], &json!({}), true).unwrap()).unwrap();
+                    assert_eq!(table["rows"], json!([tables.row(stored.object().unwrap())]), "{}", kind.kind);
+                }
+            }
+        }
+    }
 }

@@ -103,7 +103,7 @@ impl Registry {
             options.authorize_create(caller).await?;
             object.remove_at(&["metadata", "resourceVersion"]);
             let options = CreateOptions { dry_run: options.dry_run, owners: options.owners };
-            return self.create(caller, address, object, &options, warnings).await;
+            return Box::pin(self.create(caller, address, object, &options, warnings)).await;
         }
         let transform = |_: &Object| Ok((object.clone(), Vec::new()));
         let mut written = self.change(caller, &address, part, options, &transform).await?;
@@ -125,7 +125,7 @@ impl Registry {
         guard: Guard<'_>,
     ) -> Result<Written, Status> {
         if let PatchKind::Apply { force } = kind {
-            return self.apply(caller, address, part, (patch, force), options, guard).await;
+            return Box::pin(self.apply(caller, address, part, (patch, force), options, guard)).await;
         }
         let transform = |current: &Object| {
             let (new, warnings) = apply_patch(&address, kind, patch, current, options.field_validation)?;
@@ -192,12 +192,20 @@ impl Registry {
     ) -> Result<Written, Status> {
         let mut current = self.current(address).await?.ok_or_else(|| address.not_found())?;
         for attempt in 0..ATTEMPTS {
-            let refusal =
-                match self.try_change(caller, address, part, options, transform, (&current, attempt)).await {
-                    Ok(Some(written)) => return Ok(written),
-                    Ok(None) => None,
-                    Err(status) => Some(status),
-                };
+            let refusal = match Box::pin(self.try_change(
+                caller,
+                address,
+                part,
+                options,
+                transform,
+                (&current, attempt),
+            ))
+            .await
+            {
+                Ok(Some(written)) => return Ok(written),
+                Ok(None) => None,
+                Err(status) => Some(status),
+            };
             current = self.look_again(address, &current, refusal).await?;
         }
         Err(address.conflict(Status::MODIFIED))
@@ -273,6 +281,8 @@ impl Registry {
             let json = self.show_stored(kind, current).await?;
             return Ok(Some(Written { json, revision: current.revision, warnings, created: false }));
         }
+        // Freed while still in the CPU's cache, not after the wait for the disk.
+        drop((new, request));
         let key = address.key();
         let mut compare = vec![Compare::unchanged(key.clone(), current.revision)];
         compare.extend(companions.compare.into_iter().chain(charge.compare));
@@ -390,6 +400,7 @@ fn keep_system_fields(new: &mut Object, old: &Object) {
 
 fn keep_owners(new: &mut Object, old: &Object) {
     match old.at(&["metadata", "managedFields"]) {
+        managed if managed == new.at(&["metadata", "managedFields"]) => {}
         Some(managed) => new.set_at(&["metadata", "managedFields"], managed.clone()),
         None => {
             new.remove_at(&["metadata", "managedFields"]);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use resources::Descriptor;
 use serde_json::{Value, json};
 
-use super::table::{IncludeObject, MetaVersion, Tables, partial, partial_metadata, partial_metadata_of};
+use super::table::{IncludeObject, MetaVersion, Tables, append_metadata, partial, partial_metadata_of};
 use super::{Listed, Registry};
 use crate::storage::stored::Stored;
 
@@ -30,13 +30,19 @@ pub struct View {
     shape: Shape,
     /// Whether the next table needs its headings: in a watch, only the first does.
     headings: bool,
+    omits_managed_fields: bool,
 }
 
 impl View {
     /// A view that has shown nothing yet.
     #[must_use]
     pub const fn new(kind: Arc<Descriptor>, shape: Shape) -> Self {
-        Self { kind, shape, headings: true }
+        Self { kind, shape, headings: true, omits_managed_fields: false }
+    }
+
+    /// Leaves out `metadata.managedFields` where that takes no decoding.
+    pub(crate) fn omitting_managed_fields(self, omits_managed_fields: bool) -> Self {
+        Self { omits_managed_fields, ..self }
     }
 
     /// The kind.
@@ -46,7 +52,13 @@ impl View {
     }
 
     fn tables(&self, registry: &Registry, include: IncludeObject, version: MetaVersion) -> Tables<'_> {
-        Tables { kind: &self.kind, now: registry.clock().now(), include, version }
+        Tables {
+            kind: &self.kind,
+            now: registry.clock().now(),
+            include,
+            version,
+            omits_managed_fields: self.omits_managed_fields,
+        }
     }
 
     /// A subresource that was built for the request. Of these, only Scale has a Table.
@@ -73,12 +85,18 @@ impl View {
     /// One that cannot be read.
     pub fn object(&mut self, registry: &Registry, stored: &Stored) -> Result<Bytes, Status> {
         match self.shape {
+            Shape::Object if self.omits_managed_fields && self.is_plain() => {
+                stored.without_managed_fields().map_err(Status::internal)
+            }
             Shape::Object => registry.present(&self.kind, stored),
-            Shape::Metadata(version) => partial_metadata(stored, version),
+            Shape::Metadata(_) => {
+                let mut json = Vec::with_capacity(1024);
+                self.append_item(registry, &mut json, stored).map(|()| json.into())
+            }
             Shape::Table(include, version) => {
                 let metadata = json!({"resourceVersion": stored.revision.to_string()});
                 let headings = std::mem::take(&mut self.headings);
-                self.tables(registry, include, version).table([stored], metadata, headings)
+                self.tables(registry, include, version).table([stored], &metadata, headings)
             }
         }
     }
@@ -97,7 +115,7 @@ impl View {
             Shape::Metadata(version) => partial_metadata_of(&mut object, version),
             Shape::Table(include, version) => {
                 let metadata = json!({"resourceVersion": object.resource_version()});
-                self.tables(registry, include, version).table_of(vec![object], metadata, true)
+                Ok(self.tables(registry, include, version).table_of(object, &metadata))
             }
         }
     }
@@ -114,7 +132,30 @@ impl View {
     ) -> Option<Result<Bytes, Status>> {
         let Shape::Table(include, version) = self.shape else { return None };
         let objects = listed.objects.iter().map(|object| &**object);
-        Some(self.tables(registry, include, version).table(objects, metadata, true))
+        Some(self.tables(registry, include, version).table(objects, &metadata, true))
+    }
+
+    /// The JSON of a list or Table up to its first item; `]}` closes it.
+    pub(crate) fn list_head(&self, registry: &Registry, metadata: &Value) -> Vec<u8> {
+        if let Shape::Table(include, version) = self.shape {
+            return self.tables(registry, include, version).head(metadata, true);
+        }
+        let [kind, version] = <[String; 2]>::from(self.list_kind()).map(Value::from);
+        format!(r#"{{"kind":{kind},"apiVersion":{version},"metadata":{metadata},"items":["#).into_bytes()
+    }
+
+    /// Appends an item of a list, or a row of a Table.
+    pub(crate) fn append_item(
+        &self,
+        registry: &Registry,
+        out: &mut Vec<u8>,
+        stored: &Stored,
+    ) -> Result<(), Status> {
+        match self.shape {
+            Shape::Object => registry.present(&self.kind, stored).map(|json| out.extend_from_slice(&json)),
+            Shape::Metadata(version) => append_metadata(out, stored, version, self.omits_managed_fields),
+            Shape::Table(include, version) => self.tables(registry, include, version).append_row(out, stored),
+        }
     }
 
     /// `kind` and `apiVersion` of a list.

@@ -135,7 +135,7 @@ impl Router {
 
     async fn route(&self, request: Request<Incoming>, peer: &Peer, is_grpc: bool) -> Response<HttpResponse> {
         if is_grpc {
-            return self.grpc(request, peer).await;
+            return Box::pin(self.grpc(request, peer)).await;
         }
         Arc::clone(&self.rest).answer(request, peer).await
     }
@@ -194,7 +194,7 @@ impl Service for Router {
         let headers = request.headers().clone();
         let uri = request.uri().path_and_query().filter(|_| !is_grpc).map(ToString::to_string);
         let answering = guarded(self.route(request, &peer, is_grpc), is_grpc);
-        audit.follow(&headers, &uri.unwrap_or_default(), peer.address, answering).await
+        Box::pin(audit.follow(&headers, &uri.unwrap_or_default(), peer.address, answering)).await
     }
 }
 

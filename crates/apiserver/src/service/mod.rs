@@ -21,7 +21,7 @@ use crate::registry::{
     Listed, MediaType, PatchKind, Registry, UpdateOptions, Watch, WatchQuery, Written, decode,
 };
 use crate::request::{Address, Caller, RequestAttributes, Target, is_collection_verb};
-use crate::storage::stored::Stored;
+use crate::storage::stored::{Entry, Stored};
 use crate::subresources::scale;
 use crate::subresources::verdicts::{self, Verdicts};
 
@@ -260,9 +260,20 @@ impl ApiService {
         target: &Target,
         query: &ListQuery,
     ) -> Result<(Arc<Descriptor>, Listed), Status> {
+        let (kind, listed) = self.list_entries(user, target, query).await?;
+        Ok((kind, listed.map(|entry| entry.object())))
+    }
+
+    /// [`Self::list`] with objects left compressed.
+    pub(crate) async fn list_entries(
+        &self,
+        user: &User,
+        target: &Target,
+        query: &ListQuery,
+    ) -> Result<(Arc<Descriptor>, Listed<Entry>), Status> {
         let attributes = target.selects("list", &query.labels, &query.fields);
         let address = self.allow_as(user, &attributes, target).await?.address;
-        let listed = self.registry.list(&address, query).await?;
+        let listed = self.registry.list_entries(&address, query).await?;
         audit::response_object(200, || list_json(&address.kind, &listed));
         Ok((address.kind, listed))
     }
@@ -514,7 +525,7 @@ impl ApiService {
 }
 
 /// A list for the record.
-fn list_json(kind: &Descriptor, listed: &Listed) -> Bytes {
+fn list_json(kind: &Descriptor, listed: &Listed<Entry>) -> Bytes {
     let head = serde_json::json!({
         "kind": format!("{}List", kind.kind), "apiVersion": kind.api_version(),
         "metadata": {"resourceVersion": listed.revision.to_string()},
@@ -526,7 +537,7 @@ fn list_json(kind: &Descriptor, listed: &Listed) -> Bytes {
         if index > 0 {
             json.push(b',');
         }
-        json.extend_from_slice(&object.json);
+        json.extend_from_slice(&object.object().json);
     }
     json.extend_from_slice(b"]}");
     json.into()

@@ -88,7 +88,7 @@ impl Converter {
     pub async fn object(&self, kind: &Descriptor, object: Object, wanted: &str) -> Result<Object, Status> {
         match &kind.conversion {
             Some(webhook) if object.api_version() != wanted => {
-                let mut made = self.ask(kind, webhook, vec![object], wanted).await?;
+                let mut made = Box::pin(self.ask(kind, webhook, vec![object], wanted)).await?;
                 made.pop().ok_or_else(|| Status::internal("the conversion returned no object"))
             }
             _ => Ok(object),
@@ -129,7 +129,7 @@ impl Converter {
         }
         for batch in others.chunks(BATCH) {
             let decoded = batch.iter().map(|at| objects[*at].object().map_err(Status::internal));
-            let made = self.ask(kind, webhook, decoded.collect::<Result<_, _>>()?, &wanted).await?;
+            let made = Box::pin(self.ask(kind, webhook, decoded.collect::<Result<_, _>>()?, &wanted)).await?;
             for (at, made) in batch.iter().zip(made) {
                 let object = &mut objects[*at];
                 let value = stored::encode(&made, &kind.strategy.selectable(&made));

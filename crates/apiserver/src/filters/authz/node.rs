@@ -166,9 +166,8 @@ impl NodeAuthorizer {
 
     /// Whether a volume that a pod of this node claims is mounted with this secret.
     fn any_volume_needs(&self, node: &str, namespace: &str, secret: &str) -> bool {
-        let (pods, _) = self.cache.resource("", "pods").list(&Selected::default(), 0, None);
-        let own = pods.iter().filter(|pod| pod.field("spec.nodeName") == Some(node));
-        own.into_iter().any(|pod| {
+        let (pods, _) = self.cache.resource("", "pods").list(&Selected::on_node("", node), 0, None);
+        pods.iter().any(|pod| {
             let references = self.references(pod);
             let mut volumes =
                 references.claims.iter().filter_map(|claim| self.volume_of(pod.namespace(), claim));
@@ -199,10 +198,9 @@ impl NodeAuthorizer {
         if namespace.is_empty() {
             return false;
         }
-        let selected = Selected { namespace: namespace.to_owned(), ..Selected::default() };
+        let selected = Selected::on_node(namespace, node);
         let (pods, _) = self.cache.resource("", "pods").list(&selected, 0, None);
-        let own = pods.iter().filter(|pod| pod.field("spec.nodeName") == Some(node));
-        own.into_iter().any(|pod| matches(&self.references(pod)))
+        pods.iter().any(|pod| matches(&self.references(pod)))
     }
 
     fn references(&self, pod: &Stored) -> Arc<References> {

@@ -207,7 +207,10 @@ impl FlowControl {
 
     fn seats(&self, schema: &Schema, ask: &RequestAttributes, reading: Reading) -> u64 {
         let reads = ask.verb == "list" || (ask.verb == "watch" && reading.sends_initial);
-        let seats = if reads && !ask.resource.is_empty() {
+        // One node's Pods come from an index.
+        let is_indexed = ask.resource == "pods"
+            && ask.fields.required("spec.nodeName").is_some_and(|node| !node.is_empty());
+        let seats = if reads && !is_indexed && !ask.resource.is_empty() {
             let held = self.cache.resource_if_known(&ask.group, &ask.resource);
             let held = held.map(|resource| resource.held()).unwrap_or_default();
             let held = work_estimate::Held { objects: held.0, bytes: held.1 };

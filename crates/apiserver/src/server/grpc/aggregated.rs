@@ -45,9 +45,11 @@ impl With {
         let accept = match (pb::Form::try_from(form), is_list) {
             (Ok(pb::Form::Table), _) => "application/json;as=Table;v=v1;g=meta.k8s.io",
             (Ok(pb::Form::Metadata), true) => {
-                "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
+                "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json"
             }
-            (Ok(pb::Form::Metadata), false) => "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io",
+            (Ok(pb::Form::Metadata), false) => {
+                "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io,application/json"
+            }
             _ => "application/json",
         };
         Self { accept, ..Self::body("", Bytes::new()) }

@@ -1,6 +1,7 @@
 //! The gRPC services: objects, node streams and scheduler verdicts.
 
 mod aggregated;
+mod list_pages;
 pub(crate) mod metrics;
 mod node;
 mod objects;

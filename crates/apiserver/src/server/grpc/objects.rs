@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Reason, Status};
+use client::reflector::OMIT_MANAGED_FIELDS;
 use daemon::Shutdown;
 use futures::{Stream, StreamExt as _, stream};
 use http::Method;
@@ -14,11 +15,12 @@ use wire::objects as pb;
 use wire::objects::objects_server::Objects;
 
 use super::aggregated::{AggregatedApis, With};
+use super::list_pages::{pages, table_page};
 use super::{admit, refused, sender_of};
 use crate::filters::chain::{RequestGuard, RequestOrigin};
 use crate::filters::flow_control::Reading;
 use crate::registry::{
-    Beat, DeleteOptions, Deleted, FieldValidation, IncludeObject, ListQuery, Listed, Matching, MediaType,
+    Beat, DeleteOptions, Deleted, FieldValidation, IncludeObject, ListQuery, Matching, MediaType,
     MetaVersion, PacedWatch, PatchKind, Shape, UpdateOptions, View, WatchBatch, WatchQuery, Written,
     decode_options,
 };
@@ -26,9 +28,6 @@ use crate::request::{Caller, RequestAttributes, Target};
 use crate::server::rest;
 use crate::service::{ApiService, Body, Shown, field_selector, label_selector};
 use crate::storage::watch_cache::ChangeKind;
-
-/// Bytes of objects in one page of a list.
-const PAGE: usize = 1 << 20;
 
 type Reply<T> = Result<Response<T>, tonic::Status>;
 type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
@@ -171,7 +170,7 @@ impl Objects for ObjectsHandler {
         let entered = self.enter(&sender, "get", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::form(request.form, false).and("resourceVersion", &request.resource_version);
-            return other.object(Method::GET, with).await.map(Response::new).map_err(refused);
+            return Box::pin(other.object(Method::GET, with)).await.map(Response::new).map_err(refused);
         }
         let (kind, shown) =
             self.api_service.get(&entered.user, &target, &request.resource_version).await.map_err(refused)?;
@@ -188,6 +187,7 @@ impl Objects for ObjectsHandler {
     }
 
     async fn list(&self, request: Request<pb::ListRequest>) -> Reply<Self::ListStream> {
+        let omits = request.metadata().contains_key(OMIT_MANAGED_FIELDS);
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target)?;
@@ -205,7 +205,7 @@ impl Objects for ObjectsHandler {
                 .and("continue", &request.continue_token)
                 .and("resourceVersion", &request.resource_version)
                 .and("resourceVersionMatch", &request.resource_version_match);
-            let page = other.list(with).await.map_err(refused)?;
+            let page = Box::pin(other.list(with)).await.map_err(refused)?;
             return Ok(Response::new(stream::iter([Ok(page)]).boxed()));
         }
         let query = ListQuery {
@@ -216,24 +216,21 @@ impl Objects for ObjectsHandler {
             resource_version: request.resource_version,
             matching: matching(&request.resource_version_match)?,
         };
-        let (kind, listed) = self.api_service.list(&entered.user, &target, &query).await.map_err(refused)?;
-        let registry = self.api_service.registry();
-        let mut view = View::new(kind, shape(request.form));
-        let metadata = json!({"resourceVersion": listed.revision.to_string()});
-        let pages = match view.table(registry, &listed, metadata) {
-            Some(table) => vec![Ok(page(vec![table.map_err(refused)?], &listed))],
-            None => {
-                let mut items = Vec::with_capacity(listed.objects.len());
-                for object in &listed.objects {
-                    items.push(view.object(registry, object).map_err(refused)?);
-                }
-                pages(items, &listed)
-            }
+        let (kind, listed) =
+            self.api_service.list_entries(&entered.user, &target, &query).await.map_err(refused)?;
+        let view = View::new(kind, shape(request.form)).omitting_managed_fields(omits);
+        let pages = if request.form == i32::from(pb::Form::Table) {
+            let page = table_page(self.api_service.registry(), &view, &listed).await.map_err(refused)?;
+            stream::iter([Ok(page)]).boxed()
+        } else {
+            stream::iter(pages(Arc::clone(&self.api_service), view, listed).map(|page| page.map_err(refused)))
+                .boxed()
         };
-        Ok(self.warn_if_deprecated(&target, Response::new(stream::iter(pages).boxed())))
+        Ok(self.warn_if_deprecated(&target, Response::new(pages)))
     }
 
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Reply<Self::WatchStream> {
+        let omits = request.metadata().contains_key(OMIT_MANAGED_FIELDS);
         let sender = sender_of(&request)?;
         let request = request.into_inner();
         let target = target(request.target.clone())?;
@@ -253,7 +250,7 @@ impl Objects for ObjectsHandler {
                 .flag("allowWatchBookmarks", request.allow_bookmarks)
                 .flag("sendInitialEvents", request.send_initial_events)
                 .and("timeoutSeconds", &seconds);
-            let batches = other.watch(with).await.map_err(refused)?;
+            let batches = Box::pin(other.watch(with)).await.map_err(refused)?;
             return Ok(Response::new(batches.map(Ok).boxed()));
         }
         let query = WatchQuery {
@@ -268,7 +265,7 @@ impl Objects for ObjectsHandler {
             (request.timeout_seconds > 0).then(|| Duration::from_secs(request.timeout_seconds.into()));
         let batches = Batches {
             watch: PacedWatch::new(watch, request.allow_bookmarks, lifetime, self.shutdown.clone()),
-            view: View::new(kind, shape(request.form)),
+            view: View::new(kind, shape(request.form)).omitting_managed_fields(omits),
             api_service: Arc::clone(&self.api_service),
         };
         let stream = stream::unfold(Some(batches), |state| async {
@@ -293,7 +290,7 @@ impl Objects for ObjectsHandler {
                 &request.field_manager,
                 validation(request.field_validation),
             );
-            return other.object(Method::POST, with).await.map(Response::new).map_err(refused);
+            return Box::pin(other.object(Method::POST, with)).await.map(Response::new).map_err(refused);
         }
         let caller = writer(&entered, &request.field_manager, request.field_validation);
         let body = Body {
@@ -319,7 +316,7 @@ impl Objects for ObjectsHandler {
                 &request.field_manager,
                 validation(request.field_validation),
             );
-            return other.object(Method::PUT, with).await.map(Response::new).map_err(refused);
+            return Box::pin(other.object(Method::PUT, with)).await.map(Response::new).map_err(refused);
         }
         let caller = writer(&entered, &request.field_manager, request.field_validation);
         let body = Body {
@@ -365,7 +362,7 @@ impl Objects for ObjectsHandler {
             let with = With::body(media, request.patch)
                 .writing(request.dry_run, &request.field_manager, validation(request.field_validation))
                 .flag("force", request.force);
-            return other.object(Method::PATCH, with).await.map(Response::new).map_err(refused);
+            return Box::pin(other.object(Method::PATCH, with)).await.map(Response::new).map_err(refused);
         }
         let caller = writer(&entered, &request.field_manager, request.field_validation);
         let options = UpdateOptions {
@@ -387,7 +384,7 @@ impl Objects for ObjectsHandler {
         let entered = self.enter(&sender, "delete", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
             let with = With::body("application/json", request.options);
-            return other.object(Method::DELETE, with).await.map(Response::new).map_err(refused);
+            return Box::pin(other.object(Method::DELETE, with)).await.map(Response::new).map_err(refused);
         }
         let caller = Caller { user: Arc::clone(&entered.user), field_manager: String::new() };
         let options: DeleteOptions =
@@ -410,7 +407,7 @@ impl Objects for ObjectsHandler {
             let with = With::body("application/json", request.options)
                 .and("labelSelector", &request.label_selector)
                 .and("fieldSelector", &request.field_selector);
-            return other.object(Method::DELETE, with).await.map(Response::new).map_err(refused);
+            return Box::pin(other.object(Method::DELETE, with)).await.map(Response::new).map_err(refused);
         }
         let caller = Caller { user: Arc::clone(&entered.user), field_manager: String::new() };
         let options: DeleteOptions =
@@ -463,34 +460,6 @@ impl Objects for ObjectsHandler {
         let _entered = self.enter_path(&request, "/version").await?;
         Ok(made(&rest::version()))
     }
-}
-
-fn page(items: Vec<bytes::Bytes>, listed: &Listed) -> pb::ListPage {
-    pb::ListPage {
-        items,
-        revision: listed.revision,
-        continue_token: listed.continue_token.clone(),
-        remaining: listed.remaining.and_then(|count| i64::try_from(count).ok()),
-    }
-}
-
-/// Splits a list into messages of about [`PAGE`] bytes; there is always one.
-fn pages(items: Vec<bytes::Bytes>, listed: &Listed) -> Vec<Result<pb::ListPage, tonic::Status>> {
-    let mut pages = Vec::new();
-    let mut current = Vec::new();
-    let mut size = 0;
-    for item in items {
-        size += item.len();
-        current.push(item);
-        if size >= PAGE {
-            pages.push(Ok(page(std::mem::take(&mut current), listed)));
-            size = 0;
-        }
-    }
-    if !current.is_empty() || pages.is_empty() {
-        pages.push(Ok(page(current, listed)));
-    }
-    pages
 }
 
 fn error_batch(status: &Status) -> pb::WatchBatch {

@@ -1,15 +1,11 @@
 //! The items of a built-in kind's list, which upstream writes without `apiVersion` and `kind`.
 
-use bytes::{BufMut as _, BytesMut};
-use serde::de::IgnoredAny;
-
-/// Writes one item of a list.
-pub(super) type Append = fn(&mut BytesMut, &[u8]);
+use crate::storage::stored::outline::member_end;
 
 /// Copies compact JSON, and parses it only as far as the two fields, which mostly come first.
-pub(super) fn append_without_type_meta(list: &mut BytesMut, object: &[u8]) {
+pub(super) fn append_without_type_meta(list: &mut Vec<u8>, object: &[u8]) {
     let (mut rest, mut removed) = (object.get(1..).unwrap_or_default(), 0);
-    list.put_u8(b'{');
+    list.push(b'{');
     while removed < 2
         && let Some((member, after)) = next_member(rest)
     {
@@ -25,13 +21,8 @@ pub(super) fn append_without_type_meta(list: &mut BytesMut, object: &[u8]) {
 
 /// Splits after `"name":value,`.
 fn next_member(json: &[u8]) -> Option<(&[u8], &[u8])> {
-    let skip = |start: usize, separator: u8| {
-        let mut values = serde_json::Deserializer::from_slice(json.get(start..)?).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        let end = start + values.byte_offset();
-        (json.get(end) == Some(&separator)).then_some(end + 1)
-    };
-    json.split_at_checked(skip(skip(0, b':')?, b',')?)
+    let end = member_end(json, 0).filter(|end| json.get(*end) == Some(&b','))?;
+    json.split_at_checked(end + 1)
 }
 
 #[cfg(test)]
@@ -40,8 +31,8 @@ mod tests {
 
     #[test]
     fn only_the_top_level_fields_are_removed() {
-        let mut list = BytesMut::new();
+        let mut list = Vec::new();
         append_without_type_meta(&mut list, br#"{"action":"a,\"","apiVersion":"v1","count":1,"data":{"kind":"x","y":1},"kind":"Event","metadata":{}}"#);
-        assert_eq!(list, r#"{"action":"a,\"","count":1,"data":{"kind":"x","y":1},"metadata":{}}"#);
+        assert_eq!(list, br#"{"action":"a,\"","count":1,"data":{"kind":"x","y":1},"metadata":{}}"#);
     }
 }

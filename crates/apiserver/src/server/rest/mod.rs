@@ -1,6 +1,7 @@
 //! The Kubernetes REST API, translated into calls of the API service.
 
 mod history;
+mod list;
 mod list_items;
 pub(super) mod negotiate;
 mod path;
@@ -89,7 +90,7 @@ impl Rest {
             Ok(limit) => limit,
             Err(status) => return failed(status),
         };
-        let answering = self.try_answer(request, peer, Question { query, parsed, asked, limit });
+        let answering = Box::pin(self.try_answer(request, peer, Question { query, parsed, asked, limit }));
         within(limit, answering).await.unwrap_or_else(failed)
     }
 
@@ -142,13 +143,13 @@ impl Rest {
         let path = request.uri().path();
         if let Some(remote) = self.aggregation.remote(path) {
             let request = request.map(http_body_util::BodyExt::boxed_unsync);
-            return self.aggregation.forward(&remote, &entered.user, request).await;
+            return Box::pin(self.aggregation.forward(&remote, &entered.user, request)).await;
         }
         let accept = negotiate::Accept::parse(request.headers(), self.offer(&parsed, path))?;
         let incoming = RestRequest { user: Arc::clone(&entered.user), query, accept };
         match parsed {
             RequestPath::Object { target, rest } => self.object(request, incoming, target, rest).await,
-            RequestPath::Plain => self.plain(asked, &incoming).await,
+            RequestPath::Plain => Box::pin(self.plain(asked, &incoming)).await,
         }
     }
 
@@ -186,16 +187,17 @@ impl Rest {
         rest: String,
     ) -> Result<Response<HttpResponse>, Status> {
         if self.connector.handles(&target) {
-            return self.connector.connect(&self.api_service, incoming.user, target, rest, request).await;
+            return Box::pin(self.connector.connect(&self.api_service, incoming.user, target, rest, request))
+                .await;
         }
         if !rest.is_empty() {
             return Err(Status::no_such_resource());
         }
         let method = request.method().clone();
         match (&method, target.name.is_empty()) {
-            (&Method::GET | &Method::HEAD, _) => self.read(incoming, target).await,
+            (&Method::GET | &Method::HEAD, _) => Box::pin(self.read(incoming, target)).await,
             (&Method::POST, _) | (&Method::PUT | &Method::PATCH, false) | (&Method::DELETE, _) => {
-                self.write(request, incoming, target).await
+                Box::pin(self.write(request, incoming, target)).await
             }
             _ => Err(Status::new(
                 api::Reason::MethodNotAllowed,

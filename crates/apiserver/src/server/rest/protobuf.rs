@@ -3,7 +3,7 @@
 //! The encoding of a stored object is made once and kept beside its JSON, shared by
 //! all who read or watch it.
 
-use api::protobuf::{encode, put_event, put_head, seal, seal_head};
+use api::protobuf::{encode, put_event, seal, seal_head};
 use api::{Object, Status};
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -51,31 +51,15 @@ pub(super) fn of_stored(view: &mut View, registry: &Registry, stored: &Stored) -
     sealed(&view.object(registry, stored)?)
 }
 
-/// A list as the pieces of its bytes.
-///
-/// # Errors
-/// Metadata that cannot be encoded.
-pub(super) fn list(
+/// The envelope and metadata of a list whose items take `length` bytes.
+pub(super) fn list_head(
     (kind, api_version): (&str, &str),
     metadata: &Value,
-    items: &[Sealed],
-) -> Result<Vec<Bytes>, Status> {
+    length: usize,
+) -> Result<Vec<u8>, Status> {
     let list = Object::from_value(json!({"metadata": metadata})).map_err(Status::internal)?;
     let head = message("meta/v1", "PartialObjectMetadataList", &list)?;
-    let heads: Vec<Vec<u8>> = items
-        .iter()
-        .map(|item| {
-            let mut head = Vec::with_capacity(6);
-            put_head(&mut head, 2, item.message.len());
-            head
-        })
-        .collect();
-    let inside: usize = items.iter().zip(&heads).map(|(item, head)| item.message.len() + head.len()).sum();
-    let mut pieces = vec![Bytes::from(seal_head(api_version, kind, head.len() + inside)), Bytes::from(head)];
-    for (item, head) in items.iter().zip(heads) {
-        pieces.extend([Bytes::from(head), item.message.clone()]);
-    }
-    Ok(pieces)
+    Ok([seal_head(api_version, kind, head.len() + length), head].concat())
 }
 
 /// Adds an event to a stream.

@@ -4,27 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Status;
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::stream;
 use http::Response;
-use resources::Descriptor;
-use serde_json::{Map, Value};
 
-use super::list_items::{Append, append_without_type_meta};
 use super::protobuf;
 use super::response::{encoded, streamed, whole};
 use super::{Rest, RestRequest};
-use crate::registry::Shape;
-use crate::registry::{Beat, Listed, MediaType, PacedWatch, View, WatchBatch};
+use crate::registry::{Beat, MediaType, PacedWatch, View, WatchBatch};
 use crate::request::Target;
 use crate::request::body::HttpResponse;
 use crate::service::{ApiService, Shown};
-use crate::storage::stored::Stored;
 use crate::storage::watch_cache::ChangeKind;
 
 const JSON: &str = "application/json";
-/// Pieces of a long list on the wire.
-const PIECE: usize = 64 << 10;
 /// How long a watch lives where the client does not say; spread, so that a
 /// restart's herd of watches does not come back at once.
 const WATCH_SECONDS: std::ops::Range<u64> = 1800..3600;
@@ -39,8 +32,9 @@ impl Rest {
             if asked.query.flag("watch") {
                 return self.watch(asked, target).await;
             }
-            let (kind, listed) = self.api_service.list(&asked.user, &target, &asked.query.list()?).await?;
-            return self.show_list(&asked, &kind, listed);
+            let (kind, listed) =
+                self.api_service.list_entries(&asked.user, &target, &asked.query.list()?).await?;
+            return super::list::respond(Arc::clone(&self.api_service), &asked, kind, listed).await;
         }
         let version = asked.query.get("resourceVersion").unwrap_or_default();
         let (kind, shown) = self.api_service.get(&asked.user, &target, version).await?;
@@ -56,50 +50,6 @@ impl Rest {
             Shown::Made(bytes) => View::new(kind, asked.shape()).subresource(bytes.clone()),
         };
         Ok(encoded(200, &asked.accept, bytes))
-    }
-
-    fn show_list(
-        &self,
-        asked: &RestRequest,
-        kind: &Arc<Descriptor>,
-        listed: Listed,
-    ) -> Result<Response<HttpResponse>, Status> {
-        let metadata = list_metadata(&listed);
-        let registry = self.api_service.registry();
-        let mut view = View::new(Arc::clone(kind), asked.shape());
-        if let Some(table) = view.table(registry, &listed, metadata.clone()) {
-            return Ok(encoded(200, &asked.accept, table?));
-        }
-        let (list_kind, api_version) = view.list_kind();
-        if asked.accept.media == MediaType::Protobuf {
-            let sealed = listed.objects.iter().map(|one| protobuf::of_stored(&mut view, registry, one));
-            let sealed: Vec<_> = sealed.collect::<Result<_, _>>()?;
-            let pieces = protobuf::list((&list_kind, &api_version), &metadata, &sealed)?;
-            if asked.accept.gzip {
-                let whole_list = Bytes::from(pieces.concat());
-                return Ok(whole(200, protobuf::MEDIA_TYPE, true, whole_list));
-            }
-            return Ok(streamed(protobuf::MEDIA_TYPE, stream::iter(joined(pieces))));
-        }
-        let head = format!(
-            "{{\"kind\":{},\"apiVersion\":{},\"metadata\":{metadata},\"items\":[",
-            Value::from(list_kind),
-            Value::from(api_version)
-        );
-        let is_built_in = kind.strategy.document().is_none() && asked.shape() == Shape::Object;
-        let append: Append = if is_built_in { append_without_type_meta } else { BytesMut::extend_from_slice };
-        if view.is_plain() && asked.accept.media == MediaType::Json && !asked.accept.gzip {
-            return Ok(streamed(JSON, stream::iter(pieces_of(head, listed.objects, append))));
-        }
-        let mut all = BytesMut::from(head.as_bytes());
-        for (index, object) in listed.objects.iter().enumerate() {
-            if index > 0 {
-                all.put_u8(b',');
-            }
-            append(&mut all, &view.object(registry, object)?);
-        }
-        all.extend_from_slice(b"]}\n");
-        Ok(encoded(200, &asked.accept, all.freeze()))
     }
 
     async fn watch(&self, asked: RestRequest, target: Target) -> Result<Response<HttpResponse>, Status> {
@@ -129,59 +79,6 @@ impl Rest {
             }),
         ))
     }
-}
-
-fn list_metadata(listed: &Listed) -> Value {
-    let mut metadata = Map::new();
-    metadata.insert("resourceVersion".into(), listed.revision.to_string().into());
-    if !listed.continue_token.is_empty() {
-        metadata.insert("continue".into(), listed.continue_token.as_str().into());
-        if let Some(remaining) = listed.remaining {
-            metadata.insert("remainingItemCount".into(), remaining.into());
-        }
-    }
-    Value::Object(metadata)
-}
-
-/// The list as pieces of about [`PIECE`] bytes, made as the client takes them.
-fn pieces_of(head: String, objects: Vec<Arc<Stored>>, append: Append) -> impl Iterator<Item = Bytes> + Send {
-    let mut objects = objects.into_iter().enumerate().peekable();
-    let mut head = Some(head);
-    let mut done = false;
-    std::iter::from_fn(move || {
-        if done {
-            return None;
-        }
-        let mut piece = BytesMut::with_capacity(PIECE + 4096);
-        if let Some(head) = head.take() {
-            piece.extend_from_slice(head.as_bytes());
-        }
-        while piece.len() < PIECE {
-            let Some((index, object)) = objects.next() else {
-                piece.extend_from_slice(b"]}\n");
-                done = true;
-                break;
-            };
-            if index > 0 {
-                piece.put_u8(b',');
-            }
-            append(&mut piece, &object.json);
-        }
-        Some(piece.freeze())
-    })
-}
-
-/// Small pieces put together, so that the wire gets fewer of them.
-fn joined(pieces: Vec<Bytes>) -> impl Iterator<Item = Bytes> + Send {
-    let mut pieces = pieces.into_iter();
-    std::iter::from_fn(move || {
-        let mut joined = BytesMut::from(&pieces.next()?[..]);
-        while joined.len() < PIECE {
-            let Some(piece) = pieces.next() else { break };
-            joined.extend_from_slice(&piece);
-        }
-        Some(joined.freeze())
-    })
 }
 
 fn put_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {

@@ -16,8 +16,8 @@ use crate::registry::MediaType;
 use crate::request::body::{HttpResponse, full, pieces};
 
 /// Answers above this size are compressed for clients that can read that.
-const COMPRESS_ABOVE: usize = 128 << 10;
-const JSON: &str = "application/json";
+pub(super) const COMPRESS_ABOVE: usize = 128 << 10;
+pub(super) const JSON: &str = "application/json";
 
 pub(crate) fn respond(code: u16, content_type: &'static str, body: HttpResponse) -> Response<HttpResponse> {
     let mut response = Response::new(body);
@@ -68,14 +68,15 @@ pub(crate) fn whole(code: u16, media: &'static str, gzip: bool, bytes: Bytes) ->
         flate2::write::GzEncoder::new(Vec::with_capacity(bytes.len() / 8), flate2::Compression::fast());
     let written = encoder.write_all(&bytes).and_then(|()| encoder.finish());
     match written {
-        Ok(small) => {
-            let mut response = respond(code, media, full(small));
-            response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
-            response
-        }
+        Ok(small) => marked_gzip(respond(code, media, full(small))),
         Err(error) => failure(&Status::internal(error)),
     }
+}
+
+pub(super) fn marked_gzip(mut response: Response<HttpResponse>) -> Response<HttpResponse> {
+    response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+    response
 }
 
 /// A streamed answer.

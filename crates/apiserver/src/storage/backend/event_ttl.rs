@@ -4,7 +4,6 @@
 //! without one, and does not start over at every restart or leader change as leases do.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use daemon::{Clock, Shell, tasks};
@@ -13,7 +12,7 @@ use serde_json::Value;
 use store::{Compare, Operation, Store, StoreError, Txn};
 
 use super::StorageBackend;
-use crate::storage::stored::Stored;
+use crate::storage::stored::{Entry, Stored};
 use crate::storage::watch_cache::{self, Resource, WatchCache};
 
 /// Events deleted in one transaction; etcd allows 128 operations.
@@ -39,7 +38,11 @@ pub(super) fn start(persistence: StorageBackend, cache: &WatchCache, ttl: Durati
 async fn sweep(mut expiry: Expiry, events: &Resource, persistence: &StorageBackend, clock: &dyn Clock) {
     let started = clock.monotonic();
     loop {
-        let expired = expiry.expired(events.all(), clock.monotonic() - started, clock.now());
+        let (all, uptime, now) = (events.entries(), clock.monotonic() - started, clock.now());
+        // The first sweep reads the timestamps of every Event.
+        let swept = tokio::task::spawn_blocking(move || (expiry.expired(all, uptime, now), expiry)).await;
+        let Ok((expired, kept)) = swept else { return };
+        expiry = kept;
         let status = persistence.member().map(|member| member.status());
         if status.is_none_or(|status| status.leader == status.member)
             && let Err(error) = delete(&*persistence.store(), &expired).await
@@ -51,12 +54,13 @@ async fn sweep(mut expiry: Expiry, events: &Resource, persistence: &StorageBacke
 }
 
 /// A batch in which an Event was updated meanwhile is left to the next sweep.
-async fn delete(store: &dyn Store, events: &[Arc<Stored>]) -> Result<(), StoreError> {
+async fn delete(store: &dyn Store, events: &[Entry]) -> Result<(), StoreError> {
     for batch in events.chunks(BATCH) {
         let mut txn = Txn::default();
         for event in batch {
-            let key = watch_cache::key("", "events", event.namespace(), event.name());
-            txn.compare.push(Compare::unchanged(key.clone(), event.revision));
+            let key =
+                event.with_header(|event| watch_cache::key("", "events", event.namespace(), event.name()));
+            txn.compare.push(Compare::unchanged(key.clone(), event.revision()));
             txn.success.push(Operation::delete(key));
         }
         store.txn(txn).await?;
@@ -74,19 +78,14 @@ struct Expiry {
 }
 
 impl Expiry {
-    fn expired(
-        &mut self,
-        mut events: Vec<Arc<Stored>>,
-        uptime: Duration,
-        now: Timestamp,
-    ) -> Vec<Arc<Stored>> {
-        let known = std::mem::take(&mut self.deadlines);
+    fn expired(&mut self, mut events: Vec<Entry>, uptime: Duration, now: Timestamp) -> Vec<Entry> {
+        let known = std::mem::replace(&mut self.deadlines, HashMap::with_capacity(events.len()));
         events.retain(|event| {
-            let deadline = known.get(&event.revision).copied().unwrap_or_else(|| {
-                let age = (event.revision <= self.started_at).then(|| age(event, now)).flatten();
+            let deadline = known.get(&event.revision()).copied().unwrap_or_else(|| {
+                let age = (event.revision() <= self.started_at).then(|| age(&event.object(), now)).flatten();
                 uptime.saturating_add(self.ttl.saturating_sub(age.unwrap_or_default()))
             });
-            self.deadlines.insert(event.revision, deadline);
+            self.deadlines.insert(event.revision(), deadline);
             deadline <= uptime
         });
         events
@@ -116,7 +115,7 @@ mod tests {
             let event = json!({"metadata": metadata, "lastTimestamp": format!("2026-01-01T{last}:00Z")});
             let value =
                 crate::storage::stored::encode(&api::Object::from_value(event).expect("an object"), &[]);
-            Stored::read(b"key", &value, revision).expect("reads")
+            Entry::Plain(Stored::read(b"key", &value, revision).expect("reads"))
         };
         // Old, recent, dated in the future, and written after startup by a client with a slow clock.
         let events = vec![event(1, "00:00"), event(2, "11:30"), event(3, "23:00"), event(11, "00:00")];
@@ -125,7 +124,7 @@ mod tests {
         for (minutes, expected) in [(0, &[1][..]), (29, &[1]), (30, &[1, 2]), (60, &[1, 2, 3, 11])] {
             let uptime = Duration::from_secs(minutes * 60);
             let expired = expiry.expired(events.clone(), uptime, started + uptime);
-            assert_eq!(expired.iter().map(|event| event.revision).collect::<Vec<_>>(), expected);
+            assert_eq!(expired.iter().map(Entry::revision).collect::<Vec<_>>(), expected);
         }
         assert!(expiry.expired(vec![event(12, "00:00")], Duration::from_secs(3600), started).is_empty());
         assert_eq!(expiry.deadlines.len(), 1, "deleted Events are forgotten");

@@ -64,6 +64,8 @@ impl StorageBackend {
             return external(flags, Arc::clone(&shell.clock)).await;
         }
         let mut config = store::Config::new(&flags.data_dir);
+        // The watch cache serves reads, so sled caches only for compaction and history.
+        config.page_cache = 32 << 20;
         config.history = flags.history;
         config.history_max_size = flags.store.history_max_size - flags.store.user_history_size();
         config.cluster = 0;

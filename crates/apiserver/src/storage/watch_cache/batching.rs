@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, sleep_until};
 
-/// The pause after a round for each watcher: about twice what telling one costs, so
-/// that telling takes half a core at most.
-const EACH_WATCHER: Duration = Duration::from_micros(10);
-/// Shorter ones are left out: timers are no finer.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// The pause after a round, per watcher. Changes during it share the next round's wake-ups and writes.
+const EACH_WATCHER: Duration = Duration::from_micros(200);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+/// Fewer watchers get every change at once.
+const MANY_WATCHERS: usize = 100;
 
 /// Wakes many, in rounds.
 pub(super) struct Rounds {
@@ -57,7 +57,7 @@ impl Plan {
 
     fn begin(&mut self, now: Instant, watchers: usize) {
         let pause = EACH_WATCHER * u32::try_from(watchers).unwrap_or(u32::MAX);
-        self.next = (pause >= SHORTEST_PAUSE).then(|| now + pause);
+        self.next = (watchers >= MANY_WATCHERS).then(|| now + pause.min(LONGEST_PAUSE));
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
         let (mut plan, start) = (Plan::default(), Instant::now());
         assert_eq!(plan.tell(1, start), Step::Begin);
         plan.begin(start, 1_000);
-        let next = start + Duration::from_millis(10);
+        let next = start + LONGEST_PAUSE;
         assert_eq!(plan.tell(2, start), Step::Plan(next));
         assert_eq!((plan.tell(3, start), plan.planned.take()), (Step::Join, Some(3)));
         plan.begin(next, 10);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use api::{FieldSelector, LabelSelector};
 use resources::Descriptor;
 
-use crate::storage::stored::Stored;
+use crate::storage::stored::{Entry, Stored};
+
+const NODE_NAME: &str = "spec.nodeName";
 
 /// What happened to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +23,7 @@ pub enum ChangeKind {
 /// One change, shared by all who watch.
 #[derive(Debug)]
 pub(super) struct Change {
+    pub(super) key: Arc<str>,
     /// After the change; for a deletion, the last state at the deletion's revision.
     pub(super) object: Arc<Stored>,
     /// Before the change.
@@ -58,6 +61,33 @@ impl Selected {
         (self.namespace.is_empty() || self.namespace == object.namespace())
             && self.labels.matches(object)
             && (self.fields.matches(|field| object.field(field)) || self.includes_by_value(object))
+    }
+
+    /// The Pods, or other objects, whose `spec.nodeName` is `node`.
+    pub(crate) fn on_node(namespace: &str, node: &str) -> Self {
+        let term =
+            api::selector::FieldTerm { field: NODE_NAME.to_owned(), value: node.to_owned(), equal: true };
+        Self { namespace: namespace.to_owned(), fields: FieldSelector::of(vec![term]), ..Self::default() }
+    }
+
+    /// Whether selectors narrow the namespace down.
+    pub(crate) const fn is_filtered(&self) -> bool {
+        !(self.labels.is_everything() && self.fields.is_everything())
+    }
+
+    /// [`Self::includes`] for an object of the selected namespace; expands as little as it can.
+    pub(super) fn includes_entry(&self, entry: &Entry) -> bool {
+        match self.kind {
+            _ if !self.is_filtered() => true,
+            Some(_) => self.includes(&entry.object()),
+            None => entry.with_header(|object| self.includes(object)),
+        }
+    }
+
+    /// The only `spec.nodeName` that can match. A CRD may have declared that field after its objects
+    /// were stored, so custom resources have none.
+    pub(super) fn node(&self) -> Option<&str> {
+        self.fields.required(NODE_NAME).filter(|node| self.kind.is_none() && !node.is_empty())
     }
 
     /// The same by what the object itself says, of fields that were not stored with it.
@@ -100,4 +130,8 @@ impl Change {
         };
         Some(Transition { kind, object })
     }
+}
+
+pub(super) fn node_of(object: &Stored) -> Option<&str> {
+    object.field(NODE_NAME).filter(|node| !node.is_empty())
 }

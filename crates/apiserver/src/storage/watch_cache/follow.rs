@@ -1,22 +1,22 @@
 //! Fills the watch cache from the store and keeps it up with the store's log.
 
-use std::collections::HashMap;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use daemon::{Shutdown, tasks};
 use futures::StreamExt as _;
-use store::{EventKind, KeyValue, RangeRequest, Store, StoreError, WatchBatch, WatchRequest};
+use store::{EventKind, Store, StoreError, WatchBatch, WatchRequest};
 
-use super::resource::Objects;
+use super::load::{decode, list, refuse_foreign};
 use super::{ROOT, WatchCache, split};
-use crate::storage::stored::Stored;
 
 /// Revisions of the past that are read back at start, so that watchers of an
 /// earlier life of this server can resume.
 const REPLAYED: u64 = 8_192;
-/// Keys read at once while loading.
-const PAGE: usize = 4_096;
+/// Changes are kept for [`KEPT_SWEEPS`] of these periods: longer than a watch waits for a bookmark.
+const SWEEP_PERIOD: Duration = Duration::from_secs(15);
+const KEPT_SWEEPS: usize = 6;
 /// Pauses before a failed watch or reload is tried again.
 const WATCH_RETRY: Duration = Duration::from_millis(250);
 const RELOAD_RETRY: Duration = Duration::from_secs(2);
@@ -43,6 +43,7 @@ pub async fn start(store: Arc<dyn Store>, shutdown: Shutdown) -> Result<Arc<Watc
             biased;
             () = shutdown.begun() => {}
             () = follow(&follower) => {}
+            () = expire_changes(&follower) => {}
         }
     });
     Ok(cache)
@@ -69,6 +70,22 @@ pub(super) async fn follow(cache: &WatchCache) {
     }
 }
 
+/// Drops old changes, which also compresses the objects that have not changed since.
+async fn expire_changes(cache: &WatchCache) {
+    let mut marks = VecDeque::from([0; KEPT_SWEEPS]);
+    loop {
+        marks.push_back(cache.revision());
+        let oldest = marks.pop_front().unwrap_or_default();
+        let resources: Vec<_> = cache.resources.read().values().cloned().collect();
+        for resource in resources {
+            while resource.expire(oldest) {
+                tokio::task::yield_now().await;
+            }
+        }
+        tokio::time::sleep(SWEEP_PERIOD).await;
+    }
+}
+
 /// Loads the current revision, again if compaction overtakes the list.
 async fn reload(cache: &WatchCache) -> Result<(), StoreError> {
     loop {
@@ -90,58 +107,6 @@ async fn load(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
     cache.revision.send_replace(revision);
     resources.values().for_each(|resource| resource.notify(revision));
     Ok(())
-}
-
-/// Every object at `revision`, by the prefix of its resource.
-async fn list(cache: &WatchCache, revision: u64) -> Result<HashMap<String, Objects>, StoreError> {
-    let mut listed: HashMap<String, Objects> = HashMap::new();
-    let mut request = RangeRequest { limit: PAGE, revision, ..RangeRequest::prefix(ROOT) };
-    loop {
-        let page = cache.store.range(request.clone()).await?;
-        cache.count_step();
-        for kv in &page.kvs {
-            let Some((prefix, rest)) = std::str::from_utf8(&kv.key).ok().and_then(split) else {
-                refuse_foreign(kv)?;
-                continue;
-            };
-            // Unchanged objects are shared, so that a reload does not double the memory in use.
-            let cached = cache.by_prefix(prefix).get("", rest).filter(|one| one.revision == kv.mod_revision);
-            let object = cached.map_or_else(|| decode(kv), Ok)?;
-            listed.entry(prefix.to_owned()).or_default().insert(rest.into(), object);
-        }
-        match page.kvs.last() {
-            Some(last) if page.more => request.start = [&last.key[..], &[0]].concat().into(),
-            _ => return Ok(listed),
-        }
-    }
-}
-
-fn decode(kv: &KeyValue) -> Result<Arc<Stored>, StoreError> {
-    refuse_foreign(kv)?;
-    Stored::read(&kv.key, &kv.value, kv.mod_revision).map_err(|error| {
-        match crate::storage::stored::unknown_format(&kv.value) {
-            Some(version) => {
-                unreadable(kv, &format!("it has format version {version}, which needs a newer release"))
-            }
-            None => unreadable(kv, error.what),
-        }
-    })
-}
-
-/// Fails for a value in one of upstream's storage encodings.
-fn refuse_foreign(kv: &KeyValue) -> Result<(), StoreError> {
-    if kv.value.starts_with(b"k8s:enc:") {
-        return Err(unreadable(kv, "it is encrypted, and --encryption-provider-config has no key for it"));
-    }
-    if kv.value.starts_with(b"k8s\0") || kv.value.starts_with(b"{") {
-        let why = "it was written by another Kubernetes API server; choose an unused --etcd-prefix";
-        return Err(unreadable(kv, why));
-    }
-    Ok(())
-}
-
-fn unreadable(kv: &KeyValue, why: &str) -> StoreError {
-    StoreError::Unreadable { key: kv.key.escape_ascii().to_string(), why: why.to_owned() }
 }
 
 async fn watch_until(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {

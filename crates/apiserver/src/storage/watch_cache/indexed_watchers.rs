@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use tokio::sync::watch as latest;
 
-use super::change::{Change, Selected};
+use super::change::{Change, Selected, node_of};
 
 /// Revisions that a topic remembers; who is further behind looks through all changes.
 const REMEMBERED: usize = 64;
@@ -31,10 +31,7 @@ pub(super) fn topic_of(selected: &Selected) -> Option<String> {
     if let Some(name) = selected.fields.required("metadata.name") {
         return Some(of_name(name));
     }
-    // Definitions can have got such a field after their objects were stored.
-    let is_stored = selected.kind.is_none();
-    let node = selected.fields.required("spec.nodeName").filter(|node| is_stored && !node.is_empty());
-    node.map(of_node)
+    selected.node().map(of_node)
 }
 
 fn of_name(name: &str) -> String {
@@ -76,9 +73,7 @@ impl Topics {
     /// Notes a change; gives those to be woken for it.
     pub(super) fn touch(&mut self, change: &Change) -> Vec<latest::Sender<u64>> {
         let revision = change.object.revision;
-        let node = |object: &crate::storage::stored::Stored| {
-            object.field("spec.nodeName").filter(|node| !node.is_empty()).map(of_node)
-        };
+        let node = |object| node_of(object).map(of_node);
         let now = node(&change.object);
         let before = change.previous.as_deref().and_then(node).filter(|before| Some(before) != now.as_ref());
         let concerned = [Some(of_name(change.object.name())), now, before];

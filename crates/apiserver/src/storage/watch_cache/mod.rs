@@ -9,6 +9,8 @@ mod batching;
 mod change;
 mod follow;
 mod indexed_watchers;
+mod load;
+mod objects;
 mod resource;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 //! The objects of one resource and its recent changes.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +10,8 @@ use tokio::sync::watch as latest;
 use super::batching::Rounds;
 use super::change::{Change, Selected, Transition};
 use super::indexed_watchers::{Topics, topic_of};
-use crate::storage::stored::Stored;
+use super::objects::{Key, KeyRange, Objects};
+use crate::storage::stored::{Entry, Stored};
 
 /// Changes remembered for watchers that come late or read slowly; a watcher
 /// further behind has to list again.
@@ -19,14 +19,24 @@ const REMEMBERED: usize = 16_384;
 /// Bytes of JSON that those may hold together.
 const REMEMBERED_BYTES: usize = 64 << 20;
 
-/// By `namespace/name`, or `name` for cluster-scoped objects.
-pub(super) type Objects = BTreeMap<Box<str>, Arc<Stored>>;
+/// Changes, and their bytes, that are remembered whatever their age.
+const ALWAYS_REMEMBERED: (usize, usize) = (1024, 2 << 20);
+/// Old changes dropped under one hold of the lock.
+const EXPIRED_AT_ONCE: usize = 64;
+
+/// A page of a list.
+pub(crate) struct Page {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) revision: u64,
+    /// The key of the last entry, if more follow.
+    pub(crate) continue_after: Option<Arc<str>>,
+    /// How many follow; unknown if selectors apply.
+    pub(crate) remaining: Option<usize>,
+}
 
 struct State {
     objects: Objects,
-    /// Bytes of JSON of all of them.
-    held: usize,
-    changes: VecDeque<Arc<Change>>,
+    changes: VecDeque<Change>,
     bytes: usize,
     /// Every change after this revision is in `changes`.
     complete_after: u64,
@@ -47,8 +57,7 @@ pub struct Resource {
 impl Resource {
     pub(super) fn new(complete_after: u64) -> Self {
         let state = State {
-            objects: BTreeMap::new(),
-            held: 0,
+            objects: Objects::default(),
             changes: VecDeque::new(),
             bytes: 0,
             complete_after,
@@ -65,12 +74,13 @@ impl Resource {
     /// An object.
     #[must_use]
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<Stored>> {
-        let state = self.state.read();
-        if namespace.is_empty() {
-            state.objects.get(name).cloned()
-        } else {
-            state.objects.get(&*format!("{namespace}/{name}")).cloned()
-        }
+        let entry =
+            if namespace.is_empty() { self.entry(name) } else { self.entry(&[namespace, name].join("/")) };
+        entry.as_ref().map(Entry::object)
+    }
+
+    pub(super) fn entry(&self, key: &str) -> Option<Entry> {
+        self.state.read().objects.get(key).cloned()
     }
 
     /// The objects selected, by key, at most `limit` of them (0: all), from
@@ -82,61 +92,67 @@ impl Resource {
         limit: usize,
         after: Option<&str>,
     ) -> (Vec<Arc<Stored>>, Option<usize>) {
+        let page = self.page(selected, limit, after, u64::MAX);
+        (page.entries.iter().map(Entry::object).collect(), page.remaining)
+    }
+
+    /// [`Self::list`] at `revision`, by undoing later changes; or at the oldest revision after it
+    /// that is remembered. The cache must have reached `revision`.
+    pub(crate) fn page(&self, selected: &Selected, limit: usize, after: Option<&str>, revision: u64) -> Page {
         let state = self.state.read();
-        if let (Some(name), None) = (selected.name(), after)
-            && !selected.namespace.is_empty()
+        let revision = revision.max(state.complete_after);
+        let (range, limit) =
+            (KeyRange::new(&selected.namespace, after), if limit == 0 { usize::MAX } else { limit });
+        let candidates = state.objects.candidates(selected, &range);
+        let unchanged =
+            candidates.filter(|(_, entry)| entry.revision() <= revision && selected.includes_entry(entry));
+        let mut found: Vec<(&Key, Entry)> =
+            unchanged.take(limit.saturating_add(1)).map(|(key, entry)| (key, entry.clone())).collect();
+        let (in_order, mut created, mut deleted) = (found.len(), 0, 0);
+        for change in
+            state.changes.range(state.position_after(revision)..).filter(|change| range.contains(&change.key))
         {
-            let key = format!("{}/{name}", selected.namespace);
-            let found = state.objects.get(&*key).filter(|object| selected.includes(object));
-            return (found.cloned().into_iter().collect(), Some(0));
+            created += usize::from(change.previous.is_none());
+            deleted += usize::from(change.deleted);
+            let replaced =
+                change.previous.as_ref().filter(|old| old.revision <= revision && selected.includes(old));
+            found.extend(replaced.map(|old| (&change.key, Entry::Plain(Arc::clone(old)))));
         }
-        let scope =
-            if selected.namespace.is_empty() { String::new() } else { format!("{}/", selected.namespace) };
-        let start = match after {
-            Some(after) => Bound::Excluded(after),
-            None => Bound::Included(scope.as_str()),
+        if found.len() > in_order {
+            found.sort_by_key(|(key, _)| *key);
+        }
+        let continue_after = (found.len() > limit).then(|| Arc::clone(found[limit - 1].0));
+        let remaining = match continue_after {
+            None => Some(0),
+            Some(_) if selected.is_filtered() => None,
+            Some(_) => (state.objects.count(&range) + deleted).checked_sub(created + limit),
         };
-        let everything = selected.labels.is_everything() && selected.fields.is_everything();
-        let mut found = Vec::with_capacity(if limit > 0 {
-            limit.min(state.objects.len())
-        } else if scope.is_empty() {
-            state.objects.len()
-        } else {
-            16
-        });
-        let mut rest = state
-            .objects
-            .range::<str, _>((start, Bound::Unbounded))
-            .take_while(|(key, _)| key.starts_with(&scope))
-            .map(|(_, object)| object)
-            .filter(|object| selected.includes(object));
-        while limit == 0 || found.len() < limit {
-            match rest.next() {
-                Some(object) => found.push(Arc::clone(object)),
-                None => return (found, Some(0)),
-            }
-        }
-        let remaining = if everything { Some(rest.count()) } else { rest.next().is_none().then_some(0) };
-        (found, remaining)
+        let entries = found.into_iter().take(limit).map(|(_, entry)| entry).collect();
+        Page { entries, revision, continue_after, remaining }
     }
 
     /// All objects, in the order of their keys.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Stored>> {
-        self.state.read().objects.values().cloned().collect()
+        self.entries().iter().map(Entry::object).collect()
+    }
+
+    /// [`Self::all`], without expanding compressed objects.
+    pub(crate) fn entries(&self) -> Vec<Entry> {
+        self.state.read().objects.entries().cloned().collect()
     }
 
     /// How many objects there are.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.state.read().objects.len()
+        self.state.read().objects.entries().len()
     }
 
     /// How many objects there are, and the bytes of their JSON.
     #[must_use]
     pub fn held(&self) -> (usize, usize) {
         let state = self.state.read();
-        (state.objects.len(), state.held)
+        (state.objects.entries().len(), state.objects.bytes())
     }
 
     /// Whether there are none.
@@ -187,7 +203,7 @@ impl Resource {
         if revision < state.complete_after {
             return Err(state.complete_after);
         }
-        let from = state.changes.partition_point(|change| change.object.revision <= revision);
+        let from = state.position_after(revision);
         let mut seen = revision;
         let mut found = Vec::new();
         for change in state.changes.range(from..).take(most) {
@@ -208,23 +224,38 @@ impl Resource {
 
     pub(super) fn put(&self, rest: &str, object: Arc<Stored>) {
         let mut state = self.state.write();
-        let previous = state.insert(rest, &object);
-        self.remember(&mut state, Change { object, previous, deleted: false });
+        let key = Key::from(rest);
+        let previous = state.objects.insert(&key, Entry::Plain(Arc::clone(&object))).map(|old| old.object());
+        self.remember(&mut state, Change { key, object, previous, deleted: false });
     }
 
     pub(super) fn delete(&self, rest: &str, revision: u64) {
         let mut state = self.state.write();
-        if let Some(last) = state.objects.remove(rest) {
-            state.held -= last.json.len();
+        if let Some(last) = state.objects.remove(rest).map(|old| old.object()) {
             let object = last.at_revision(revision);
-            self.remember(&mut state, Change { object, previous: Some(last), deleted: true });
+            self.remember(
+                &mut state,
+                Change { key: rest.into(), object, previous: Some(last), deleted: true },
+            );
         }
+    }
+
+    /// Forgets some changes up to `revision`; returns whether more may be left.
+    pub(super) fn expire(&self, revision: u64) -> bool {
+        let mut state = self.state.write();
+        for _ in 0..EXPIRED_AT_ONCE {
+            let is_small = state.changes.len() <= ALWAYS_REMEMBERED.0 && state.bytes <= ALWAYS_REMEMBERED.1;
+            if is_small || state.changes.front().is_none_or(|oldest| oldest.object.revision > revision) {
+                return false;
+            }
+            state.forget_oldest();
+        }
+        true
     }
 
     /// Replaces the content with a list taken at `revision`. Watches from before it expire.
     pub(super) fn replace(&self, objects: Objects, revision: u64) {
         let mut state = self.state.write();
-        state.held = objects.values().map(|object| object.json.len()).sum();
         state.objects = objects;
         state.changes.clear();
         state.bytes = 0;
@@ -256,11 +287,12 @@ impl State {
         self.changes.back().map_or(self.complete_after, |change| change.object.revision)
     }
 
-    fn insert(&mut self, rest: &str, object: &Arc<Stored>) -> Option<Arc<Stored>> {
-        self.held += object.json.len();
-        let previous = self.objects.insert(rest.into(), Arc::clone(object));
-        self.held -= previous.as_ref().map_or(0, |previous| previous.json.len());
-        previous
+    /// The index of the first change after `revision`.
+    fn position_after(&self, revision: u64) -> usize {
+        // Nearly every watcher is at the end, where a binary search would miss the CPU's cache most.
+        let recent = self.changes.iter().rev().take(16).position(|change| change.object.revision <= revision);
+        let search = || self.changes.partition_point(|change| change.object.revision <= revision);
+        recent.map_or_else(search, |later| self.changes.len() - later)
     }
 
     /// The changes of these revisions that concern a selection, or the oldest revision
@@ -271,7 +303,7 @@ impl State {
             if revision <= self.complete_after {
                 return Err(self.complete_after);
             }
-            let from = self.changes.partition_point(|change| change.object.revision < revision);
+            let from = self.position_after(revision - 1);
             let of_revision = self.changes.range(from..);
             let of_revision = of_revision.take_while(|change| change.object.revision == revision);
             found.extend(of_revision.filter_map(|change| change.seen_by(selected)));
@@ -281,114 +313,19 @@ impl State {
 
     fn remember(&mut self, change: Change) {
         self.bytes += change.object.json.len();
-        self.changes.push_back(Arc::new(change));
+        self.changes.push_back(change);
         while self.changes.len() > REMEMBERED || (self.bytes > REMEMBERED_BYTES && self.changes.len() > 1) {
-            let Some(oldest) = self.changes.pop_front() else { break };
-            self.bytes -= oldest.object.json.len();
-            self.complete_after = oldest.object.revision;
+            self.forget_oldest();
         }
+    }
+
+    fn forget_oldest(&mut self) {
+        let Some(oldest) = self.changes.pop_front() else { return };
+        self.bytes -= oldest.object.json.len();
+        self.complete_after = oldest.object.revision;
+        self.objects.pack(&oldest.key, oldest.object.revision);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use api::{FieldSelector, LabelSelector, Object};
-    use serde_json::json;
-
-    use super::*;
-    use crate::storage::stored::encode;
-    use crate::storage::watch_cache::ChangeKind;
-
-    fn stored(name: &str, label: &str, revision: u64) -> Arc<Stored> {
-        let object =
-            Object::from_value(json!({"metadata": {"name": name, "namespace": "n", "labels": {"l": label}}}));
-        Stored::read(b"k", &encode(&object.expect("object"), &[]), revision).expect("reads")
-    }
-
-    fn kinds(resource: &Resource, selected: &Selected, revision: u64) -> Vec<(ChangeKind, u64)> {
-        let (changes, _) = resource.since(revision, selected, 100).expect("in the past");
-        changes.into_iter().map(|change| (change.kind, change.object.revision)).collect()
-    }
-
-    #[test]
-    fn leaving_and_entering_a_selection() {
-        let resource = Resource::new(0);
-        resource.put("n/a", stored("a", "x", 2));
-        resource.put("n/a", stored("a", "y", 3));
-        resource.put("n/a", stored("a", "x", 4));
-        resource.delete("n/a", 5);
-        let selected =
-            Selected { labels: LabelSelector::parse("l=x").expect("valid"), ..Selected::default() };
-        use ChangeKind::{Added, Deleted, Modified};
-        assert_eq!(kinds(&resource, &selected, 0), [(Added, 2), (Deleted, 3), (Added, 4), (Deleted, 5)]);
-        assert_eq!(kinds(&resource, &Selected::default(), 2), [(Modified, 3), (Modified, 4), (Deleted, 5)]);
-        let other = Selected { namespace: "other".into(), ..Selected::default() };
-        assert!(kinds(&resource, &other, 0).is_empty());
-    }
-
-    #[test]
-    fn the_past_is_bounded_and_says_so() {
-        let resource = Resource::new(0);
-        for revision in 1..=(REMEMBERED as u64 + 10) {
-            resource.put("n/a", stored("a", "x", revision));
-        }
-        assert_eq!(resource.since(9, &Selected::default(), 10).err(), Some(10));
-        let (changes, seen) = resource.since(10, &Selected::default(), 10).expect("still there");
-        assert_eq!((changes.len(), seen), (10, 20));
-    }
-
-    #[test]
-    fn who_watches_one_object_hears_of_nothing_else() {
-        let resource = Resource::new(0);
-        resource.put("n/a", stored("a", "x", 1));
-        let one = |name: &str| Selected {
-            fields: FieldSelector::parse(&format!("metadata.name={name}")).expect("valid"),
-            ..Selected::default()
-        };
-        let (a, b) = (one("a"), one("b"));
-        let (mut of_a, of_b) = (resource.changed_for(&a), resource.changed_for(&b));
-        of_a.mark_unchanged();
-        // Far more than is remembered, and none of it is `a`.
-        for revision in 2..=(REMEMBERED as u64 * 2) {
-            resource.put("n/b", stored("b", "x", revision));
-        }
-        let last = REMEMBERED as u64 * 2;
-        resource.notify(last);
-        assert!(!of_a.has_changed().expect("it lives") && of_b.has_changed().expect("it lives"));
-        assert_eq!(resource.since(1, &a, 10).map(|(found, seen)| (found.len(), seen)), Ok((0, last)));
-        assert!(resource.since(1, &b, 10).is_err(), "it is too far behind");
-        resource.put("n/a", stored("a", "y", last + 1));
-        resource.notify(last + 1);
-        assert!(of_a.has_changed().expect("it lives"));
-        assert_eq!(kinds(&resource, &a, 1), [(ChangeKind::Modified, last + 1)]);
-        // Another who begins in the remembered past gets it from there.
-        assert_eq!(kinds(&resource, &b, last - 1), [(ChangeKind::Modified, last)]);
-        drop(of_b);
-        resource.put("n/b", stored("b", "y", last + 2));
-        assert_eq!(kinds(&resource, &b, last), [(ChangeKind::Modified, last + 2)]);
-    }
-
-    #[test]
-    fn pages() {
-        let resource = Resource::new(0);
-        for name in ["a", "b", "c"] {
-            resource.put(&format!("n/{name}"), stored(name, "x", 1));
-        }
-        let names =
-            |found: Vec<Arc<Stored>>| found.iter().map(|object| object.name().to_owned()).collect::<Vec<_>>();
-        let everything = Selected::default();
-        let (page, remaining) = resource.list(&everything, 2, None);
-        assert_eq!((names(page), remaining), (vec!["a".to_owned(), "b".to_owned()], Some(1)));
-        let (page, remaining) = resource.list(&everything, 2, Some("n/b"));
-        assert_eq!((names(page), remaining), (vec!["c".to_owned()], Some(0)));
-        for limit in [1_000_000_000_000, usize::MAX] {
-            assert_eq!(names(resource.list(&everything, limit, None).0), ["a", "b", "c"]);
-        }
-        let one = Selected {
-            namespace: "n".into(),
-            fields: FieldSelector::parse("metadata.name=b").expect("valid"),
-            ..Selected::default()
-        };
-        assert_eq!(names(resource.list(&one, 0, None).0), ["b"]);
-    }
-}
+mod tests;

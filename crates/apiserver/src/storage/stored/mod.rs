@@ -5,14 +5,22 @@
 //! the write that stores it. The header says where it belongs, and it is put in
 //! once, when the object enters the watch cache.
 
-use std::sync::{Arc, OnceLock};
+pub(crate) mod outline;
+mod packed;
+
+use std::sync::{Arc, OnceLock, Weak};
 
 use api::Object;
 use api::Status;
 use api::selector::Labels;
 use bytes::{BufMut as _, Bytes, BytesMut};
+use resources::Descriptor;
 use serde_json::Value;
 use store::StoreError;
+
+use self::outline::Outline;
+pub(crate) use self::packed::Entry;
+use self::packed::Packed;
 
 /// The format of values in the store; another first byte is not ours.
 const FORMAT: u8 = 1;
@@ -47,6 +55,26 @@ pub struct Stored {
     is_stale: bool,
     /// Its protobuf encoding, made for the first who asks for it.
     sealed: OnceLock<Sealed>,
+    memo: Memo,
+    /// The cache entry that this was expanded from, which outlives it and so holds its memo.
+    origin: Option<Arc<Packed>>,
+}
+
+/// Values that the first reader derives from the JSON for all later ones.
+#[derive(Clone, Debug, Default)]
+struct Memo {
+    outline: OnceLock<Option<Outline>>,
+    cells: OnceLock<Box<TableCells>>,
+}
+
+/// The cells of an object's row in a Table.
+#[derive(Clone, Debug)]
+pub(crate) struct TableCells {
+    /// The version, and for a CRD the generation, whose columns these are.
+    pub(crate) kind: Weak<Descriptor>,
+    /// The creation time, and a JSON array with a NUL in place of the age. `None` if the cells show
+    /// another time too.
+    pub(crate) template: Option<(jiff::Timestamp, Box<str>)>,
 }
 
 /// An object in protobuf's envelope. Clones share the bytes.
@@ -72,9 +100,9 @@ struct Names {
 /// selectable fields, in the kind's own order.
 #[must_use]
 pub fn encode(object: &Object, fields: &[(&str, String)]) -> Bytes {
-    let mut json = Vec::with_capacity(1024);
+    let mut json = Vec::with_capacity(8192);
     let splice = write_json(object, &mut json);
-    let mut header = BytesMut::with_capacity(256);
+    let mut header = BytesMut::with_capacity(1024);
     put_text(&mut header, object.namespace());
     put_text(&mut header, object.name());
     put_text(&mut header, object.uid());
@@ -222,6 +250,8 @@ impl Stored {
             names,
             is_stale,
             sealed: OnceLock::new(),
+            memo: Memo::default(),
+            origin: None,
         }))
     }
 
@@ -238,6 +268,8 @@ impl Stored {
             names: self.names,
             is_stale: self.is_stale,
             sealed: OnceLock::new(),
+            memo: Memo::default(),
+            origin: None,
         })
     }
 
@@ -283,12 +315,34 @@ impl Stored {
     ///
     /// # Errors
     /// Those of `make`.
-    pub(crate) fn sealed<E>(&self, make: impl FnOnce(&[u8]) -> Result<Sealed, E>) -> Result<&Sealed, E> {
+    pub(crate) fn sealed<E>(&self, make: fn(&[u8]) -> Result<Sealed, E>) -> Result<&Sealed, E> {
         if let Some(sealed) = self.sealed.get() {
             return Ok(sealed);
         }
-        let made = make(&self.json)?;
+        let made = match &self.origin {
+            Some(packed) => packed.sealed(&self.json, make)?,
+            None => make(&self.json)?,
+        };
         Ok(self.sealed.get_or_init(|| made))
+    }
+
+    /// Where `metadata` and `managedFields` are in the JSON.
+    pub(crate) fn outline(&self) -> Result<&Outline, Corrupt> {
+        let outline = self.memo().outline.get_or_init(|| Outline::scan(&self.json, self.splice.0 as usize));
+        outline.as_ref().ok_or_else(|| Corrupt { key: self.key_text(), what: "its metadata cannot be read" })
+    }
+
+    /// The JSON without `metadata.managedFields`.
+    pub(crate) fn without_managed_fields(&self) -> Result<Bytes, Corrupt> {
+        Ok(self.outline()?.around_managed_fields(&self.json, 0..self.json.len()).concat().into())
+    }
+
+    pub(crate) fn table_cells(&self) -> &OnceLock<Box<TableCells>> {
+        &self.memo().cells
+    }
+
+    fn memo(&self) -> &Memo {
+        self.origin.as_ref().map_or(&self.memo, |packed| &packed.memo)
     }
 
     fn key_text(&self) -> String {
@@ -321,6 +375,7 @@ impl Stored {
     /// The labels, by name.
     pub(crate) fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         pairs(&self.header, self.names.labels_at)
+            .filter_map(|(key, value)| Some((str::from_utf8(key).ok()?, str::from_utf8(value).ok()?)))
     }
 
     /// The value of a selectable field.
@@ -329,16 +384,14 @@ impl Stored {
         match name {
             "metadata.name" => Some(self.name()),
             "metadata.namespace" => Some(self.namespace()),
-            _ => pairs(&self.header, self.names.fields_at)
-                .find(|(key, _)| *key == name)
-                .map(|(_, value)| value),
+            _ => lookup(&self.header, self.names.fields_at, name),
         }
     }
 }
 
 impl Labels for Stored {
     fn label(&self, key: &str) -> Option<&str> {
-        self.labels().find(|(name, _)| *name == key).map(|(_, value)| value)
+        lookup(&self.header, self.names.labels_at, key)
     }
 }
 
@@ -379,14 +432,18 @@ fn skip_pairs(header: &[u8], at: &mut u32) -> Option<()> {
     Some(())
 }
 
-fn pairs(header: &[u8], mut at: u32) -> impl Iterator<Item = (&str, &str)> {
+fn lookup<'a>(header: &'a [u8], at: u32, name: &str) -> Option<&'a str> {
+    str::from_utf8(pairs(header, at).find(|(key, _)| *key == name.as_bytes())?.1).ok()
+}
+
+fn pairs(header: &[u8], mut at: u32) -> impl Iterator<Item = (&[u8], &[u8])> {
     let count = length_at(header, &mut at).unwrap_or(0);
     (0..count).map_while(move |_| {
         let mut text = || {
             let length = length_at(header, &mut at)?;
             let bytes = header.get(at as usize..(at + length) as usize)?;
             at += length;
-            std::str::from_utf8(bytes).ok()
+            Some(bytes)
         };
         Some((text()?, text()?))
     })
@@ -448,6 +505,33 @@ mod tests {
         let deleted = stored.at_revision(7000);
         assert_eq!(deleted.object().expect("decodes"), expected);
         assert_eq!(deleted.at_revision(42).json, stored.json);
+    }
+
+    #[test]
+    fn only_the_objects_own_managed_fields_are_cut_out() {
+        let mut plain = object();
+        plain.set("data", json!({"metadata": {"managedFields": [1]}}));
+        plain.set_at(&["metadata", "annotations"], json!({"managedFields": "\"},"}));
+        plain.set_at(&["metadata", "generation"], 3);
+        let mut managed = plain.clone();
+        managed.set_at(&["metadata", "managedFields"], json!([{"fieldsV1": {"k:{\"a\":\"]\"}": {}}}]));
+        for object in [&plain, &managed] {
+            let stored = Stored::read(b"k", &encode(object, &[]), 1).unwrap();
+            assert_eq!(Object::from_slice(&stored.without_managed_fields().unwrap()).unwrap(), plain);
+            let metadata = &stored.json[stored.outline().unwrap().metadata.clone()];
+            assert_eq!(serde_json::from_slice(metadata).ok().as_ref(), object.get("metadata"));
+        }
+    }
+
+    #[test]
+    fn a_packed_object_keeps_its_own_bytes_in_both_encodings() {
+        let [base, other] =
+            [1, 2].map(|revision| Stored::read(b"k", &encode(&object(), &[]), revision).unwrap());
+        let packed = Entry::pack(&other, &Entry::Plain(base)).unwrap();
+        let seal: fn(&[u8]) -> Result<Sealed, ()> =
+            |json| Ok(Sealed { bytes: [b"k8s", json].concat().into(), message: json.to_vec().into() });
+        assert_eq!(packed.object().sealed(seal).unwrap().message, other.json);
+        assert_eq!(packed.object().sealed(|_| Err(())).unwrap().message, other.json, "it is cached");
     }
 
     #[test]

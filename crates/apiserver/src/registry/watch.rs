@@ -1,0 +1,204 @@
+//! Watch: the initial state and later changes, from the watch cache.
+
+use std::sync::Arc;
+
+use api::{FieldSelector, LabelSelector, Status};
+use resources::Descriptor;
+use tokio::sync::watch as latest;
+
+use super::Registry;
+use super::read::{Matching, parse_version, selection};
+use crate::extensions::conversion::Converter;
+use crate::request::Address;
+use crate::storage::stored::{Entry, Stored};
+use crate::storage::watch_cache::{ChangeKind, Resource, Selected};
+
+/// Changes looked at in one go, so that a watcher that is far behind does not
+/// hold the lock for long.
+const BATCH: usize = 512;
+
+/// What a watch asks for.
+#[derive(Clone, Debug, Default)]
+pub struct WatchQuery {
+    /// Which objects.
+    pub labels: LabelSelector,
+    /// Which objects.
+    pub fields: FieldSelector,
+    /// Empty: from the newest state, which is sent first; `0`: likewise, from
+    /// any state; else: changes after that revision.
+    pub resource_version: String,
+    /// How that is meant.
+    pub matching: Matching,
+    /// Send the state first, whatever the resource version, and a bookmark after it.
+    pub send_initial_events: Option<bool>,
+}
+
+impl Registry {
+    /// Begins a watch.
+    ///
+    /// # Errors
+    /// A query that makes no sense, or a past that is gone.
+    pub async fn watch(&self, address: &Address, query: &WatchQuery) -> Result<Watch, Status> {
+        self.check_fields(address, &query.fields)?;
+        let selected = selection(address, &query.labels, &query.fields);
+        let version = parse_version(&query.resource_version)?;
+        match (query.send_initial_events, query.matching) {
+            (Some(_), Matching::NotOlderThan) | (None, Matching::Unset) => {}
+            (Some(_), _) => {
+                return Err(invalid_list(
+                    "sendInitialEvents: Forbidden: sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
+                ));
+            }
+            (None, _) => {
+                return Err(invalid_list(
+                    "resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
+                ));
+            }
+        }
+        let initial = query.send_initial_events.unwrap_or(!matches!(version, Some(1..)));
+        let resource = self.resource_of(address);
+        let changed = resource.changed_for(&selected);
+        let (at, objects) = if initial {
+            let revision = self.freshness(version).await?;
+            let page = resource.page(&selected, 0, None, revision);
+            (page.revision, page.entries)
+        } else {
+            let from = match version {
+                None | Some(0) => self.freshness(version).await?,
+                Some(from) => {
+                    self.freshness(version).await?;
+                    from
+                }
+            };
+            (from, Vec::new())
+        };
+        Ok(Watch {
+            converter: Arc::clone(&self.converter),
+            kind: Arc::clone(&address.kind),
+            resource,
+            cache: Arc::clone(&self.cache),
+            selected,
+            at,
+            changed,
+            has_more: true,
+            initial: initial.then(|| objects.into_iter()),
+            bookmark_after_initial: query.send_initial_events == Some(true),
+        })
+    }
+}
+
+fn invalid_list(why: &str) -> Status {
+    Status::new(api::Reason::Invalid, format!("ListOptions.meta.k8s.io \"\" is invalid: {why}"))
+}
+
+/// A watch that is under way.
+pub struct Watch {
+    converter: Arc<Converter>,
+    kind: Arc<Descriptor>,
+    resource: Arc<Resource>,
+    cache: Arc<crate::storage::watch_cache::WatchCache>,
+    selected: Selected,
+    /// Everything up to this revision was delivered.
+    at: u64,
+    changed: latest::Receiver<u64>,
+    /// There are changes to look at already.
+    has_more: bool,
+    /// The initial events that are yet to be sent.
+    initial: Option<std::vec::IntoIter<Entry>>,
+    bookmark_after_initial: bool,
+}
+
+/// One thing for the watcher to see.
+#[derive(Clone, Debug)]
+pub struct WatchItem {
+    /// What happened.
+    pub kind: ChangeKind,
+    /// The object.
+    pub object: Arc<Stored>,
+}
+
+/// What a watcher gets at once.
+#[derive(Debug)]
+pub struct WatchBatch {
+    /// In order.
+    pub items: Vec<WatchItem>,
+    /// All changes up to here were delivered.
+    pub revision: u64,
+    /// The initial state ends with this batch, and a bookmark must say so.
+    pub initial_end: bool,
+}
+
+impl Watch {
+    /// Waits until there may be something to see.
+    ///
+    /// # Errors
+    /// The server is stopping.
+    pub async fn ready(&mut self) -> Result<(), Status> {
+        if self.initial.is_some() || self.has_more {
+            return Ok(());
+        }
+        self.changed.changed().await.map_err(|_| Status::unavailable("the server is stopping"))
+    }
+
+    /// The next changes that concern the watcher; there may be none yet.
+    ///
+    /// # Errors
+    /// The watcher is too far behind: it has to list again.
+    pub async fn take(&mut self) -> Result<WatchBatch, Status> {
+        let mut batch = self.changes()?;
+        if self.kind.conversion.is_some() {
+            let objects = batch.items.iter().map(|item| Arc::clone(&item.object)).collect();
+            let converted = self.converter.shared(&self.kind, objects).await?;
+            for (item, object) in batch.items.iter_mut().zip(converted) {
+                item.object = object;
+            }
+        }
+        Ok(batch)
+    }
+
+    /// The next changes, of objects as the store has them.
+    fn changes(&mut self) -> Result<WatchBatch, Status> {
+        if let Some(entries) = &mut self.initial {
+            let added = |entry: Entry| WatchItem { kind: ChangeKind::Added, object: entry.object() };
+            let items = entries.take(BATCH).map(added).collect();
+            let is_last = self.initial.take_if(|entries| entries.len() == 0).is_some();
+            return Ok(WatchBatch {
+                items,
+                revision: self.at,
+                initial_end: is_last && self.bookmark_after_initial,
+            });
+        }
+        self.changed.mark_unchanged();
+        let (changes, seen) = self
+            .resource
+            .since(self.at, &self.selected, BATCH)
+            .map_err(|oldest| Status::expired(format!("too old resource version: {} ({oldest})", self.at)))?;
+        self.has_more = self.resource.last_change() > seen && seen > self.at;
+        self.at = seen;
+        let items = changes
+            .into_iter()
+            .map(|change| WatchItem { kind: change.kind, object: change.object })
+            .collect();
+        Ok(WatchBatch { items, revision: self.at, initial_end: false })
+    }
+
+    /// Whether all initial events were taken. Until then a bookmark would claim too much.
+    pub(super) const fn is_initialized(&self) -> bool {
+        self.initial.is_none()
+    }
+
+    /// The revision up to which nothing is missing, for a bookmark.
+    pub fn progress(&mut self) -> u64 {
+        let complete = self.cache.revision();
+        // Only if nothing of ours lies between: else `next` will report it first.
+        if let Ok((changes, seen)) = self.resource.since(self.at, &self.selected, BATCH)
+            && changes.is_empty()
+        {
+            self.at = seen.max(self.at);
+            if self.resource.last_change() <= self.at {
+                self.at = self.at.max(complete);
+            }
+        }
+        self.at
+    }
+}

@@ -1,0 +1,159 @@
+//! List responses. They are encoded and compressed piece by piece as the client reads, so their
+//! memory does not grow with the list.
+
+use std::io::Write as _;
+use std::sync::Arc;
+
+use api::Status;
+use api::protobuf::put_head;
+use bytes::Bytes;
+use flate2::write::GzEncoder;
+use futures::{StreamExt as _, stream};
+use http::Response;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use resources::Descriptor;
+use serde_json::{Map, Value};
+
+use super::list_items::append_without_type_meta;
+use super::protobuf;
+use super::request::RestRequest;
+use super::response::{self, COMPRESS_ABOVE, JSON};
+use crate::registry::{Listed, MediaType, Shape, View};
+use crate::request::body::{BodyError, HttpResponse};
+use crate::service::ApiService;
+use crate::storage::stored::{Entry, Stored};
+
+/// Bytes encoded at a time.
+const PIECE: usize = 40 << 10;
+/// The number of the field `items` in every list message.
+const ITEMS_FIELD: u32 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ItemFormat {
+    Json,
+    JsonWithoutTypeMeta,
+    Protobuf,
+}
+
+/// Yields the pieces of a list.
+struct Encoder {
+    api_service: Arc<ApiService>,
+    view: View,
+    format: ItemFormat,
+    entries: std::vec::IntoIter<Entry>,
+    /// The start of the next piece; `None` after the last.
+    next: Option<Vec<u8>>,
+    gzip: Option<GzEncoder<Vec<u8>>>,
+}
+
+pub(super) async fn respond(
+    api_service: Arc<ApiService>,
+    request: &RestRequest,
+    kind: Arc<Descriptor>,
+    listed: Listed<Entry>,
+) -> Result<Response<HttpResponse>, Status> {
+    let (metadata, media) = (list_metadata(&listed), request.accept.media);
+    let format = match request.shape() {
+        Shape::Object | Shape::Metadata(_) if media == MediaType::Protobuf => ItemFormat::Protobuf,
+        Shape::Object if kind.strategy.document().is_none() => ItemFormat::JsonWithoutTypeMeta,
+        _ => ItemFormat::Json,
+    };
+    let (view, entries) = (View::new(kind, request.shape()), listed.objects.into_iter());
+    let mut encoder = Encoder { api_service, view, format, entries, next: None, gzip: None };
+    encoder.next = Some(encoder.head(&metadata).await?);
+    let content_type = match (format, media) {
+        (ItemFormat::Protobuf, _) => protobuf::MEDIA_TYPE,
+        (_, MediaType::Json) => JSON,
+        _ => {
+            let json = encoder.collect::<Result<Vec<_>, _>>()?.concat();
+            return Ok(response::encoded(200, &request.accept, json.into()));
+        }
+    };
+    let is_gzip = request.accept.gzip
+        && encoder.entries.as_slice().iter().map(Entry::size).sum::<usize>() > COMPRESS_ABOVE;
+    encoder.gzip = is_gzip.then(|| GzEncoder::new(Vec::new(), flate2::Compression::fast()));
+    let frames = stream::iter(encoder).then(async |piece| {
+        // A long list must not hold up Lease renewals.
+        tokio::task::yield_now().await;
+        piece.map(Frame::data).map_err(BodyError::from)
+    });
+    let response = response::respond(200, content_type, StreamBody::new(frames).boxed_unsync());
+    Ok(if is_gzip { response::marked_gzip(response) } else { response })
+}
+
+fn list_metadata(listed: &Listed<Entry>) -> Value {
+    let mut metadata = Map::new();
+    metadata.insert("resourceVersion".into(), listed.revision.to_string().into());
+    if !listed.continue_token.is_empty() {
+        metadata.insert("continue".into(), listed.continue_token.as_str().into());
+        if let Some(remaining) = listed.remaining {
+            metadata.insert("remainingItemCount".into(), remaining.into());
+        }
+    }
+    Value::Object(metadata)
+}
+
+impl Encoder {
+    async fn head(&mut self, metadata: &Value) -> Result<Vec<u8>, Status> {
+        if self.format != ItemFormat::Protobuf {
+            return Ok(self.view.list_head(self.api_service.registry(), metadata));
+        }
+        // The envelope begins with the length of all items.
+        let (mut length, mut item) = (0, Vec::new());
+        for entry in self.entries.clone() {
+            item.clear();
+            self.append(&mut item, &entry.object())?;
+            length += item.len();
+            tokio::task::coop::consume_budget().await;
+        }
+        let (kind, api_version) = self.view.list_kind();
+        protobuf::list_head((&kind, &api_version), metadata, length)
+    }
+
+    fn piece(&mut self, mut piece: Vec<u8>) -> Result<Bytes, Status> {
+        let is_json = self.format != ItemFormat::Protobuf;
+        piece.reserve(PIECE + PIECE / 5);
+        while piece.len() < PIECE
+            && let Some(entry) = self.entries.next()
+        {
+            self.append(&mut piece, &entry.object())?;
+            piece.extend((is_json && self.entries.len() > 0).then_some(b','));
+        }
+        if self.entries.len() > 0 {
+            self.next = Some(Vec::new());
+        } else if is_json {
+            piece.extend_from_slice(b"]}\n");
+        }
+        let Some(gzip) = &mut self.gzip else { return Ok(piece.into()) };
+        gzip.write_all(&piece).map_err(Status::internal)?;
+        // A flush keeps pieces from being empty, which HTTP/2 peers take for abuse.
+        if self.next.is_some() { gzip.flush() } else { gzip.try_finish() }.map_err(Status::internal)?;
+        Ok(std::mem::take(gzip.get_mut()).into())
+    }
+
+    fn append(&mut self, out: &mut Vec<u8>, object: &Stored) -> Result<(), Status> {
+        let registry = self.api_service.registry();
+        match self.format {
+            ItemFormat::Json => self.view.append_item(registry, out, object)?,
+            ItemFormat::JsonWithoutTypeMeta => {
+                append_without_type_meta(out, &self.view.object(registry, object)?)
+            }
+            ItemFormat::Protobuf => {
+                let message = protobuf::of_stored(&mut self.view, registry, object)?.message;
+                put_head(out, ITEMS_FIELD, message.len());
+                out.extend_from_slice(&message);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for Encoder {
+    type Item = Result<Bytes, Status>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let start = self.next.take()?;
+        Some(self.piece(start).inspect_err(|error| tracing::error!(%error, "cannot encode a list")))
+    }
+}
