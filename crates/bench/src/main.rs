@@ -5,6 +5,7 @@
 
 mod api;
 mod cluster;
+mod load;
 mod process;
 mod scale;
 mod store;
@@ -28,6 +29,8 @@ enum Benchmark {
     Api(api::ApiBenchmark),
     /// A whole cluster: start, idle cost of each daemon, pods.
     Cluster(cluster::ClusterBenchmark),
+    /// A realistic load with real node identities, optionally beside stock Kubernetes.
+    Load(load::LoadBenchmark),
     /// Scheduling and controllers on thousands of hollow nodes.
     Scale(scale::ScaleBenchmark),
     /// The store beside etcd: puts, reads, ranges, watches, a million keys.
@@ -44,6 +47,7 @@ fn main() -> anyhow::Result<()> {
         match arguments.benchmark {
             Benchmark::Api(benchmark) => benchmark.run().await,
             Benchmark::Cluster(benchmark) => benchmark.run().await,
+            Benchmark::Load(benchmark) => benchmark.run().await,
             Benchmark::Scale(benchmark) => benchmark.run().await,
             Benchmark::Store(benchmark) => benchmark.run().await,
             Benchmark::StoreServe(serve) => serve.run().await,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 
 /// Memory now, and processor time so far.
+#[derive(Default)]
 pub(crate) struct Usage {
     pub(crate) resident_mib: f64,
     pub(crate) cpu: Duration,
@@ -22,12 +23,19 @@ impl Usage {
         let mut fields = after_name.split_ascii_whitespace().skip(11);
         let mut ticks = || fields.next().and_then(|text| text.parse::<u64>().ok()).context("read stat");
         // USER_HZ is 100 on Linux.
-        let cpu = Duration::from_millis((ticks()? + ticks()?) * 10);
+        let cpu = Duration::from_millis((ticks()? + ticks()?) * 10).max(live_threads_cpu(id));
         let status = read("status")?;
         let line = status.lines().find(|line| line.starts_with("VmRSS:")).context("read VmRSS")?;
         let kib: f64 = line.split_ascii_whitespace().nth(1).context("read VmRSS")?.parse()?;
         Ok(Self { resident_mib: kib / 1024.0, cpu })
     }
+}
+
+/// Exact to the nanosecond, but without threads that have exited.
+fn live_threads_cpu(id: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten();
+    let stats = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("schedstat")).ok());
+    Duration::from_nanos(stats.filter_map(|stat| stat.split(' ').next()?.parse::<u64>().ok()).sum())
 }
 
 /// The memory, in MiB, of all processes whose command line has a text, without what they

@@ -10,17 +10,17 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 
-const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 
 /// An HTTP client with connections of its own.
 #[derive(Clone)]
-pub(super) struct Http {
+pub(crate) struct Http {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     server: String,
 }
 
 impl Http {
-    pub(super) fn new(server: &str, files: &ClientFiles) -> anyhow::Result<Self> {
+    pub(crate) fn new(server: &str, files: &ClientFiles) -> anyhow::Result<Self> {
         let mut tcp = HttpConnector::new();
         // A small body must not wait for the acknowledgement of the head.
         tcp.set_nodelay(true);
@@ -31,11 +31,13 @@ impl Http {
             .enable_http2()
             .wrap_connector(tcp);
         let mut builder = Client::builder(TokioExecutor::new());
+        // Concurrent first requests then share one connection.
+        builder.http2_only(true).pool_idle_timeout(None);
         builder.http2_initial_stream_window_size(8 << 20).http2_initial_connection_window_size(16 << 20);
         Ok(Self { client: builder.build(connector), server: server.to_owned() })
     }
 
-    pub(super) async fn open(&self, path: &str) -> anyhow::Result<Response<Incoming>> {
+    pub(crate) async fn open(&self, path: &str) -> anyhow::Result<Response<Incoming>> {
         self.request(Method::GET, path, JSON, String::new()).await
     }
 
@@ -50,19 +52,46 @@ impl Http {
             .method(method)
             .uri(format!("{}{path}", self.server))
             .header("content-type", content_type)
+            .header("user-agent", "corten-bench")
             .body(Full::from(body))?;
         Ok(self.client.request(request).await?)
     }
 
-    pub(super) async fn get(&self, path: &str) -> anyhow::Result<(u16, Bytes)> {
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<(u16, Bytes)> {
         read(self.request(Method::GET, path, JSON, String::new()).await?).await
     }
 
-    pub(super) async fn post(&self, path: &str, body: String) -> anyhow::Result<(u16, Bytes)> {
+    pub(crate) async fn post(&self, path: &str, body: String) -> anyhow::Result<(u16, Bytes)> {
         read(self.request(Method::POST, path, JSON, body).await?).await
     }
 
-    pub(super) async fn apply(&self, path: &str, body: String) -> anyhow::Result<(u16, Bytes)> {
+    /// Sends an object, or a strategic merge patch, and expects success.
+    pub(crate) async fn write(
+        &self,
+        method: Method,
+        path: &str,
+        body: &serde_json::Value,
+    ) -> anyhow::Result<Bytes> {
+        let content_type =
+            if method == Method::PATCH { "application/strategic-merge-patch+json" } else { JSON };
+        let (code, body) = read(self.request(method, path, content_type, body.to_string()).await?).await?;
+        anyhow::ensure!(code < 300, "{path}: {}", String::from_utf8_lossy(&body));
+        Ok(body)
+    }
+
+    /// Reads and discards a successful response. Returns its length.
+    pub(crate) async fn download(&self, path: &str, accept: &str) -> anyhow::Result<usize> {
+        let request = Request::get(format!("{}{path}", self.server)).header("accept", accept);
+        let mut response = self.client.request(request.body(Full::default())?).await?;
+        anyhow::ensure!(response.status().is_success(), "{path}: {}", response.status());
+        let mut length = 0;
+        while let Some(frame) = response.frame().await {
+            length += frame?.data_ref().map_or(0, Bytes::len);
+        }
+        Ok(length)
+    }
+
+    pub(crate) async fn apply(&self, path: &str, body: String) -> anyhow::Result<(u16, Bytes)> {
         read(self.request(Method::PATCH, path, "application/apply-patch+yaml", body).await?).await
     }
 }

@@ -3,7 +3,7 @@
 //! that a noisy machine disturbs least.
 
 mod definitions;
-mod http;
+pub(crate) mod http;
 mod load;
 mod pods;
 pub(crate) mod server;

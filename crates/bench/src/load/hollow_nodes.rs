@@ -1,0 +1,230 @@
+//! Hollow nodes. Each has its own certificate, TLS connection, Lease and Pod watch, and reports
+//! its Pods as Running without starting anything.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use client::ClientFiles;
+use http::Method;
+use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::objects;
+use crate::api::http::Http;
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// The kubelet reports an unchanged Node status every five minutes.
+const RENEWALS_PER_STATUS: usize = 30;
+
+/// State shared by all hollow nodes and the scenario.
+#[derive(Default)]
+pub(super) struct Fleet {
+    pub(super) watches_opened: AtomicUsize,
+    pub(super) pods_started: AtomicUsize,
+    pub(super) pods_deleted: AtomicUsize,
+    pub(super) renewals: Mutex<Vec<Duration>>,
+    pub(super) failed_renewals: AtomicUsize,
+    /// Makes every node drop its connection and list its Pods again.
+    pub(super) reconnect: Notify,
+    /// Shown if a scenario fails.
+    pub(super) last_error: Mutex<String>,
+    addresses: AtomicUsize,
+}
+
+/// The fields that are read of a Node, Lease, Pod, list or Status.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Object {
+    metadata: Metadata,
+    items: Vec<Object>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    name: String,
+    namespace: String,
+    uid: String,
+    resource_version: String,
+    deletion_timestamp: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct WatchEvent {
+    r#type: String,
+    object: Object,
+}
+
+pub(super) struct HollowNode {
+    number: usize,
+    name: String,
+    uid: String,
+    url: String,
+    credentials: ClientFiles,
+    connection: watch::Sender<Http>,
+    fleet: Arc<Fleet>,
+}
+
+/// A node's progress through its Pod watch.
+#[derive(Default)]
+struct Pods {
+    /// Empty: list first.
+    resource_version: String,
+    running: HashSet<String>,
+}
+
+fn metadata(json: &[u8]) -> anyhow::Result<Metadata> {
+    Ok(serde_json::from_slice::<Object>(json)?.metadata)
+}
+
+impl HollowNode {
+    /// Creates the Node and its Lease.
+    pub(super) async fn register(
+        number: usize,
+        url: &str,
+        credentials: ClientFiles,
+        fleet: Arc<Fleet>,
+    ) -> anyhow::Result<Self> {
+        let http = Http::new(url, &credentials)?;
+        let Metadata { name, uid, .. } =
+            metadata(&http.write(Method::POST, "/api/v1/nodes", &objects::node(number)).await?)?;
+        http.write(Method::POST, LEASES, &objects::lease(&name, &uid, "")).await?;
+        let connection = watch::Sender::new(http);
+        Ok(Self { number, name, uid, url: url.to_owned(), credentials, connection, fleet })
+    }
+
+    pub(super) async fn run(self) {
+        tokio::join!(self.heartbeat(), self.follow_pods());
+    }
+
+    fn http(&self) -> Http {
+        self.connection.borrow().clone()
+    }
+
+    async fn heartbeat(&self) {
+        let first = Instant::now() + RENEW_INTERVAL.mul_f64(rand::random());
+        let mut interval = tokio::time::interval_at(first, RENEW_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut version = None;
+        for round in self.number.. {
+            interval.tick().await;
+            let started = Instant::now();
+            version = self.renew(version).await.ok();
+            if version.is_some() {
+                self.fleet.renewals.lock().push(started.elapsed());
+            } else {
+                self.fleet.failed_renewals.fetch_add(1, Ordering::Relaxed);
+            }
+            if round % RENEWALS_PER_STATUS == 0 {
+                let status = json!({"status": {"conditions": objects::node_conditions()}});
+                // An outage already shows as failed renewals.
+                let _ = self
+                    .http()
+                    .write(Method::PATCH, &format!("/api/v1/nodes/{}/status", self.name), &status)
+                    .await;
+            }
+        }
+    }
+
+    async fn renew(&self, version: Option<String>) -> anyhow::Result<String> {
+        let (http, path) = (self.http(), format!("{LEASES}/{}", self.name));
+        let version = match version {
+            Some(version) => version,
+            None => metadata(&http.get(&path).await?.1)?.resource_version,
+        };
+        let renewed =
+            http.write(Method::PUT, &path, &objects::lease(&self.name, &self.uid, &version)).await?;
+        Ok(metadata(&renewed)?.resource_version)
+    }
+
+    async fn follow_pods(&self) {
+        let mut pods = Pods::default();
+        loop {
+            tokio::select! {
+                () = self.fleet.reconnect.notified() => {}
+                () = self.watch_with_backoff(&mut pods) => {}
+            }
+            pods.resource_version.clear();
+            if let Ok(http) = Http::new(&self.url, &self.credentials) {
+                self.connection.send_replace(http);
+            }
+        }
+    }
+
+    /// Retries as client-go's reflector does.
+    async fn watch_with_backoff(&self, pods: &mut Pods) {
+        let mut failures = 0;
+        loop {
+            let started = Instant::now();
+            let result = self.list_and_watch(pods).await;
+            let has_failed =
+                result.inspect_err(|error| *self.fleet.last_error.lock() = format!("{error:#}")).is_err()
+                    && started.elapsed() < RENEW_INTERVAL;
+            failures = if has_failed { (failures + 1).min(5) } else { 0 };
+            tokio::time::sleep(Duration::from_millis(rand::random_range(800..1600) << failures)).await;
+        }
+    }
+
+    async fn list_and_watch(&self, pods: &mut Pods) -> anyhow::Result<()> {
+        let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name);
+        if pods.resource_version.is_empty() {
+            let (code, body) = self.http().get(&format!("{path}&resourceVersion=0")).await?;
+            anyhow::ensure!(code == 200, "list Pods: {code}");
+            let list: Object = serde_json::from_slice(&body)?;
+            drop(body);
+            for pod in &list.items {
+                self.sync(&pod.metadata, pods).await?;
+            }
+            pods.resource_version = list.metadata.resource_version;
+        }
+        let path =
+            format!("{path}&watch=true&allowWatchBookmarks=true&resourceVersion={}", pods.resource_version);
+        let mut response = self.http().open(&path).await?;
+        anyhow::ensure!(response.status().is_success(), "watch Pods: {}", response.status());
+        self.fleet.watches_opened.fetch_add(1, Ordering::Relaxed);
+        let mut buffer = Vec::new();
+        while let Some(frame) = response.frame().await {
+            buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
+            let complete = buffer.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+            for event in serde_json::Deserializer::from_slice(&buffer[..complete]).into_iter() {
+                let WatchEvent { r#type, object } = event?;
+                if matches!(r#type.as_str(), "ADDED" | "MODIFIED") {
+                    self.sync(&object.metadata, pods).await?;
+                }
+                // An ERROR event has none, which leads to a new list.
+                pods.resource_version = object.metadata.resource_version;
+            }
+            buffer = buffer.split_off(complete);
+        }
+        Ok(())
+    }
+
+    async fn sync(&self, pod: &Metadata, pods: &mut Pods) -> anyhow::Result<()> {
+        let path = format!("/api/v1/namespaces/{}/pods/{}", pod.namespace, pod.name);
+        match (pod.deletion_timestamp.is_some(), pods.running.contains(&pod.uid)) {
+            (false, false) => {
+                let status =
+                    objects::running(self.number, self.fleet.addresses.fetch_add(1, Ordering::Relaxed));
+                self.http()
+                    .write(Method::PATCH, &format!("{path}/status?fieldManager=kubelet"), &status)
+                    .await?;
+                pods.running.insert(pod.uid.clone());
+                self.fleet.pods_started.fetch_add(1, Ordering::Relaxed);
+            }
+            (true, true) => {
+                self.http().write(Method::DELETE, &path, &json!({"gracePeriodSeconds": 0})).await?;
+                pods.running.remove(&pod.uid);
+                self.fleet.pods_deleted.fetch_add(1, Ordering::Relaxed);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,193 @@
+//! A realistic load over REST, on Corten and then on stock Kubernetes.
+
+mod control_plane;
+mod hollow_nodes;
+mod objects;
+mod report;
+mod requests;
+mod scenarios;
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::{Args, ValueEnum, value_parser};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::time::{Instant, sleep};
+
+use self::control_plane::{COMPONENTS, ControlPlane, Programs};
+use self::report::Report;
+use self::scenarios::Cluster;
+
+/// How long idle CPU use is sampled: a multiple of every periodic task's interval.
+const IDLE_SAMPLE: Duration = Duration::from_secs(30);
+/// Time for the status updates and Events that trail a scenario; their CPU counts towards it.
+const TRAILING_WORK: Duration = Duration::from_secs(3);
+
+/// Scenarios run in this order. Those after `deploy` imply it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, ValueEnum)]
+enum Scenario {
+    /// Server CPU of creates, patches, gets, lists and watch events.
+    Requests,
+    /// A control plane without nodes.
+    Empty,
+    /// Deployments from creation until their Pods are Running.
+    Deploy,
+    /// Only heartbeats.
+    Rest,
+    /// Latency and memory of Pod lists.
+    Lists,
+    /// A rolling update of 50 Deployments.
+    Rollout,
+    /// Deletion of one of the 50 namespaces.
+    NamespaceDeletion,
+    /// All nodes reconnect and list their Pods at once.
+    Reconnect,
+    /// A tenth of the nodes stop.
+    NodeLoss,
+    /// SIGKILL for the API servers and the store.
+    Restart,
+}
+
+/// A realistic load over REST.
+#[derive(Debug, Args)]
+pub(crate) struct LoadBenchmark {
+    /// Directory of Corten's programs [default: this program's].
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// Directory of stock Kubernetes' programs, to run the same load on.
+    #[arg(long, value_name = "DIR", requires = "etcd")]
+    stock: Option<PathBuf>,
+    /// The etcd for --stock.
+    #[arg(long, value_name = "FILE")]
+    etcd: Option<PathBuf>,
+    /// Parent of the data directories.
+    #[arg(long, default_value = "/var/tmp", value_name = "DIR")]
+    dir: PathBuf,
+    /// Hollow nodes.
+    #[arg(long, default_value_t = 500, value_parser = value_parser!(u16).range(1..=60_000))]
+    nodes: u16,
+    /// Pods, in Deployments of 30.
+    #[arg(long, default_value_t = 6000)]
+    pods: usize,
+    /// API servers, each with a store member.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=5))]
+    members: u8,
+    /// Pause before the scenario `rest`; `empty` waits a sixth of it.
+    #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = api::duration::parse_flag)]
+    settle: Duration,
+    /// Scenarios to run.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "SCENARIO", default_values_t = Scenario::value_variants().to_vec())]
+    only: Vec<Scenario>,
+}
+
+impl LoadBenchmark {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        daemon::tls::install_crypto();
+        let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+        setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+        // Returning drops the control plane, which ends its processes and removes its data.
+        tokio::select! {
+            result = self.compare() => result,
+            _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
+        }
+    }
+
+    async fn compare(&self) -> anyhow::Result<()> {
+        let own = std::env::current_exe()?.with_file_name("");
+        println!("== Corten");
+        let ours =
+            self.measure(&Programs { directory: self.programs.clone().unwrap_or(own), etcd: None }).await?;
+        if let Some(directory) = self.stock.clone() {
+            println!("\n== stock Kubernetes");
+            ours.print_beside(&self.measure(&Programs { directory, etcd: self.etcd.clone() }).await?);
+        }
+        Ok(())
+    }
+
+    async fn measure(&self, programs: &Programs) -> anyhow::Result<Report> {
+        let mut report = Report::default();
+        let start = || ControlPlane::start(programs, self.members.into(), &self.dir);
+        if self.only.contains(&Scenario::Requests) {
+            requests::run(&start().await?, &mut report).await?;
+        }
+        if self.only == [Scenario::Requests] {
+            return Ok(report);
+        }
+        let mut cluster = Cluster::new(start().await?)?;
+        cluster.plane.start_controllers(programs)?;
+        let needs_pods = self.only.iter().any(|scenario| *scenario >= Scenario::Deploy);
+        for &scenario in &Scenario::value_variants()[1..] {
+            if self.only.contains(&scenario) || (scenario == Scenario::Deploy && needs_pods) {
+                let result = self.run_scenario(scenario, &mut cluster, &mut report).await;
+                cluster.plane.check_alive().and(result).with_context(|| {
+                    format!("scenario {scenario:?} (last node error: {:?})", *cluster.fleet.last_error.lock())
+                })?;
+            }
+        }
+        Ok(report)
+    }
+
+    async fn run_scenario(
+        &self,
+        scenario: Scenario,
+        cluster: &mut Cluster,
+        report: &mut Report,
+    ) -> anyhow::Result<()> {
+        let name = scenario.to_possible_value().context("unnamed scenario")?.get_name().to_owned();
+        match scenario {
+            Scenario::Empty => sleep(self.settle / 6).await,
+            Scenario::Rest => sleep(self.settle).await,
+            Scenario::Deploy => {
+                cluster.add_nodes(self.nodes.into()).await?;
+                sleep(2 * TRAILING_WORK).await;
+            }
+            _ => {}
+        }
+        let (before, started) = (cluster.plane.usage()?, Instant::now());
+        let mut pods = None;
+        match scenario {
+            Scenario::Requests | Scenario::Empty | Scenario::Rest => sleep(IDLE_SAMPLE).await,
+            Scenario::Deploy => pods = Some(cluster.deploy(self.pods).await?),
+            Scenario::Lists => cluster.lists(report).await?,
+            Scenario::Rollout => pods = Some(cluster.roll_out().await?),
+            Scenario::NamespaceDeletion => pods = Some(cluster.delete_namespace().await?),
+            Scenario::Reconnect => cluster.reconnect().await?,
+            Scenario::NodeLoss => cluster.lose_nodes().await?,
+            Scenario::Restart => cluster.restart(report).await?,
+        }
+        let cpu_unit = if matches!(scenario, Scenario::Empty | Scenario::Rest) {
+            Some(("% of a core", 100.0 / started.elapsed().as_secs_f64()))
+        } else {
+            report.add(format!("{name}: duration, s"), started.elapsed().as_secs_f64());
+            sleep(TRAILING_WORK).await;
+            pods.map(|pods| ("CPU ms per Pod", 1e3 / pods as f64))
+        };
+        let after = cluster.plane.usage()?;
+        let mut add_components = |unit: &str, values: [f64; 3]| {
+            report.add(format!("{name}: total, {unit}"), values.iter().sum());
+            if scenario <= Scenario::Rest {
+                for (component, value) in COMPONENTS.iter().zip(values) {
+                    report.add(format!("{name}:   {component}, {unit}"), value);
+                }
+            }
+        };
+        if let Some((unit, factor)) = cpu_unit {
+            add_components(
+                unit,
+                [0, 1, 2].map(|at| after[at].cpu.saturating_sub(before[at].cpu).as_secs_f64() * factor),
+            );
+        }
+        add_components("MiB", after.map(|usage| usage.resident_mib));
+        let mut renewals = std::mem::take(&mut *cluster.fleet.renewals.lock());
+        renewals.sort_unstable();
+        if let Some(p99) = renewals.get(renewals.len() * 99 / 100) {
+            report.add(format!("{name}: Lease renewal p99, ms"), p99.as_secs_f64() * 1e3);
+        }
+        if let failed @ 1.. = cluster.fleet.failed_renewals.swap(0, Ordering::Relaxed) {
+            report.add(format!("{name}: failed Lease renewals"), failed as f64);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Scenarios on a whole control plane with hollow nodes.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::ensure;
+use api::types::core::v1::Node;
+use http::Method;
+use serde_json::json;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep};
+
+use super::control_plane::ControlPlane;
+use super::hollow_nodes::{Fleet, HollowNode};
+use super::objects::{self, NAMESPACES, REPLICAS, namespace_of};
+use super::report::Report;
+use super::requests::{TABLE, repeat};
+use crate::api::http::{Http, JSON};
+
+/// A scenario fails after this long without progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_millis(100);
+/// Pods that may be requested and not yet Running.
+const PENDING_PODS: usize = 1500;
+
+pub(super) struct Cluster {
+    /// Stops the nodes when dropped.
+    tasks: JoinSet<()>,
+    nodes: BTreeMap<usize, AbortHandle>,
+    deployments: usize,
+    admin: Http,
+    pub(super) fleet: Arc<Fleet>,
+    pub(super) plane: ControlPlane,
+}
+
+impl Cluster {
+    pub(super) fn new(plane: ControlPlane) -> anyhow::Result<Self> {
+        let (tasks, nodes, fleet) = Default::default();
+        Ok(Self { tasks, nodes, deployments: 0, admin: plane.admin()?, fleet, plane })
+    }
+
+    pub(super) async fn add_nodes(&mut self, count: usize) -> anyhow::Result<()> {
+        let (plane, fleet) = (&self.plane, &self.fleet);
+        let running = RefCell::new((&mut self.tasks, &mut self.nodes));
+        repeat(0..count, 16, async |number| {
+            let credentials = plane.credentials(&format!("system:node:node-{number}"), "system:nodes")?;
+            let url = &plane.urls[number % plane.urls.len()];
+            let node = HollowNode::register(number, url, credentials, Arc::clone(fleet)).await?;
+            let (tasks, nodes) = &mut *running.borrow_mut();
+            Ok(nodes.insert(number, tasks.spawn(node.run())))
+        })
+        .await?;
+        for app in 0..NAMESPACES {
+            let namespace = json!({"metadata": {"name": namespace_of(app)}});
+            self.admin.write(Method::POST, "/api/v1/namespaces", &namespace).await?;
+        }
+        reach(&self.fleet.watches_opened, count).await
+    }
+
+    /// Creates Deployments, every second one with a Service. Returns the number of Pods.
+    pub(super) async fn deploy(&mut self, pods: usize) -> anyhow::Result<usize> {
+        self.deployments = pods.div_ceil(REPLICAS);
+        repeat(0..self.deployments, 4, async |app| {
+            reach(&self.fleet.pods_started, (app * REPLICAS).saturating_sub(PENDING_PODS)).await?;
+            if (app + app / NAMESPACES).is_multiple_of(2) {
+                let path = format!("/api/v1/namespaces/{}/services", namespace_of(app));
+                self.admin.write(Method::POST, &path, &objects::service(app)).await?;
+            }
+            self.admin.write(Method::POST, &deployments_of(app), &objects::deployment(app)).await
+        })
+        .await?;
+        reach(&self.fleet.pods_started, self.deployments * REPLICAS).await?;
+        Ok(self.deployments * REPLICAS)
+    }
+
+    pub(super) async fn lists(&self, report: &mut Report) -> anyhow::Result<()> {
+        for (name, query) in
+            [("one node's Pods", "fieldSelector=spec.nodeName%3Dnode-0"), ("first page of 500", "limit=500")]
+        {
+            let mut times = Vec::new();
+            for _ in 0..21 {
+                let started = Instant::now();
+                self.admin.download(&format!("/api/v1/pods?{query}"), JSON).await?;
+                times.push(started.elapsed());
+            }
+            times.sort_unstable();
+            report.add(format!("lists: {name}, median ms"), times[10].as_secs_f64() * 1e3);
+        }
+        let before = self.plane.usage()?[0].resident_mib;
+        let mut list = std::pin::pin!(self.admin.download("/api/v1/pods", TABLE));
+        let (mut peak, mut is_done) = (before, false);
+        while !is_done {
+            is_done =
+                tokio::time::timeout(Duration::from_millis(10), &mut list).await.ok().transpose()?.is_some();
+            peak = peak.max(self.plane.usage()?[0].resident_mib);
+        }
+        report.add("lists: extra memory for an unpaged Table, MiB", peak - before);
+        Ok(())
+    }
+
+    /// Changes the image of one Deployment in each namespace. Returns the number of replaced Pods.
+    pub(super) async fn roll_out(&self) -> anyhow::Result<usize> {
+        let apps = self.deployments.min(NAMESPACES);
+        let counters = [&self.fleet.pods_started, &self.fleet.pods_deleted];
+        let goals = counters.map(|counter| (counter, counter.load(Ordering::Relaxed) + apps * REPLICAS));
+        let containers = json!([{"name": "app", "image": "registry.example/app:2"}]);
+        let patch = json!({"spec": {"template": {"spec": {"containers": containers}}}});
+        for app in 0..apps {
+            self.admin.write(Method::PATCH, &format!("{}/app-{app}", deployments_of(app)), &patch).await?;
+        }
+        for (counter, goal) in goals {
+            reach(counter, goal).await?;
+        }
+        Ok(apps * REPLICAS)
+    }
+
+    /// Returns the number of deleted Pods.
+    pub(super) async fn delete_namespace(&self) -> anyhow::Result<usize> {
+        let path = format!("/api/v1/namespaces/{}", namespace_of(0));
+        self.admin.write(Method::DELETE, &path, &json!({})).await?;
+        until(async || Ok(self.admin.get(&path).await?.0 == 404)).await?;
+        Ok(self.deployments.div_ceil(NAMESPACES) * REPLICAS)
+    }
+
+    pub(super) async fn reconnect(&self) -> anyhow::Result<()> {
+        let opened = self.fleet.watches_opened.load(Ordering::Relaxed);
+        self.fleet.reconnect.notify_waiters();
+        reach(&self.fleet.watches_opened, opened + self.nodes.len()).await
+    }
+
+    /// Stops a tenth of the nodes, and waits until each is tainted as unreachable.
+    pub(super) async fn lose_nodes(&mut self) -> anyhow::Result<()> {
+        let lost = self.nodes.split_off(&(self.nodes.len() * 9 / 10));
+        lost.values().for_each(AbortHandle::abort);
+        for number in lost.keys() {
+            until(async || {
+                let (_, json) = self.admin.get(&format!("/api/v1/nodes/node-{number}")).await?;
+                let taints = serde_json::from_slice::<Node>(&json)?.spec.and_then(|spec| spec.taints);
+                Ok(taints.iter().flatten().any(|taint| taint.key == "node.kubernetes.io/unreachable"))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Ends when every node watches again and a new Deployment is Running.
+    pub(super) async fn restart(&mut self, report: &mut Report) -> anyhow::Result<()> {
+        let opened = self.fleet.watches_opened.load(Ordering::Relaxed);
+        report.add("restart: ready after kill -9, s", self.plane.crash_and_restart().await?.as_secs_f64());
+        reach(&self.fleet.watches_opened, opened + self.nodes.len()).await?;
+        let started = self.fleet.pods_started.load(Ordering::Relaxed);
+        let app = self.deployments * NAMESPACES + 1;
+        self.admin.write(Method::POST, &deployments_of(app), &objects::deployment(app)).await?;
+        reach(&self.fleet.pods_started, started + REPLICAS).await
+    }
+}
+
+fn deployments_of(app: usize) -> String {
+    format!("/apis/apps/v1/namespaces/{}/deployments", namespace_of(app))
+}
+
+/// Waits for a counter to reach `goal`, for as long as it advances.
+async fn reach(counter: &AtomicUsize, goal: usize) -> anyhow::Result<()> {
+    loop {
+        let seen = counter.load(Ordering::Relaxed);
+        if seen >= goal {
+            return Ok(());
+        }
+        let advanced = until(async || Ok(counter.load(Ordering::Relaxed) > seen)).await;
+        ensure!(advanced.is_ok(), "stalled at {seen} of {goal}");
+    }
+}
+
+async fn until(condition: impl AsyncFn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
+    let started = Instant::now();
+    while !condition().await? {
+        ensure!(started.elapsed() < STALL_TIMEOUT, "timed out after {STALL_TIMEOUT:?}");
+        sleep(POLL).await;
+    }
+    Ok(())
+}
