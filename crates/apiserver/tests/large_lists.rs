@@ -12,12 +12,14 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const COUNT: usize = 600;
 
 async fn list(rest: &Rest, accept: &str) -> Vec<u8> {
-    let plain = rest.send(Method::GET, MAPS, &[("accept", accept)], "").await.unwrap().body.to_vec();
-    let gzip =
-        rest.send(Method::GET, MAPS, &[("accept", accept), ("accept-encoding", "gzip")], "").await.unwrap();
+    let plain = rest.send(Method::GET, MAPS, &[("accept", accept)], "").await.expect("a list").body.to_vec();
+    let gzip = rest
+        .send(Method::GET, MAPS, &[("accept", accept), ("accept-encoding", "gzip")], "")
+        .await
+        .expect("a list");
     assert_eq!(gzip.headers["content-encoding"], "gzip");
     let mut unpacked = Vec::new();
-    flate2::read::GzDecoder::new(&gzip.body[..]).read_to_end(&mut unpacked).unwrap();
+    flate2::read::GzDecoder::new(&gzip.body[..]).read_to_end(&mut unpacked).expect("a list");
     assert!(unpacked.ends_with(&plain[plain.len() - 100..]));
     unpacked
 }
