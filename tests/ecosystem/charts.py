@@ -27,7 +27,7 @@ def install(server, chart):
     flags = [namespace, "--create-namespace", "--no-hooks", "--output=json"]
     manifest = json.loads(client("helm", server, "install", chart.name, chart, *flags)).get("manifest", "")
     manifest += "\n---\n" + client("helm", server, "show", "crds", chart)
-    client("kubectl", server, "wait", "crds", "--all", "--for=condition=Established")
+    client("kubectl", server, "wait", "crds", "--all", "--for=condition=Established", "--timeout=5m")
     client("kubectl", server, "config", "set-context", "--current", namespace)
     stored = json.loads(client("kubectl", server, "get", "--filename=-", "--output=json", stdin=manifest))
     # Without their Pods, these would block the next chart.
