@@ -165,3 +165,15 @@ async fn the_names_of_metrics_server_are_released_from_an_earlier_version() {
     }
     assert_eq!(rest.get("/apis/metrics.k8s.io/v1beta1/nodes").await.unwrap().code, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crd_in_a_protected_group_reports_its_approval() {
+    let plane = ControlPlane::start().await.unwrap();
+    let (rest, mut crd) = (plane.rest().unwrap(), crd("a"));
+    crd["spec"]["group"] = json!("x.k8s.io");
+    crd["metadata"] = json!({"name": "toggles.x.k8s.io", "annotations": {"api-approved.kubernetes.io": "https://example.test/1"}});
+    create(&rest, CRDS, crd).await;
+    let is_reported =
+        || async { rest.get(CRDS).await.unwrap().json().to_string().contains("ApprovedAnnotation") };
+    eventually("the approval is a condition", is_reported).await.unwrap();
+}

@@ -26,6 +26,8 @@ const GROUP: &str = "apiextensions.k8s.io";
 const RESOURCE: &str = "customresourcedefinitions";
 /// How soon something that failed is tried again.
 const RETRY: Duration = Duration::from_millis(500);
+/// The only annotation that a CRD's status depends on.
+const APPROVAL: [&str; 3] = ["metadata", "annotations", "api-approved.kubernetes.io"];
 
 /// Follows the definitions.
 struct Definitions {
@@ -56,8 +58,12 @@ impl Known {
                 Err(error) => tracing::error!(name = definition.name(), %error, "cannot serve a CRD"),
             }
         }
+        let approval = definition.remove_at(&APPROVAL);
         for large in [["spec", "versions"], ["metadata", "managedFields"], ["metadata", "annotations"]] {
             definition.remove_at(&large);
+        }
+        if let Some(approval) = approval {
+            definition.set_at(&APPROVAL, approval);
         }
         Self { definition, revision, kinds, is_settled: false }
     }
