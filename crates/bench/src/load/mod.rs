@@ -97,36 +97,37 @@ impl LoadBenchmark {
     async fn compare(&self) -> anyhow::Result<()> {
         let own = std::env::current_exe()?.with_file_name("");
         println!("== Corten");
-        let ours =
-            self.measure(&Programs { directory: self.programs.clone().unwrap_or(own), etcd: None }).await?;
-        if let Some(directory) = self.stock.clone() {
-            println!("\n== stock Kubernetes");
-            ours.print_beside(&self.measure(&Programs { directory, etcd: self.etcd.clone() }).await?);
-        }
-        Ok(())
+        let (mut ours, mut theirs) = Default::default();
+        self.measure(&Programs { directory: self.programs.clone().unwrap_or(own), etcd: None }, &mut ours)
+            .await?;
+        let Some(directory) = self.stock.clone() else { return Ok(()) };
+        println!("\n== stock Kubernetes");
+        // Stock's daemons exit if a restart costs them their Lease; the figures up to there stand.
+        let result = self.measure(&Programs { directory, etcd: self.etcd.clone() }, &mut theirs).await;
+        ours.print_beside(&theirs);
+        result
     }
 
-    async fn measure(&self, programs: &Programs) -> anyhow::Result<Report> {
-        let mut report = Report::default();
+    async fn measure(&self, programs: &Programs, report: &mut Report) -> anyhow::Result<()> {
         let start = || ControlPlane::start(programs, self.members.into(), &self.dir);
         if self.only.contains(&Scenario::Requests) {
-            requests::run(&start().await?, &mut report).await?;
+            requests::run(&start().await?, report).await?;
         }
         if self.only == [Scenario::Requests] {
-            return Ok(report);
+            return Ok(());
         }
         let mut cluster = Cluster::new(start().await?)?;
         cluster.plane.start_controllers(programs)?;
         let needs_pods = self.only.iter().any(|scenario| *scenario >= Scenario::Deploy);
         for &scenario in &Scenario::value_variants()[1..] {
             if self.only.contains(&scenario) || (scenario == Scenario::Deploy && needs_pods) {
-                let result = self.run_scenario(scenario, &mut cluster, &mut report).await;
+                let result = self.run_scenario(scenario, &mut cluster, report).await;
                 cluster.plane.check_alive().and(result).with_context(|| {
                     format!("scenario {scenario:?} (last node error: {:?})", *cluster.fleet.last_error.lock())
                 })?;
             }
         }
-        Ok(report)
+        Ok(())
     }
 
     async fn run_scenario(
