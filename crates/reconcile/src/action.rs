@@ -121,7 +121,7 @@ pub enum Guard {
     Empty(Vec<Target>),
     /// No object of a collection is what is looked for.
     NoneOf {
-        /// The collection.
+        /// The collection; or, with a name, one object, which must also exist.
         target: Target,
         /// What is looked for.
         search: Arc<dyn Search>,

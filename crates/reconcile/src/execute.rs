@@ -184,6 +184,19 @@ impl Executor {
                 }
                 Ok(())
             }
+            Guard::NoneOf { target, search } if !target.name.is_empty() => {
+                match self.client.get_json(target.clone()).await {
+                    Ok(found)
+                        if !search.finds(&Object::from_slice(&found.json).map_err(Status::internal)?) =>
+                    {
+                        Ok(())
+                    }
+                    Err(status) if status.reason != Reason::NotFound => Err(status),
+                    _ => {
+                        Err(Status::new(Reason::Conflict, format!("{} has changed or is gone", target.name)))
+                    }
+                }
+            }
             Guard::NoneOf { target, search } => {
                 let options = ListOptions { namespace: target.namespace.clone(), ..ListOptions::default() };
                 let list = match self.client.list_json(target.clone(), &options).await {

@@ -28,12 +28,14 @@ daemon-set-controller:
   rules:
     - {verbs: [patch], groups: [apps], resources: [daemonsets/status]}
     - {verbs: [update], groups: [apps], resources: [daemonsets/finalizers]}
+    - {verbs: [get], groups: [apps], resources: [daemonsets]}
     - {verbs: [create, delete, patch], groups: [apps], resources: [controllerrevisions]}
     - {verbs: [create, delete, patch], groups: [""], resources: [pods]}
 deployment-controller:
   rules:
     - {verbs: [patch], groups: [apps], resources: [deployments, deployments/status]}
     - {verbs: [update], groups: [apps], resources: [deployments, deployments/finalizers]}
+    - {verbs: [get], groups: [apps], resources: [deployments]}
     - {verbs: [create, delete, patch], groups: [apps], resources: [replicasets]}
 device-taint-eviction-controller:
   rules:
@@ -72,6 +74,7 @@ job-controller:
   rules:
     - {verbs: [patch], groups: [batch], resources: [jobs/status]}
     - {verbs: [update], groups: [batch], resources: [jobs/finalizers]}
+    - {verbs: [get], groups: [batch], resources: [jobs]}
     - {verbs: [create, delete, patch], groups: [""], resources: [pods]}
 legacy-service-account-token-cleaner:
   rules:
@@ -115,11 +118,13 @@ replicaset-controller:
   rules:
     - {verbs: [patch], groups: [apps], resources: [replicasets/status]}
     - {verbs: [update], groups: [apps], resources: [replicasets/finalizers]}
+    - {verbs: [get], groups: [apps], resources: [replicasets]}
     - {verbs: [create, delete, patch], groups: [""], resources: [pods]}
 replication-controller:
   rules:
     - {verbs: [patch], groups: [""], resources: [replicationcontrollers/status]}
     - {verbs: [update], groups: [""], resources: [replicationcontrollers/finalizers]}
+    - {verbs: [get], groups: [""], resources: [replicationcontrollers]}
     - {verbs: [create, delete, patch], groups: [""], resources: [pods]}
 resource-claim-controller:
   rules:
@@ -147,6 +152,7 @@ statefulset-controller:
   rules:
     - {verbs: [patch], groups: [apps], resources: [statefulsets/status]}
     - {verbs: [update], groups: [apps], resources: [statefulsets/finalizers]}
+    - {verbs: [get], groups: [apps], resources: [statefulsets]}
     - {verbs: [create, delete, patch], groups: [apps], resources: [controllerrevisions]}
     - {verbs: [create, delete, patch], groups: [""], resources: [persistentvolumeclaims, pods]}
     - {verbs: [update], groups: [""], resources: [pods/finalizers]}

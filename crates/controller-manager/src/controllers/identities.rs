@@ -98,6 +98,7 @@ pub(crate) mod tests {
             Action::Ask { target, .. } | Action::Require(Guard::Allowed { target, .. }) => {
                 vec![("create", target)]
             }
+            Action::Require(Guard::NoneOf { target, .. }) if !target.name.is_empty() => vec![("get", target)],
             Action::Require(Guard::NoneOf { target, .. }) => vec![("list", target)],
             Action::Require(Guard::Empty(targets)) => targets.iter().map(|target| ("list", target)).collect(),
             write => write.target().map(|target| (write.verb(), target)).into_iter().collect(),

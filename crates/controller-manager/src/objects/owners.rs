@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use api::metav1::{ObjectMeta, OwnerReference};
 use api::{LabelSelector, Metadata, Resource};
-use reconcile::Action;
+use reconcile::action::Search;
 use reconcile::wiring::controller_of;
+use reconcile::{Action, Guard};
 use serde_json::json;
 
 /// The reference by which `owner` controls an object.
@@ -105,6 +106,7 @@ where
 {
     let mut claimed = Claimed { objects: Vec::new(), actions: Vec::new() };
     let owner_ends = owner.metadata().deletion_timestamp.is_some();
+    let mut recheck = std::iter::once_with(|| require_live(owner));
     for object in candidates {
         let metadata = object.metadata();
         let selected = selects(object);
@@ -121,12 +123,34 @@ where
                 if let Some(finalizer) = finalizer {
                     patch["metadata"]["finalizers"] = json!(with_finalizer(metadata, finalizer));
                 }
+                claimed.actions.extend(recheck.next());
                 claimed.actions.push(Action::patch_unchanged(&**object, patch));
                 claimed.objects.push(Arc::clone(object));
             }
         }
     }
     claimed
+}
+
+/// Rereads an owner before it adopts (upstream: `RecheckDeletionTimestamp`). With a stale cache it
+/// would take back what `--cascade=orphan` has just released, and the garbage collector would delete that.
+fn require_live<O: Resource + Metadata<Ty = ObjectMeta>>(owner: &O) -> Action {
+    let target = client::verbs::target::<O>(namespace(owner), name(owner));
+    Action::Require(Guard::NoneOf {
+        target,
+        search: Arc::new(DeletedOrReplaced { uid: uid(owner).to_owned() }),
+    })
+}
+
+#[derive(Debug)]
+struct DeletedOrReplaced {
+    uid: String,
+}
+
+impl Search for DeletedOrReplaced {
+    fn finds(&self, owner: &api::Object) -> bool {
+        owner.is_terminating() || owner.uid() != self.uid
+    }
 }
 
 fn with_finalizer(metadata: &ObjectMeta, finalizer: &str) -> Vec<String> {

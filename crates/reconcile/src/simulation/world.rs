@@ -252,6 +252,10 @@ impl World {
                 let resource = resource_of(target);
                 !self.objects.keys().any(|(name, key)| *name == resource && key.namespace == target.namespace)
             }),
+            Guard::NoneOf { target, search } if !target.name.is_empty() => {
+                let place = (resource_of(target), ObjectKey::new(&*target.namespace, &*target.name));
+                self.objects.get(&place).is_some_and(|object| !search.finds(object))
+            }
             Guard::NoneOf { target, search } => {
                 let resource = resource_of(target);
                 let is_there =

@@ -63,7 +63,12 @@ fn pods_are_created_deleted_adopted_and_released() {
             vec![owned("a", leaving.clone())],
             vec!["create", "patch"],
         ),
-        ("orphans are adopted", set(1, json!({})), vec![orphan(&json!({}))], vec!["patch", "patch"]),
+        (
+            "orphans are adopted",
+            set(1, json!({})),
+            vec![orphan(&json!({}))],
+            vec!["require", "patch", "patch"],
+        ),
         ("but not ended ones", set(0, json!({})), vec![orphan(&ended)], vec!["patch"]),
         ("nor leaving ones", set(0, json!({})), vec![orphan(&leaving)], vec!["patch"]),
         ("nor those of others", set(0, json!({})), vec![orphan(&others)], vec!["patch"]),
@@ -262,7 +267,11 @@ fn replication_controllers_keep_pods_too() {
         plan::plan(&Observed { keeper: keeper(labels), pods, neighbours: HashMap::new() }, &moment)
     };
     let plan = plan_for(json!({"app": "web"}));
-    assert_eq!(verbs(&plan), ["patch", "create", "patch"], "one is adopted, one is made, and it is told");
+    assert_eq!(
+        verbs(&plan),
+        ["require", "patch", "create", "patch"],
+        "one is adopted, one is made, and it is told"
+    );
     let text = format!("{:?}", plan.actions);
     assert!(text.contains("ReplicationController") && !text.contains("terminatingReplicas"), "{text}");
     assert_eq!(
