@@ -17,7 +17,7 @@ use crate::storage::watch_cache::{ChangeKind, Resource, Selected};
 /// hold the lock for long.
 const BATCH: usize = 512;
 
-/// What a watch asks for.
+/// The options of a watch request.
 #[derive(Clone, Debug, Default)]
 pub struct WatchQuery {
     /// Which objects.
@@ -111,13 +111,13 @@ pub struct Watch {
 /// One thing for the watcher to see.
 #[derive(Clone, Debug)]
 pub struct WatchItem {
-    /// What happened.
+    /// The event type.
     pub kind: ChangeKind,
     /// The object.
     pub object: Arc<Stored>,
 }
 
-/// What a watcher gets at once.
+/// Watch events that are delivered together.
 #[derive(Debug)]
 pub struct WatchBatch {
     /// In order.
