@@ -45,6 +45,7 @@ mod log;
 mod members;
 mod metrics;
 mod mvcc;
+mod scan;
 #[cfg(test)]
 mod simulation;
 mod snapshot;
@@ -66,11 +67,15 @@ pub use types::{
     RangeResponse, Relation, Target, Txn, TxnResponse, WatchBatch, WatchRequest, WatchStream, prefix_end,
 };
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::time::Duration;
 
 /// What a call on a [`Store`] returns: a future that does not borrow its arguments.
 pub type Reply<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// A part of a [`Store::scan`], sorted by key.
+pub type Chunk<'a> = Reply<'a, Vec<KeyValue>>;
 
 /// A replicated multi-version key-value store.
 ///
@@ -80,6 +85,12 @@ pub trait Store: Send + Sync + 'static {
     /// Reads keys at one revision. With revision 0 the read is linearizable: it sees every change
     /// that was acknowledged before the call.
     fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse>;
+
+    /// Divides the keys with `prefix`, as they were at `revision` (not 0), into chunks in the order that
+    /// is cheapest to read. A chunk is read when it is awaited; several may be read at once.
+    fn scan(&self, prefix: Bytes, revision: u64) -> Reply<'_, Vec<Chunk<'_>>> {
+        Box::pin(scan::in_key_order(self, prefix, revision))
+    }
 
     /// Compares and changes atomically. When this returns, the change is durable and every later
     /// read sees it. A transaction that changes something takes exactly one revision.

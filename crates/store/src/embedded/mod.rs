@@ -8,9 +8,11 @@
 mod changes;
 mod members;
 mod open;
+mod scan;
 #[cfg(test)]
 mod simulated;
 
+use crate::Chunk;
 use crate::apply::saver::{self, Save, Saver};
 use crate::apply::{Applier, ApplyLoop, Machine, Outcome, Proposal, Shared, Work};
 use crate::command::Command;
@@ -27,6 +29,7 @@ use crate::{
     Config, LeaseId, LeaseStatus, Operation, RangeRequest, RangeResponse, Reply, Store, StoreError, Txn,
     TxnResponse, WatchRequest, WatchStream,
 };
+use bytes::Bytes;
 use daemon::Clock;
 use open::{identify, index_file, open_files};
 use parking_lot::{Mutex, RwLock};
@@ -420,6 +423,10 @@ impl Drop for Embedded {
 impl Store for Embedded {
     fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse> {
         Box::pin(self.read(request))
+    }
+
+    fn scan(&self, prefix: Bytes, revision: u64) -> Reply<'_, Vec<Chunk<'_>>> {
+        Box::pin(self.scan_in_revision_order(prefix, revision))
     }
 
     fn txn(&self, txn: Txn) -> Reply<'_, TxnResponse> {

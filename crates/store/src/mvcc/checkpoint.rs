@@ -48,7 +48,9 @@ impl Mvcc {
     /// Whether a file that is complete up to `complete` should be replaced.
     pub(crate) fn is_index_due(&self, complete: u64) -> bool {
         let state = self.state.read();
-        state.revision.saturating_sub(complete) > DUE.max(state.index.live() / 4)
+        // Compaction makes the file useless, which matters once the keys are many.
+        let is_overtaken = state.compacted > complete && state.index.live() > DUE;
+        is_overtaken || state.revision.saturating_sub(complete) > DUE.max(state.index.live() / 4)
     }
 
     /// Writes the index beside `path`.

@@ -17,6 +17,7 @@ mod index;
 mod read;
 mod recent;
 mod record;
+mod scan;
 #[cfg(test)]
 mod tests;
 mod write;

@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 /// How many keys are looked at before the lock is released for a moment.
-const CHUNK: usize = 1024;
+pub(super) const CHUNK: usize = 1024;
 /// How much history one step of a watch reads at most.
 const MOST_EVENTS: usize = 1000;
 const MOST_BYTES: usize = 1 << 20;

@@ -169,6 +169,12 @@ fn check(subject: &Subject, model: &Model) {
     for revision in model.compacted.max(1)..=model.revision() {
         let request = RangeRequest { revision, ..RangeRequest::prefix("") };
         let found = subject.mvcc.range(&request).unwrap();
+        let heads = subject.mvcc.heads(Bytes::new(), b"", revision).unwrap();
+        assert_eq!(
+            subject.mvcc.resolve(heads, revision).unwrap(),
+            found.kvs,
+            "a scan at revision {revision}"
+        );
         let shown: ModelState = found
             .kvs
             .into_iter()

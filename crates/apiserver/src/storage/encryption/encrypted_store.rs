@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use store::{
-    Event, KeyValue, LeaseId, LeaseStatus, Operation, OperationResult, RangeRequest, RangeResponse, Reply,
-    Store, StoreError, Txn, TxnResponse, WatchBatch, WatchRequest, WatchStream,
+    Chunk, Event, KeyValue, LeaseId, LeaseStatus, Operation, OperationResult, RangeRequest, RangeResponse,
+    Reply, Store, StoreError, Txn, TxnResponse, WatchBatch, WatchRequest, WatchStream,
 };
 
 use super::Encryption;
@@ -63,6 +64,20 @@ impl Store for EncryptedStore {
             let mut found = self.inner.range(request).await?;
             open_all(&self.encryption, &mut found.kvs).await?;
             Ok(found)
+        })
+    }
+
+    fn scan(&self, prefix: Bytes, revision: u64) -> Reply<'_, Vec<Chunk<'_>>> {
+        Box::pin(async move {
+            let chunks = self.inner.scan(prefix, revision).await?.into_iter();
+            let decrypted = chunks.map(|chunk| -> Chunk<'_> {
+                Box::pin(async move {
+                    let mut kvs = chunk.await?;
+                    open_all(&self.encryption, &mut kvs).await?;
+                    Ok(kvs)
+                })
+            });
+            Ok(decrypted.collect())
         })
     }
 

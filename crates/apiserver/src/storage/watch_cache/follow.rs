@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use daemon::{Shutdown, tasks};
 use futures::StreamExt as _;
-use store::{EventKind, Store, StoreError, WatchBatch, WatchRequest};
+use store::{EventKind, RangeRequest, Store, StoreError, WatchBatch, WatchRequest};
 
 use super::load::{decode, list, refuse_foreign};
-use super::{ROOT, WatchCache, split};
+use super::{ROOT, WatchCache, prefix, split};
 
 /// Revisions of the past that are read back at start, so that watchers of an
 /// earlier life of this server can resume.
 const REPLAYED: u64 = 8_192;
+/// And for each Node, its Lease renewals since a quiet watch's last bookmark.
+const REPLAYED_PER_NODE: u64 = 7;
 /// Changes are kept for [`KEPT_SWEEPS`] of these periods: longer than a watch waits for a bookmark.
 const SWEEP_PERIOD: Duration = Duration::from_secs(15);
 const KEPT_SWEEPS: usize = 6;
@@ -27,7 +29,9 @@ const RELOAD_RETRY: Duration = Duration::from_secs(2);
 /// The store cannot be read, or holds an object in a format that this version does not know.
 pub async fn start(store: Arc<dyn Store>, shutdown: Shutdown) -> Result<Arc<WatchCache>, StoreError> {
     let now = store.read_revision().await?;
-    let from = now.saturating_sub(REPLAYED).max(store.compacted_revision()).max(1);
+    let nodes = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::prefix(prefix("", "nodes")) };
+    let replayed = REPLAYED + REPLAYED_PER_NODE * store.range(nodes).await?.count;
+    let from = now.saturating_sub(replayed).max(store.compacted_revision()).max(1);
     let cache = Arc::new(WatchCache::new(store));
     let replay = async {
         load(&cache, from).await?;

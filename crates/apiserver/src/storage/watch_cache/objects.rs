@@ -64,6 +64,11 @@ impl Objects {
         self.bytes
     }
 
+    /// Whether compression is worth its cost.
+    pub(super) const fn is_large(&self) -> bool {
+        self.bytes > PACK_ABOVE
+    }
+
     pub(super) fn count(&self, range: &KeyRange) -> usize {
         match range.bounds() {
             (Unbounded, Unbounded) => self.by_key.len(),
@@ -112,8 +117,7 @@ impl Objects {
     /// Compresses an object if it is still at `revision`. Only older neighbours serve as its base:
     /// newer ones are yet to be replaced or compressed, and would be kept alive.
     pub(super) fn pack(&mut self, key: &str, revision: u64) {
-        let current =
-            self.by_key.get(key).filter(|entry| self.bytes > PACK_ABOVE && entry.revision() == revision);
+        let current = self.by_key.get(key).filter(|entry| self.is_large() && entry.revision() == revision);
         let Some(Entry::Plain(object)) = current else { return };
         let is_older = |(_, entry): &(&Key, &Entry)| entry.revision() < revision;
         let before =

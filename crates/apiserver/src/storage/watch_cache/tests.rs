@@ -70,6 +70,28 @@ async fn unknown_formats_are_refused_by_name_until_they_are_removed() {
     start(store, Shutdown::new()).await.expect("what is only in history does not matter");
 }
 
+#[tokio::test]
+async fn a_large_resource_written_out_of_key_order_loads_whole_and_compressed() {
+    const COUNT: usize = 1500;
+    let (_dir, store) = open().await;
+    let value = |number: usize| {
+        let object = json!({"metadata": {"name": format!("{number:04}")}, "data": "x".repeat(6000)});
+        crate::storage::stored::encode(&Object::from_value(object).expect("an object"), &[])
+    };
+    let mut revision = 0;
+    for first in 0..15 {
+        let put = |number| Operation::put(key("", "pods", "", &format!("{number:04}")), value(number));
+        let puts = (first..COUNT).step_by(15).map(put).collect();
+        revision = store.txn(Txn::always(puts)).await.expect("written").revision;
+    }
+    store.compact(revision).await.expect("compacted");
+    let entries = start(store, Shutdown::new()).await.expect("loads").resource("", "pods").entries();
+    assert_eq!(entries.len(), COUNT);
+    assert!(entries.iter().enumerate().all(|(number, entry)| entry.object().is_same(&value(number))));
+    let packed = entries.iter().filter(|entry| matches!(entry, crate::storage::stored::Entry::Packed(_)));
+    assert!(packed.count() > COUNT / 2);
+}
+
 #[test]
 fn keys_split_where_they_were_joined() {
     assert_eq!(split(&key("", "pods", "n", "p")), Some(("/registry/core/pods/", "n/p")));
