@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use client::{ClientFiles, Material, Trust};
-use daemon::server::{Limits, serve};
+use daemon::Shell;
 use daemon::tls::{ServerFiles, ServerTls};
-use daemon::{Shell, tasks};
 use resources::Catalogue;
 use store::Store;
-use tokio::net::TcpListener;
 
 use crate::admission::{Chain, Choice, Configuration, Parts, Registrar};
 use crate::bootstrap::{self, Authentication, Endpoint};
@@ -34,6 +32,7 @@ use crate::registry::service_allocator::ServiceAllocator;
 use crate::registry::{Planner, Registry};
 use crate::server::Router;
 use crate::server::grpc::Services;
+use crate::server::listeners::Listeners;
 use crate::server::rest::Rest;
 use crate::service::ApiService;
 use crate::storage::backend::{StartupListener, StorageBackend};
@@ -57,19 +56,9 @@ pub struct Running {
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let choice = Choice::new(&flags.enable_admission_plugins, &flags.disable_admission_plugins)?;
     let tls = server_tls(flags, shell)?;
-    let listeners = listeners(flags).await?;
-    let address = listeners[0].local_addr().context("cannot read the listening address")?;
-
     let startup = StartupListener::new(shell.shutdown.clone());
-    let serving = listeners
-        .into_iter()
-        .map(|listener| {
-            let (tls, startup) = (Arc::clone(&tls), Arc::clone(&startup));
-            // Each node connects three times: its kubelet, kube-proxy and kube-dns.
-            let limits = Limits { connections: 100_000, ..Limits::default() };
-            tasks::spawn("serve", serve(listener, tls, limits, startup, shell.shutdown.clone()))
-        })
-        .collect();
+    let listeners = Listeners::bind(flags.listen(), tls, &startup, &shell.shutdown)?;
+    let address = listeners.address;
 
     let backend = StorageBackend::open(flags, address.port(), shell, &startup).await?;
     let (store, history) = storage(&backend, flags, shell).await?;
@@ -137,7 +126,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     backend.maintain(&cache, flags, shell, &startup);
     history.start_expiry(shell.shutdown.clone());
     startup.open(router);
-    Ok(Running { address, serving, store: backend.store(), audit })
+    Ok(Running { address, serving: listeners.serving().await?, store: backend.store(), audit })
 }
 
 /// Loads the serving certificate and the client CAs, and reloads them when they change.
@@ -246,18 +235,6 @@ fn admission_configuration(flags: &Flags, choice: &Choice, shell: &Shell) -> any
     };
     choice.suits(&configuration)?;
     Ok(configuration)
-}
-
-async fn listeners(flags: &Flags) -> anyhow::Result<Vec<TcpListener>> {
-    let address = flags.listen();
-    let mut listeners =
-        vec![TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?];
-    for socket in daemon::systemd::listen_sockets() {
-        let socket = std::net::TcpListener::from(socket);
-        socket.set_nonblocking(true).context("cannot prepare a socket of the service manager")?;
-        listeners.push(TcpListener::from_std(socket).context("cannot use a socket of the service manager")?);
-    }
-    Ok(listeners)
 }
 
 fn tokens(flags: &Flags, cache: &Arc<watch_cache::WatchCache>, shell: &Shell) -> anyhow::Result<Tokens> {

@@ -47,6 +47,14 @@ async fn every_form_of_a_large_list_is_complete() {
             metadata,
         );
     }
+    let omit = [(client::reflector::OMIT_MANAGED_FIELDS, "true")];
+    let mut expected = created[0].clone();
+    expected.as_object_mut().unwrap().remove("managedFields").unwrap();
+    assert_eq!(
+        rest.send(Method::GET, MAPS, &omit, "").await.unwrap().json()["items"][0]["metadata"],
+        expected
+    );
+
     let (bytes, schema) = (list(rest, "application/vnd.kubernetes.protobuf").await, resources::schema());
     let envelope = api::protobuf::open(&bytes).unwrap();
     let decoded = api::protobuf::decode(&schema, schema.find("core/v1.ConfigMapList").unwrap(), envelope.raw);

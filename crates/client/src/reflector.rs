@@ -54,8 +54,8 @@ pub struct Watched {
     pub fields: String,
 }
 
-/// gRPC metadata by which a list or watch asks for objects without `metadata.managedFields`. A
-/// server may ignore it.
+/// The gRPC metadata or HTTP header by which a list or watch asks for objects without
+/// `metadata.managedFields`. A server may ignore it.
 pub const OMIT_MANAGED_FIELDS: &str = "corten-omit-managed-fields";
 
 /// The part of each object that a [`Sink`] reads.

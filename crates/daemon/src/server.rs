@@ -40,6 +40,10 @@ pub struct Peer {
     draining: Shutdown,
 }
 
+/// A burst of new connections waits in the kernel's backlog, so that its TLS handshakes do not queue
+/// ahead of the requests on established connections.
+const ACCEPTS_PER_TURN: u64 = 4;
+
 /// Time that open requests get after [`Peer::drain`].
 const DRAIN_GRACE: Duration = Duration::from_secs(2);
 
@@ -125,7 +129,10 @@ pub async fn serve<S: Service>(
 ) {
     let graceful = Arc::new(GracefulShutdown::new());
     let slots = Arc::new(Semaphore::new(limits.connections));
-    loop {
+    for accepts in 1_u64.. {
+        if accepts.is_multiple_of(ACCEPTS_PER_TURN) {
+            tokio::task::yield_now().await;
+        }
         let slot = tokio::select! {
             () = shutdown.begun() => break,
             slot = Arc::clone(&slots).acquire_owned() => slot,

@@ -2,6 +2,8 @@
 
 pub(crate) mod discovery;
 pub mod grpc;
+mod list_pacing;
+pub(crate) mod listeners;
 pub(crate) mod oidc_discovery;
 pub(crate) mod openapi;
 pub mod rest;

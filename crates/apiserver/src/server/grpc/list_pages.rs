@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use api::Status;
 use bytes::Bytes;
+use futures::Stream;
 use serde_json::json;
 use wire::objects::ListPage;
 
 use crate::registry::{Listed, Registry, View};
+use crate::server::list_pacing;
 use crate::service::ApiService;
 use crate::storage::stored::Entry;
 
@@ -19,9 +21,10 @@ pub(super) fn pages(
     api_service: Arc<ApiService>,
     mut view: View,
     mut listed: Listed<Entry>,
-) -> impl Iterator<Item = Result<ListPage, Status>> {
+) -> impl Stream<Item = Result<ListPage, Status>> {
+    let is_large = list_pacing::is_large(&listed.objects);
     let mut rest = Some(std::mem::take(&mut listed.objects).into_iter());
-    std::iter::from_fn(move || {
+    let pages = std::iter::from_fn(move || {
         let (mut entries, mut items, mut size) = (rest.take()?, Vec::new(), 0);
         while size < PAGE
             && let Some(entry) = entries.next()
@@ -31,7 +34,8 @@ pub(super) fn pages(
         }
         rest = (entries.len() > 0).then_some(entries);
         Some(items.into_iter().collect::<Result<_, _>>().map(|items| page(items, &listed)))
-    })
+    });
+    list_pacing::paced(pages, 1, is_large)
 }
 
 /// A Table is the only item of one message.

@@ -223,8 +223,7 @@ impl Objects for ObjectsHandler {
             let page = table_page(self.api_service.registry(), &view, &listed).await.map_err(refused)?;
             stream::iter([Ok(page)]).boxed()
         } else {
-            stream::iter(pages(Arc::clone(&self.api_service), view, listed).map(|page| page.map_err(refused)))
-                .boxed()
+            pages(Arc::clone(&self.api_service), view, listed).map(|page| page.map_err(refused)).boxed()
         };
         Ok(self.warn_if_deprecated(&target, Response::new(pages)))
     }

@@ -8,7 +8,7 @@ use api::Status;
 use api::protobuf::put_head;
 use bytes::Bytes;
 use flate2::write::GzEncoder;
-use futures::{StreamExt as _, stream};
+use futures::StreamExt as _;
 use http::Response;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
@@ -21,11 +21,13 @@ use super::request::RestRequest;
 use super::response::{self, COMPRESS_ABOVE, JSON};
 use crate::registry::{Listed, MediaType, Shape, View};
 use crate::request::body::{BodyError, HttpResponse};
+use crate::server::list_pacing;
 use crate::service::ApiService;
 use crate::storage::stored::{Entry, Stored};
 
 /// Bytes encoded at a time.
 const PIECE: usize = 40 << 10;
+const PIECES_PER_TURN: usize = 6;
 /// The number of the field `items` in every list message.
 const ITEMS_FIELD: u32 = 2;
 
@@ -59,7 +61,9 @@ pub(super) async fn respond(
         Shape::Object if kind.strategy.document().is_none() => ItemFormat::JsonWithoutTypeMeta,
         _ => ItemFormat::Json,
     };
-    let (view, entries) = (View::new(kind, request.shape()), listed.objects.into_iter());
+    let view = View::new(kind, request.shape())
+        .omitting_managed_fields(request.omits_managed_fields && format != ItemFormat::Protobuf);
+    let entries = listed.objects.into_iter();
     let mut encoder = Encoder { api_service, view, format, entries, next: None, gzip: None };
     encoder.next = Some(encoder.head(&metadata).await?);
     let content_type = match (format, media) {
@@ -73,11 +77,9 @@ pub(super) async fn respond(
     let is_gzip = request.accept.gzip
         && encoder.entries.as_slice().iter().map(Entry::size).sum::<usize>() > COMPRESS_ABOVE;
     encoder.gzip = is_gzip.then(|| GzEncoder::new(Vec::new(), flate2::Compression::fast()));
-    let frames = stream::iter(encoder).then(async |piece| {
-        // A long list must not hold up Lease renewals.
-        tokio::task::yield_now().await;
-        piece.map(Frame::data).map_err(BodyError::from)
-    });
+    let is_large = list_pacing::is_large(encoder.entries.as_slice());
+    let frames = list_pacing::paced(encoder, PIECES_PER_TURN, is_large)
+        .map(|piece| piece.map(Frame::data).map_err(BodyError::from));
     let response = response::respond(200, content_type, StreamBody::new(frames).boxed_unsync());
     Ok(if is_gzip { response::marked_gzip(response) } else { response })
 }

@@ -146,7 +146,8 @@ impl Rest {
             return Box::pin(self.aggregation.forward(&remote, &entered.user, request)).await;
         }
         let accept = negotiate::Accept::parse(request.headers(), self.offer(&parsed, path))?;
-        let incoming = RestRequest { user: Arc::clone(&entered.user), query, accept };
+        let omits_managed_fields = request.headers().contains_key(client::reflector::OMIT_MANAGED_FIELDS);
+        let incoming = RestRequest { user: Arc::clone(&entered.user), query, accept, omits_managed_fields };
         match parsed {
             RequestPath::Object { target, rest } => self.object(request, incoming, target, rest).await,
             RequestPath::Plain => Box::pin(self.plain(asked, &incoming)).await,

@@ -12,6 +12,8 @@ pub(crate) struct RestRequest {
     pub(crate) user: Arc<User>,
     pub(crate) query: Query,
     pub(crate) accept: super::negotiate::Accept,
+    /// Whether a list may leave out `metadata.managedFields`.
+    pub(crate) omits_managed_fields: bool,
 }
 
 impl RestRequest {

@@ -76,12 +76,21 @@ impl StorageBackend {
         if let Some(server) = &flags.store.store_join {
             join::ensure(server, &config, peer_files(flags)).await?;
         }
-        let transport = Arc::new(GrpcTransport::new(&[], &connect(flags)));
+        let (dial, port_needed) = (connect(flags), Arc::clone(&doorway.port_needed));
+        let connect: Connect = Arc::new(move |peer| {
+            // Replaying the log can add a peer while the store opens. It replies on its own connection.
+            port_needed.notify_one();
+            dial(peer)
+        });
+        let transport = Arc::new(GrpcTransport::new(&[], &connect));
         doorway.serve_members(RaftTransportServer::new(transport.service()));
         let opened = Embedded::open_grpc(config, Arc::clone(&shell.clock), transport).await;
         let embedded = Arc::new(
             opened.with_context(|| format!("cannot open the store in {}", flags.data_dir.display()))?,
         );
+        if !embedded.members().list.iter().map(|member| member.id).eq([embedded.status().member]) {
+            doorway.port_needed.notify_one();
+        }
         shell.health.metrics(|registry| embedded.register(registry));
         let (leaving, shutdown) = (Arc::clone(&embedded), shell.shutdown.clone());
         tasks::spawn("store-leaving", async move {

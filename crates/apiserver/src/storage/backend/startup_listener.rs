@@ -1,8 +1,7 @@
 //! Serves Raft peers on the API port until the store has quorum and the API server starts.
 //!
-//! A member of the store must hear the others before it can open, and without the store there is
-//! nothing to serve. So the port is open from the start: members come through at once, everybody
-//! else waits until the fronts stand.
+//! A member needs its peers before it can read the store, so a server with peers opens the port early.
+//! Raft messages pass at once; other requests wait until the server is ready.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use store::transport::RaftService;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tower_service::Service as _;
 use wire::raft::raft_transport_server::RaftTransportServer;
 
@@ -37,6 +36,8 @@ pub(crate) struct StartupListener {
     members: OnceLock<RaftTransportServer<RaftService>>,
     front: watch::Sender<Option<Arc<Router>>>,
     health: OnceLock<Arc<StoreHealth>>,
+    /// Notified when the store has a peer or the server is ready.
+    pub(crate) port_needed: Arc<Notify>,
     shutdown: Shutdown,
 }
 
@@ -46,6 +47,7 @@ impl StartupListener {
             members: OnceLock::new(),
             front: watch::Sender::new(None),
             health: OnceLock::new(),
+            port_needed: Arc::default(),
             shutdown,
         })
     }
@@ -64,6 +66,7 @@ impl StartupListener {
     /// Lets everybody in.
     pub(crate) fn open(&self, front: Arc<Router>) {
         self.front.send_replace(Some(front));
+        self.port_needed.notify_one();
     }
 
     /// Returns when this server has had its time to say goodbye to the other members.
