@@ -146,6 +146,11 @@ pub trait Strategy: Send + Sync + 'static {
         name.into()
     }
 
+    /// The fields that [`Self::cells`] reads. A Table decodes no others.
+    fn cell_fields(&self) -> FieldMask {
+        FieldMask::All
+    }
+
     /// The cells of the object's row, one per column of the descriptor.
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
         vec![object.name().into(), crate::age::age(object, now).into()]
@@ -195,6 +200,26 @@ pub fn keep_other_parts(part: Part<'_>, new: &mut Object, old: &Object) {
                     new.set(name, value.clone());
                 }
             }
+        }
+    }
+}
+
+/// A selection of the fields of an object, or of each object in a list.
+#[derive(Clone, Copy, Debug)]
+pub enum FieldMask {
+    /// The whole value.
+    All,
+    /// The named fields.
+    Only(&'static [(&'static str, Self)]),
+}
+
+impl FieldMask {
+    /// The mask of a field, if it is selected.
+    #[must_use]
+    pub fn of(self, name: &str) -> Option<Self> {
+        match self {
+            Self::All => Some(self),
+            Self::Only(fields) => fields.iter().find(|(field, _)| *field == name).map(|(_, mask)| *mask),
         }
     }
 }

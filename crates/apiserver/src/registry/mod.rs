@@ -13,6 +13,7 @@ mod field_manager;
 mod import;
 pub mod kinds;
 mod limits;
+mod masked;
 mod paced;
 mod quota;
 mod read;

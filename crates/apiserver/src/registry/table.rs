@@ -151,8 +151,9 @@ impl Tables<'_> {
         if self.kind.strategy.document().is_some() {
             return stored.object().map_err(Status::internal);
         }
-        Object::from_slice(&stored.without_managed_fields().map_err(Status::internal)?)
-            .map_err(Status::internal)
+        let json = stored.without_managed_fields().map_err(Status::internal)?;
+        super::masked::decode(&json, self.kind.strategy.cell_fields())
+            .map_or_else(|| Object::from_slice(&json).map_err(Status::internal), Ok)
     }
 
     fn row(&self, mut object: Object) -> Value {

@@ -6,7 +6,42 @@ use serde_json::Value;
 
 use crate::kinds::cells::or_none;
 use crate::metadata::age;
+use crate::strategy::FieldMask::{self, All, Only};
 use api::json::Fields;
+
+/// All that [`row`] reads.
+pub(super) const FIELDS: FieldMask = Only(&[
+    ("metadata", Only(&[("name", All), ("creationTimestamp", All), ("deletionTimestamp", All)])),
+    (
+        "spec",
+        Only(&[
+            ("containers", Only(&[])),
+            ("initContainers", Only(&[("name", All), ("restartPolicy", All)])),
+            ("nodeName", All),
+            ("readinessGates", All),
+        ]),
+    ),
+    (
+        "status",
+        Only(&[
+            ("conditions", Only(&[("type", All), ("status", All), ("reason", All)])),
+            ("containerStatuses", CONTAINER_STATUS),
+            ("initContainerStatuses", CONTAINER_STATUS),
+            ("nominatedNodeName", All),
+            ("phase", All),
+            ("podIPs", All),
+            ("reason", All),
+        ]),
+    ),
+]);
+const CONTAINER_STATUS: FieldMask = Only(&[
+    ("name", All),
+    ("ready", All),
+    ("started", All),
+    ("restartCount", All),
+    ("state", All),
+    ("lastState", All),
+]);
 
 pub(super) fn row(pod: &Object, now: Timestamp) -> Vec<Value> {
     let (spec, status) = (pod.field("spec"), pod.field("status"));

@@ -145,6 +145,10 @@ impl Strategy for Pod {
         SELECTABLE.iter().copied().zip(values).collect()
     }
 
+    fn cell_fields(&self) -> crate::strategy::FieldMask {
+        cells::FIELDS
+    }
+
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
         cells::row(object, now)
     }
