@@ -3,6 +3,7 @@
 mod slot;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch as latest;
+use tokio::sync::{Notify, watch as latest};
 
 use self::slot::{Encode, Slot};
 use crate::decode::decode;
@@ -21,6 +22,9 @@ use crate::verbs::{Client, target};
 
 /// An object that is unused for a whole interval is compressed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
+/// Lookups that decompress this many objects bring the next sweep forward. A node failure has the
+/// controllers read nearly every Pod once.
+const SWEEP_AFTER_EXPANSIONS: usize = 5000;
 /// Smaller caches are not worth compressing.
 const COMPRESS_ABOVE: usize = 1000;
 
@@ -73,6 +77,14 @@ struct State<K> {
     /// The JSON that objects are compressed against; set once.
     base: Vec<u8>,
     indexes: Vec<Index<K>>,
+    expansions: Arc<Expansions>,
+}
+
+/// Counts the lookups of compressed objects since the last sweep.
+#[derive(Default)]
+struct Expansions {
+    count: AtomicUsize,
+    too_many: Notify,
 }
 
 /// A shared informer. It watches the API server until it is dropped.
@@ -146,7 +158,12 @@ impl<K: Cached> Informer<K> {
         let indexes =
             indexes.into_iter().map(|(name, terms)| Index { name, terms, keys: HashMap::new() }).collect();
         Self {
-            state: RwLock::new(State { objects: HashMap::new(), base: Vec::new(), indexes }),
+            state: RwLock::new(State {
+                objects: HashMap::new(),
+                base: Vec::new(),
+                indexes,
+                expansions: Arc::default(),
+            }),
             subscribers: Mutex::new(Vec::new()),
             lighten: |_| {},
             encode: None,
@@ -227,7 +244,8 @@ impl<K: Cached> Informer<K> {
         let mut subscribers = self.subscribers.lock();
         let present: Vec<Arc<ObjectKey>> = self.state.read().objects.keys().cloned().collect();
         for key in &present {
-            subscriber(&Change { key, old: None, new: self.get_key(key).as_ref() });
+            let object = self.state.read().get_uncounted(key);
+            subscriber(&Change { key, old: None, new: object.as_ref() });
         }
         subscribers.push(Box::new(subscriber));
     }
@@ -303,7 +321,7 @@ impl<K: Cached> Informer<K> {
                 .map(|(key, _)| Arc::clone(key))
                 .collect()
         };
-        for keys in cold.chunks(64) {
+        for keys in cold.chunks(256) {
             tokio::task::yield_now().await;
             let State { objects, base, .. } = &mut *self.state.write();
             for key in keys {
@@ -361,6 +379,16 @@ impl<K: Cached> Informer<K> {
 
 impl<K: Cached> State<K> {
     fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
+        let (slot, Expansions { count, too_many }) = (self.objects.get(key)?, &*self.expansions);
+        if !slot.is_decoded() && count.fetch_add(1, Ordering::Relaxed) == SWEEP_AFTER_EXPANSIONS {
+            too_many.notify_one();
+        }
+        Some(slot.get(&self.base))
+    }
+
+    /// [`Self::get`] for a reader of all objects. An early sweep would only make the next such reader
+    /// decode them again.
+    fn get_uncounted(&self, key: &ObjectKey) -> Option<Arc<K>> {
         Some(self.objects.get(key)?.get(&self.base))
     }
 }
@@ -386,8 +414,11 @@ impl<K> Index<K> {
 }
 
 async fn sweep_periodically<K: Cached>(informer: Weak<Informer<K>>) {
+    let expansions = informer.upgrade().map(|informer| Arc::clone(&informer.state.read().expansions));
+    let Expansions { count, too_many } = &*expansions.unwrap_or_default();
     loop {
-        tokio::time::sleep(SWEEP_INTERVAL).await;
+        let _ = tokio::time::timeout(SWEEP_INTERVAL, too_many.notified()).await;
+        count.store(0, Ordering::Relaxed);
         let Some(informer) = informer.upgrade() else { return };
         if informer.len() > COMPRESS_ABOVE {
             informer.sweep().await;
@@ -483,6 +514,22 @@ mod tests {
         assert_eq!(*cache.indexed("label", "a")[0], objects[0]);
         cache.insert(config_map("b", "3", "a"));
         assert_eq!(["a", "b"].map(|term| cache.count_indexed("label", term)), [Some(2), Some(0)]);
+    }
+
+    #[tokio::test]
+    async fn a_burst_of_lookups_does_not_leave_every_object_decoded() {
+        let cache = Arc::new(Informer::<ConfigMap>::empty(vec![]).compressing());
+        let names: Vec<_> = (0..4 * SWEEP_AFTER_EXPANSIONS).map(|number| number.to_string()).collect();
+        cache.replace(names.iter().map(|name| config_map(name, "1", "x")).collect(), 1);
+        cache.sweep().await;
+        cache.sweep().await;
+        crate::tasks::spawn_task(sweep_periodically(Arc::downgrade(&cache)));
+        for name in &names {
+            assert_eq!(cache.get("", name).unwrap().metadata.name.as_ref(), Some(name));
+            tokio::task::yield_now().await;
+        }
+        let decoded = cache.state.read().objects.values().filter(|slot| slot.is_decoded()).count();
+        assert!(decoded < 3 * SWEEP_AFTER_EXPANSIONS, "{decoded}");
     }
 
     #[test]

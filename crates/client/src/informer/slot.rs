@@ -33,9 +33,13 @@ impl<K: DeserializeOwned> Slot<K> {
         self.decoded.get().cloned().unwrap_or_else(|| self.expand(base))
     }
 
+    pub(super) fn is_decoded(&self) -> bool {
+        self.decoded.get().is_some()
+    }
+
     /// Whether it is decoded and was not used since the last call.
     pub(super) fn has_cooled(&self) -> bool {
-        self.decoded.get().is_some() && !self.was_used.swap(false, Ordering::Relaxed)
+        self.is_decoded() && !self.was_used.swap(false, Ordering::Relaxed)
     }
 
     /// Drops the decoded form. An informer's first compressed object becomes the base of all.
