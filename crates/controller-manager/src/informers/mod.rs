@@ -2,6 +2,7 @@
 
 pub mod live_queries;
 pub mod metadata;
+pub(crate) mod node_indexes;
 pub(crate) mod pod_indexes;
 pub mod shared;
 pub mod trimmed_crd;

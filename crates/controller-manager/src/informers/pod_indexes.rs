@@ -16,10 +16,12 @@ pub const NAMESPACE: &str = "namespace";
 pub(crate) const TERMINATING: &str = "terminating";
 /// Pods with a PersistentVolumeClaim or an ephemeral volume, by namespace.
 pub(crate) const WITH_CLAIMS: &str = "with claims";
+/// Ready Pods, by the name of their Node.
+pub(crate) const READY_ON_NODE: &str = "ready on node";
 const LABEL: &str = "label";
 
-pub(super) const ALL: [(&str, IndexTerms<Pod>); 3] =
-    [(LABEL, labels), (TERMINATING, terminating), (WITH_CLAIMS, with_claims)];
+pub(super) const ALL: [(&str, IndexTerms<Pod>); 4] =
+    [(LABEL, labels), (READY_ON_NODE, ready_on_node), (TERMINATING, terminating), (WITH_CLAIMS, with_claims)];
 
 /// The Pods of a namespace that match a selector, by name. Looks only at those with its rarest label.
 pub(crate) fn matching(pods: &Informer<Pod>, namespace: &str, selector: &LabelSelector) -> Vec<Arc<Pod>> {
@@ -46,6 +48,10 @@ fn labels(pod: &Pod) -> Vec<String> {
         .flatten()
         .map(|(key, value)| label_term(owners::namespace(pod), key, value))
         .collect()
+}
+
+fn ready_on_node(pod: &Pod) -> Vec<String> {
+    pod.spec.iter().filter(|_| pods::is_ready(pod)).filter_map(|spec| spec.node_name.clone()).collect()
 }
 
 fn terminating(pod: &Pod) -> Vec<String> {

@@ -26,10 +26,10 @@ use client::informer::{Cached, IndexTerms};
 use client::{Change, Client, Informer, Scope};
 use reconcile::wiring::controller_of;
 
-use crate::informers::pod_indexes;
 pub use crate::informers::pod_indexes::NAMESPACE;
 use crate::informers::trimmed_crd::Crd;
 use crate::informers::trimmed_pod::Pod;
+use crate::informers::{node_indexes, pod_indexes};
 use crate::objects::{owners, pods};
 
 /// Index of objects by the uid of their controller; those without one are found
@@ -400,7 +400,7 @@ impl SharedInformers {
     /// Nodes.
     #[must_use]
     pub fn nodes(&self) -> Arc<Informer<Node>> {
-        self.of(&self.nodes, Scope::default(), vec![])
+        self.of(&self.nodes, Scope::default(), node_indexes::ALL.into())
     }
 
     /// Pods.

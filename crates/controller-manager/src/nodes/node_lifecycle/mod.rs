@@ -23,11 +23,12 @@ use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
-use crate::informers::shared::TIED_TO;
+use crate::informers::node_indexes;
+use crate::informers::pod_indexes::READY_ON_NODE;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, owners};
 
-use zones::{Rates, Turn, Turns};
+use zones::{Rates, Turn, Turns, Zone};
 
 /// When each node last gave a sign of life.
 type Signs = Arc<Mutex<HashMap<String, Timestamp>>>;
@@ -58,6 +59,7 @@ pub struct Present {
     node: Arc<Node>,
     /// Whether it is seen for the first time.
     is_new: bool,
+    /// Its Pods that are Ready while it is not.
     pods: Vec<Arc<Pod>>,
     last_sign: Option<Timestamp>,
     grace: Duration,
@@ -124,11 +126,10 @@ impl NodeLifecycle {
         if !is_lost || plan::is_driven_from(node) {
             return Turn::Now;
         }
-        let (zone, all) = (zones::of(node), self.nodes.list());
-        let of_zone =
-            all.iter().map(|node| &**node).filter(|node| zones::counts(node) && zones::of(node) == zone);
+        let zone = node_indexes::zone(node);
+        let [ready, not_ready] = node_indexes::count(&self.nodes, &zone);
         let mut turns = self.turns.lock();
-        turns.take((&zone, owners::name(node)), of_zone, self.rates, self.clock.now())
+        turns.take((&zone, owners::name(node)), Zone { ready, not_ready }, self.rates, self.clock.now())
     }
 }
 
@@ -144,10 +145,11 @@ impl Reconciler for NodeLifecycle {
         };
         let uid = owners::uid(&*node).to_owned();
         let before = self.known.lock().insert(key.name.clone(), uid.clone());
-        let well = self.nodes.any(|node| zones::counts(node) && nodes::is_ready(node))
-            || !self.nodes.any(zones::counts);
+        let [ready, not_ready] = node_indexes::count(&self.nodes, node_indexes::ALL_ZONES);
+        let well = ready > 0 || not_ready == 0;
         let last_sign = self.signs.lock().get(owners::name(&*node)).copied();
-        let pods = if nodes::is_ready(&node) { Vec::new() } else { self.pods.indexed(TIED_TO, &key.name) };
+        let pods =
+            if nodes::is_ready(&node) { Vec::new() } else { self.pods.indexed(READY_ON_NODE, &key.name) };
         let turn = if well { self.turn(&node) } else { Turn::Now };
         let is_new = before != Some(uid);
         Some(Observed::Present(Present {

@@ -4,10 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use api::types::core::v1::Node;
 use jiff::Timestamp;
-
-use crate::objects::nodes;
 
 /// What an operator says of it.
 #[derive(Clone, Copy, Debug)]
@@ -30,13 +27,6 @@ pub(super) struct Zone {
 }
 
 impl Zone {
-    fn add(&mut self, node: &Node) {
-        match nodes::is_ready(node) {
-            true => self.ready += 1,
-            false => self.not_ready += 1,
-        }
-    }
-
     /// The time between two nodes that lose their pods; `None`: none does.
     fn pause(self, rates: Rates) -> Option<Duration> {
         let all = self.ready + self.not_ready;
@@ -49,19 +39,6 @@ impl Zone {
         };
         (rate > 0.0).then(|| Duration::from_secs_f64(1.0 / rate))
     }
-}
-
-/// Whether a node has a say in the state of its zone.
-pub(super) fn counts(node: &Node) -> bool {
-    let labels = node.metadata.labels.as_ref();
-    !labels.is_some_and(|labels| labels.contains_key("node.kubernetes.io/exclude-disruption"))
-}
-
-/// Region and zone of a node.
-pub(super) fn of(node: &Node) -> String {
-    let label =
-        |key: &str| node.metadata.labels.as_ref().and_then(|labels| labels.get(key)).map_or("", |one| one);
-    format!("{}/{}", label("topology.kubernetes.io/region"), label("topology.kubernetes.io/zone"))
 }
 
 /// Whether, and when, a node may lose its pods.
@@ -82,16 +59,14 @@ pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(10);
 pub(super) struct Turns(HashMap<String, (String, Timestamp)>);
 
 impl Turns {
-    /// The turn of a node in a zone of these nodes; a turn that is taken is noted.
-    pub(super) fn take<'a>(
+    /// The turn of a node in a zone in this state; a turn that is taken is noted.
+    pub(super) fn take(
         &mut self,
         (zone, node): (&str, &str),
-        of_zone: impl Iterator<Item = &'a Node>,
+        state: Zone,
         rates: Rates,
         now: Timestamp,
     ) -> Turn {
-        let mut state = Zone::default();
-        of_zone.for_each(|node| state.add(node));
         let Some(pause) = state.pause(rates) else { return Turn::After(LOOK_AGAIN) };
         if let Some((_, at)) = self.0.get(zone).filter(|(last, _)| last != node) {
             let passed = Duration::try_from(now.duration_since(*at)).unwrap_or_default();
@@ -107,10 +82,9 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use jiff::SignedDuration;
-    use serde_json::json;
 
     use super::*;
-    use crate::testing::{self, now};
+    use crate::testing::now;
 
     const RATES: Rates = Rates { healthy: 0.1, unhealthy: 0.01, threshold: 0.55, small: 50 };
 
@@ -125,27 +99,11 @@ mod tests {
     }
 
     #[test]
-    fn labels_say_where_a_node_is_and_whether_it_counts() {
-        let (region, zone) = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone");
-        let table = [
-            (json!({}), "/", true),
-            (json!({region: "r", zone: "z"}), "r/z", true),
-            (json!({zone: "z", "node.kubernetes.io/exclude-disruption": ""}), "/z", false),
-        ];
-        for (labels, place, has_a_say) in table {
-            let node = testing::node("n", json!({"metadata": {"labels": labels}}));
-            assert_eq!((&*of(&node), counts(&node)), (place, has_a_say), "{labels}");
-        }
-    }
-
-    #[test]
     fn nodes_of_a_zone_take_turns() {
         let mut turns = Turns::default();
-        let well =
-            testing::node("w", json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
         let mut take = |zone: &str, node: &str, after: i64| {
             let at = now() + SignedDuration::from_secs(after);
-            turns.take((zone, node), [&well].into_iter(), RATES, at)
+            turns.take((zone, node), Zone { ready: 1, not_ready: 0 }, RATES, at)
         };
         assert_eq!(take("a", "n1", 0), Turn::Now);
         assert_eq!(take("a", "n1", 1), Turn::Now, "it may be seen again before it is done");
