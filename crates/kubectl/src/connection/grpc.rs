@@ -57,6 +57,12 @@ impl Transport for Grpc {
             form: form(query),
             ..Default::default()
         };
+        let mut request = tonic::Request::new(request);
+        if query.form == Form::Table {
+            // Most of a row's bytes, and never printed.
+            let yes = tonic::metadata::MetadataValue::from_static("true");
+            request.metadata_mut().insert(client::reflector::OMIT_MANAGED_FIELDS, yes);
+        }
         let mut pages = self.logged(Method::GET, &query.url(false), self.objects().list(request)).await?;
         let mut list = List::default();
         while let Some(page) = pages.message().await? {

@@ -70,7 +70,9 @@ impl ApiSource {
 
 impl diagnosis::Source for ApiSource {
     fn get<'a>(&'a self, path: &'a str, accept: &'a str) -> BoxFuture<'a, Result<Bytes, Status>> {
-        Box::pin(self.send(path, Request::get("/").header(ACCEPT, accept), ""))
+        let request =
+            Request::get("/").header(ACCEPT, accept).header(client::reflector::OMIT_MANAGED_FIELDS, "true");
+        Box::pin(self.send(path, request, ""))
     }
 
     fn review_access<'a>(&'a self, review: &'a str) -> BoxFuture<'a, Result<Bytes, Status>> {
