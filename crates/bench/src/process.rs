@@ -8,6 +8,8 @@ use anyhow::Context as _;
 #[derive(Default)]
 pub(crate) struct Usage {
     pub(crate) resident_mib: f64,
+    /// The resident memory that no file backs: without the program itself.
+    pub(crate) anonymous_mib: f64,
     pub(crate) cpu: Duration,
 }
 
@@ -25,9 +27,12 @@ impl Usage {
         // USER_HZ is 100 on Linux.
         let cpu = Duration::from_millis((ticks()? + ticks()?) * 10).max(live_threads_cpu(id));
         let status = read("status")?;
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).context("read VmRSS")?;
-        let kib: f64 = line.split_ascii_whitespace().nth(1).context("read VmRSS")?.parse()?;
-        Ok(Self { resident_mib: kib / 1024.0, cpu })
+        let mib = |name: &str| -> anyhow::Result<f64> {
+            let kib =
+                status.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next());
+            Ok(kib.with_context(|| format!("read {name}"))?.parse::<f64>()? / 1024.0)
+        };
+        Ok(Self { resident_mib: mib("VmRSS:")?, anonymous_mib: mib("RssAnon:")?, cpu })
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) const JSON: &str = "application/json";
 #[derive(Clone)]
 pub(crate) struct Http {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    connector: HttpsConnector<HttpConnector>,
     server: String,
 }
 
@@ -25,16 +26,28 @@ impl Http {
         // A small body must not wait for the acknowledgement of the head.
         tcp.set_nodelay(true);
         tcp.enforce_http(false);
+        let mut tls = client_tls(files, &[])?;
+        // As in client-go, every handshake is a full one.
+        tls.resumption = rustls::client::Resumption::disabled();
         let connector = hyper_rustls::HttpsConnectorBuilder::new()
-            .with_tls_config(client_tls(files, &[])?)
+            .with_tls_config(tls)
             .https_only()
             .enable_http2()
             .wrap_connector(tcp);
+        Ok(Self::with_connector(server, connector))
+    }
+
+    /// A client with the same credentials and no connection yet.
+    pub(crate) fn disconnected(&self) -> Self {
+        Self::with_connector(&self.server, self.connector.clone())
+    }
+
+    fn with_connector(server: &str, connector: HttpsConnector<HttpConnector>) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
         // Concurrent first requests then share one connection.
         builder.http2_only(true).pool_idle_timeout(None);
         builder.http2_initial_stream_window_size(8 << 20).http2_initial_connection_window_size(16 << 20);
-        Ok(Self { client: builder.build(connector), server: server.to_owned() })
+        Self { client: builder.build(connector.clone()), connector, server: server.to_owned() }
     }
 
     pub(crate) async fn open(&self, path: &str) -> anyhow::Result<Response<Incoming>> {

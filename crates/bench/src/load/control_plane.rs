@@ -146,6 +146,7 @@ impl ControlPlane {
                 let usage = Usage::of(process.child.id()).with_context(|| format!("{component} exited"))?;
                 total.cpu += usage.cpu;
                 total.resident_mib += usage.resident_mib;
+                total.anonymous_mib += usage.anonymous_mib;
             }
         }
         Ok(totals)

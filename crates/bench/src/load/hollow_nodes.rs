@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use client::ClientFiles;
@@ -29,7 +29,8 @@ pub(super) struct Fleet {
     pub(super) watches_opened: AtomicUsize,
     pub(super) pods_started: AtomicUsize,
     pub(super) pods_deleted: AtomicUsize,
-    pub(super) renewals: Mutex<Vec<Duration>>,
+    /// The latency of each renewal, and whether its node was connected when it began.
+    pub(super) renewals: Mutex<Vec<(Duration, bool)>>,
     pub(super) failed_renewals: AtomicUsize,
     /// Makes every node drop its connection and list its Pods again.
     pub(super) reconnect: Notify,
@@ -66,8 +67,8 @@ pub(super) struct HollowNode {
     number: usize,
     name: String,
     uid: String,
-    url: String,
-    credentials: ClientFiles,
+    /// Whether the API server has responded on the current connection.
+    is_connected: AtomicBool,
     connection: watch::Sender<Http>,
     fleet: Arc<Fleet>,
 }
@@ -97,7 +98,7 @@ impl HollowNode {
             metadata(&http.write(Method::POST, "/api/v1/nodes", &objects::node(number)).await?)?;
         http.write(Method::POST, LEASES, &objects::lease(&name, &uid, "")).await?;
         let connection = watch::Sender::new(http);
-        Ok(Self { number, name, uid, url: url.to_owned(), credentials, connection, fleet })
+        Ok(Self { number, name, uid, is_connected: true.into(), connection, fleet })
     }
 
     pub(super) async fn run(self) {
@@ -115,10 +116,10 @@ impl HollowNode {
         let mut version = None;
         for round in self.number.. {
             interval.tick().await;
-            let started = Instant::now();
+            let (started, was_connected) = (Instant::now(), self.is_connected.load(Ordering::Relaxed));
             version = self.renew(version).await.ok();
             if version.is_some() {
-                self.fleet.renewals.lock().push(started.elapsed());
+                self.fleet.renewals.lock().push((started.elapsed(), was_connected));
             } else {
                 self.fleet.failed_renewals.fetch_add(1, Ordering::Relaxed);
             }
@@ -152,9 +153,8 @@ impl HollowNode {
                 () = self.watch_with_backoff(&mut pods) => {}
             }
             pods.resource_version.clear();
-            if let Ok(http) = Http::new(&self.url, &self.credentials) {
-                self.connection.send_replace(http);
-            }
+            self.is_connected.store(false, Ordering::Relaxed);
+            self.connection.send_replace(self.http().disconnected());
         }
     }
 
@@ -164,6 +164,7 @@ impl HollowNode {
         loop {
             let started = Instant::now();
             let result = self.list_and_watch(pods).await;
+            self.is_connected.store(result.is_ok(), Ordering::Relaxed);
             let has_failed =
                 result.inspect_err(|error| *self.fleet.last_error.lock() = format!("{error:#}")).is_err()
                     && started.elapsed() < RENEW_INTERVAL;
@@ -175,8 +176,7 @@ impl HollowNode {
     async fn list_and_watch(&self, pods: &mut Pods) -> anyhow::Result<()> {
         let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name);
         if pods.resource_version.is_empty() {
-            let (code, body) = self.http().get(&format!("{path}&resourceVersion=0")).await?;
-            anyhow::ensure!(code == 200, "list Pods: {code}");
+            let body = self.open(&format!("{path}&resourceVersion=0")).await?.collect().await?.to_bytes();
             let list: Object = serde_json::from_slice(&body)?;
             drop(body);
             for pod in &list.items {
@@ -186,8 +186,7 @@ impl HollowNode {
         }
         let path =
             format!("{path}&watch=true&allowWatchBookmarks=true&resourceVersion={}", pods.resource_version);
-        let mut response = self.http().open(&path).await?;
-        anyhow::ensure!(response.status().is_success(), "watch Pods: {}", response.status());
+        let mut response = self.open(&path).await?;
         self.fleet.watches_opened.fetch_add(1, Ordering::Relaxed);
         let mut buffer = Vec::new();
         while let Some(frame) = response.frame().await {
@@ -204,6 +203,13 @@ impl HollowNode {
             buffer = buffer.split_off(complete);
         }
         Ok(())
+    }
+
+    async fn open(&self, path: &str) -> anyhow::Result<hyper::body::Incoming> {
+        let response = self.http().open(path).await?;
+        anyhow::ensure!(response.status().is_success(), "{path}: {}", response.status());
+        self.is_connected.store(true, Ordering::Relaxed);
+        Ok(response.into_body())
     }
 
     async fn sync(&self, pod: &Metadata, pods: &mut Pods) -> anyhow::Result<()> {

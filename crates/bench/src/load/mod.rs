@@ -17,6 +17,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::time::{Instant, sleep};
 
 use self::control_plane::{COMPONENTS, ControlPlane, Programs};
+use self::hollow_nodes::Fleet;
 use self::report::Report;
 use self::scenarios::Cluster;
 
@@ -44,10 +45,10 @@ enum Scenario {
     NamespaceDeletion,
     /// All nodes reconnect and list their Pods at once.
     Reconnect,
-    /// A tenth of the nodes stop.
-    NodeLoss,
     /// SIGKILL for the API servers and the store.
     Restart,
+    /// A tenth of the nodes stop.
+    NodeLoss,
 }
 
 /// A realistic load over REST.
@@ -168,7 +169,7 @@ impl LoadBenchmark {
         let after = cluster.plane.usage()?;
         let mut add_components = |unit: &str, values: [f64; 3]| {
             report.add(format!("{name}: total, {unit}"), values.iter().sum());
-            if scenario <= Scenario::Rest {
+            if scenario <= Scenario::Rest || scenario >= Scenario::Restart {
                 for (component, value) in COMPONENTS.iter().zip(values) {
                     report.add(format!("{name}:   {component}, {unit}"), value);
                 }
@@ -181,14 +182,31 @@ impl LoadBenchmark {
             );
         }
         add_components("MiB", after.map(|usage| usage.resident_mib));
-        let mut renewals = std::mem::take(&mut *cluster.fleet.renewals.lock());
-        renewals.sort_unstable();
-        if let Some(p99) = renewals.get(renewals.len() * 99 / 100) {
-            report.add(format!("{name}: Lease renewal p99, ms"), p99.as_secs_f64() * 1e3);
+        if scenario == Scenario::Empty {
+            report.add(
+                "empty: anonymous memory, MiB",
+                cluster.plane.usage()?.iter().map(|usage| usage.anonymous_mib).sum(),
+            );
         }
-        if let failed @ 1.. = cluster.fleet.failed_renewals.swap(0, Ordering::Relaxed) {
-            report.add(format!("{name}: failed Lease renewals"), failed as f64);
-        }
+        report_renewals(&name, &cluster.fleet, report);
         Ok(())
+    }
+}
+
+fn report_renewals(scenario: &str, fleet: &Fleet, report: &mut Report) {
+    let mut all = std::mem::take(&mut *fleet.renewals.lock());
+    all.sort_unstable();
+    let connected: Vec<_> = all.iter().copied().filter(|(_, was_connected)| *was_connected).collect();
+    let mut add_p99 = |name: &str, renewals: &[(Duration, bool)]| {
+        if let Some((p99, _)) = renewals.get(renewals.len() * 99 / 100) {
+            report.add(format!("{scenario}: {name}, ms"), p99.as_secs_f64() * 1e3);
+        }
+    };
+    add_p99("Lease renewal p99", &all);
+    if connected.len() < all.len() {
+        add_p99("Lease renewal p99 once connected", &connected);
+    }
+    if let failed @ 1.. = fleet.failed_renewals.swap(0, Ordering::Relaxed) {
+        report.add(format!("{scenario}: failed Lease renewals"), failed as f64);
     }
 }
