@@ -73,6 +73,7 @@ macro_rules! contract {
 contract!(
     revisions_count_changes,
     ranges_are_ordered_limited_and_counted,
+    a_scan_returns_each_key_of_its_revision_once,
     the_past_can_be_read,
     transactions_compare_and_change_at_once,
     every_field_can_be_compared,

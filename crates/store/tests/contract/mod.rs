@@ -61,6 +61,25 @@ pub(crate) async fn revisions_count_changes(store: Arc<dyn Store>) {
     assert_eq!(store.read_revision().await.unwrap(), 5);
 }
 
+pub(crate) async fn a_scan_returns_each_key_of_its_revision_once(store: Arc<dyn Store>) {
+    for first in 0..12 {
+        let puts = (first..1200).step_by(12).map(|number| Operation::put(format!("a/{number}"), "old"));
+        store.txn(Txn::always(puts.collect())).await.unwrap();
+    }
+    put(&*store, "b", "outside the prefix").await;
+    let revision = delete(&*store, "a/0").await;
+    let expected = store.range(RangeRequest::prefix("a/")).await.unwrap().kvs;
+    delete(&*store, "a/1").await;
+    put(&*store, "a/0", "new").await;
+    let chunks = store.scan("a/".into(), revision).await.unwrap();
+    put(&*store, "a/2", "new").await;
+    let chunks = futures::future::try_join_all(chunks).await.unwrap();
+    assert!(chunks.len() > 1 && chunks.iter().all(|chunk| chunk.is_sorted_by_key(|kv| &kv.key)));
+    let mut found = chunks.concat();
+    found.sort_by_key(|kv| kv.key.clone());
+    assert_eq!(found, expected);
+}
+
 pub(crate) async fn ranges_are_ordered_limited_and_counted(store: Arc<dyn Store>) {
     for key in ["b", "a/2", "a/1", "a/3", "a0"] {
         put(&*store, key, key).await;
