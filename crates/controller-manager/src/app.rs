@@ -120,5 +120,6 @@ fn prepare(
 #[must_use]
 pub fn build(context: &Context) -> Vec<Loop> {
     let wanted = controllers::ALL.iter().filter(|(name, _)| context.flags.wants(name));
-    wanted.map(|(name, start)| controllers::identities::assign(start(context), name, context)).collect()
+    let loops = wanted.map(|(name, start)| controllers::identities::assign(start(context), name, context));
+    context.caches.batch_subscriptions(|| loops.collect())
 }

@@ -91,6 +91,8 @@ struct Expansions {
 pub struct Informer<K> {
     state: RwLock<State<K>>,
     subscribers: Mutex<Vec<Subscriber<K>>>,
+    /// New subscribers, during [`Self::batch_subscriptions`].
+    batch: Mutex<Option<Vec<Subscriber<K>>>>,
     /// Transform that strips unused fields before an object is cached.
     lighten: fn(&mut K),
     encode: Option<Encode<K>>,
@@ -165,6 +167,7 @@ impl<K: Cached> Informer<K> {
                 expansions: Arc::default(),
             }),
             subscribers: Mutex::new(Vec::new()),
+            batch: Mutex::new(None),
             lighten: |_| {},
             encode: None,
             revision: latest::Sender::new(0),
@@ -188,12 +191,6 @@ impl<K: Cached> Informer<K> {
     pub fn list(&self) -> Vec<Arc<K>> {
         let state = self.state.read();
         state.objects.values().map(|slot| slot.get(&state.base)).collect()
-    }
-
-    /// Whether an object satisfies `predicate`, which must not use this informer.
-    pub fn any(&self, predicate: impl Fn(&K) -> bool) -> bool {
-        let state = self.state.read();
-        state.objects.values().any(|slot| predicate(&slot.get(&state.base)))
     }
 
     /// The objects of one namespace, in no order.
@@ -240,14 +237,31 @@ impl<K: Cached> Informer<K> {
     /// objects; it must be quick. Objects that are there already are reported
     /// as new first.
     pub fn subscribe(&self, subscriber: impl Fn(&Change<'_, K>) + Send + Sync + 'static) {
+        if let Some(batch) = &mut *self.batch.lock() {
+            return batch.push(Box::new(subscriber));
+        }
+        self.add_subscribers(vec![Box::new(subscriber)]);
+    }
+
+    /// Delays the subscriptions that `subscribe` makes until it returns. Their initial events then
+    /// share one pass, so a compressed object is decoded once instead of once per subscriber.
+    pub fn batch_subscriptions<T>(&self, subscribe: impl FnOnce() -> T) -> T {
+        self.batch.lock().get_or_insert_default();
+        let result = subscribe();
+        let batch = self.batch.lock().take();
+        self.add_subscribers(batch.unwrap_or_default());
+        result
+    }
+
+    fn add_subscribers(&self, new: Vec<Subscriber<K>>) {
         // Holding the subscribers' lock keeps changes from slipping in between.
         let mut subscribers = self.subscribers.lock();
         let present: Vec<Arc<ObjectKey>> = self.state.read().objects.keys().cloned().collect();
         for key in &present {
-            let object = self.state.read().get_uncounted(key);
-            subscriber(&Change { key, old: None, new: object.as_ref() });
+            let object = self.state.read().peek(key);
+            new.iter().for_each(|subscriber| subscriber(&Change { key, old: None, new: object.as_ref() }));
         }
-        subscribers.push(Box::new(subscriber));
+        subscribers.extend(new);
     }
 
     /// Removes every subscriber. The cache keeps its objects and its watch.
@@ -287,11 +301,8 @@ impl<K: Cached> Informer<K> {
     }
 
     fn listed(&self, mut object: K) -> Listed<K> {
-        let (key, state) = (ObjectKey::of(&object), self.state.read());
-        let is_cached = state.objects.get(&key).map(|slot| slot.peek(&state.base)).is_some_and(|old| {
-            old.metadata().resource_version == object.metadata().resource_version
-                && old.metadata().uid == object.metadata().uid
-        });
+        let key = ObjectKey::of(&object);
+        let is_cached = self.state.read().objects.get(&key).is_some_and(|slot| slot.has_version_of(&object));
         (self.lighten)(&mut object);
         Listed { key, changed: (!is_cached).then(|| Arc::new(object)) }
     }
@@ -386,10 +397,9 @@ impl<K: Cached> State<K> {
         Some(slot.get(&self.base))
     }
 
-    /// [`Self::get`] for a reader of all objects. An early sweep would only make the next such reader
-    /// decode them again.
-    fn get_uncounted(&self, key: &ObjectKey) -> Option<Arc<K>> {
-        Some(self.objects.get(key)?.get(&self.base))
+    /// [`Self::get`] that leaves a compressed object compressed.
+    fn peek(&self, key: &ObjectKey) -> Option<Arc<K>> {
+        Some(self.objects.get(key)?.peek(&self.base))
     }
 }
 
@@ -483,72 +493,4 @@ fn read<K: Cached>(json: &[u8]) -> Option<K> {
 }
 
 #[cfg(test)]
-mod tests {
-    use api::types::core::v1::ConfigMap;
-
-    use super::*;
-
-    fn config_map(name: &str, version: &str, label: &str) -> ConfigMap {
-        let mut object = ConfigMap::default();
-        object.metadata.name = Some(name.into());
-        object.metadata.resource_version = Some(version.into());
-        object.metadata.labels = Some([("l".to_owned(), label.to_owned())].into());
-        object
-    }
-
-    fn by_label(object: &ConfigMap) -> Vec<String> {
-        object.metadata.labels.iter().flatten().map(|(_, value)| value.clone()).collect()
-    }
-
-    #[tokio::test]
-    async fn unused_objects_are_compressed_and_read_back_unchanged() {
-        let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]).compressing();
-        let objects = ["a", "b", "c"].map(|name| config_map(name, "1", name));
-        cache.replace(objects.to_vec(), 1);
-        let decoded = ["a", "b", "c"].map(|name| Arc::downgrade(&cache.get("", name).unwrap()));
-        cache.sweep().await;
-        assert!(cache.get("", "c").is_some());
-        cache.sweep().await;
-        cache.replace(objects.to_vec(), 2);
-        assert_eq!(decoded.map(|object| object.strong_count()), [0, 0, 1]);
-        assert_eq!(*cache.indexed("label", "a")[0], objects[0]);
-        cache.insert(config_map("b", "3", "a"));
-        assert_eq!(["a", "b"].map(|term| cache.count_indexed("label", term)), [Some(2), Some(0)]);
-    }
-
-    #[tokio::test]
-    async fn a_burst_of_lookups_does_not_leave_every_object_decoded() {
-        let cache = Arc::new(Informer::<ConfigMap>::empty(vec![]).compressing());
-        let names: Vec<_> = (0..4 * SWEEP_AFTER_EXPANSIONS).map(|number| number.to_string()).collect();
-        cache.replace(names.iter().map(|name| config_map(name, "1", "x")).collect(), 1);
-        cache.sweep().await;
-        cache.sweep().await;
-        crate::tasks::spawn_task(sweep_periodically(Arc::downgrade(&cache)));
-        for name in &names {
-            assert_eq!(cache.get("", name).unwrap().metadata.name.as_ref(), Some(name));
-            tokio::task::yield_now().await;
-        }
-        let decoded = cache.state.read().objects.values().filter(|slot| slot.is_decoded()).count();
-        assert!(decoded < 3 * SWEEP_AFTER_EXPANSIONS, "{decoded}");
-    }
-
-    #[test]
-    fn subscribers_see_each_change_once_and_indexes_follow() {
-        let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]);
-        cache.insert(config_map("a", "1", "x"));
-        let seen = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&seen);
-        cache.subscribe(move |change| {
-            log.lock().push((change.key.name.clone(), change.old.is_some(), change.new.is_some()));
-        });
-        cache.replace(vec![config_map("a", "1", "x"), config_map("b", "2", "x")], 5);
-        cache.insert(config_map("a", "6", "y"));
-        cache.remove(&ObjectKey::new("", "b"));
-        cache.remove(&ObjectKey::new("", "b"));
-        let expected = [("a", false, true), ("b", false, true), ("a", true, true), ("b", true, false)]
-            .map(|(name, old, new)| (name.to_owned(), old, new));
-        assert_eq!(*seen.lock(), expected);
-        assert_eq!((cache.indexed("label", "x").len(), cache.indexed("label", "y").len()), (0, 1));
-        assert_eq!(cache.revision(), 5);
-    }
-}
+mod tests;

@@ -1,15 +1,19 @@
 //! A cached object: decoded, or compressed while nothing reads it.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use api::delta::Delta;
-use serde::de::DeserializeOwned;
+
+use super::Cached;
 
 /// Holds at least one of the two forms.
 pub(super) struct Slot<K> {
     decoded: OnceLock<Arc<K>>,
     compressed: Option<Delta>,
+    /// Lets a relist recognise the object without decoding it.
+    version: u64,
     /// Whether it was written or read since the last sweep.
     was_used: AtomicBool,
 }
@@ -17,9 +21,15 @@ pub(super) struct Slot<K> {
 /// Encodes an object as JSON that decodes to an equal one, if there is such JSON.
 pub(super) type Encode<K> = fn(&K) -> Option<Vec<u8>>;
 
-impl<K: DeserializeOwned> Slot<K> {
+impl<K: Cached> Slot<K> {
     pub(super) fn new(object: Arc<K>) -> Self {
-        Self { decoded: object.into(), compressed: None, was_used: AtomicBool::new(true) }
+        let version = version_hash(&*object);
+        Self { decoded: object.into(), compressed: None, version, was_used: AtomicBool::new(true) }
+    }
+
+    /// Whether `object` has the same UID and resource version.
+    pub(super) fn has_version_of(&self, object: &K) -> bool {
+        self.version == version_hash(object)
     }
 
     /// The object, which stays decoded for the next reader.
@@ -58,4 +68,9 @@ impl<K: DeserializeOwned> Slot<K> {
         let json = self.compressed.as_ref().expect("a slot holds one of its forms").expand(base);
         Arc::new(serde_json::from_slice(&json).expect("this JSON was decoded before it was compressed"))
     }
+}
+
+fn version_hash(object: &impl Cached) -> u64 {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    HASHER.hash_one((&object.metadata().uid, &object.metadata().resource_version))
 }

@@ -193,6 +193,14 @@ impl SharedInformers {
         self.unsubscribers.lock().iter().for_each(|unsubscribe| unsubscribe());
     }
 
+    /// Runs `subscribe` with its subscriptions to the Pod cache, by far the largest, batched.
+    pub(crate) fn batch_subscriptions<T>(&self, subscribe: impl FnOnce() -> T) -> T {
+        match self.pods.get() {
+            Some(pods) => pods.batch_subscriptions(subscribe),
+            None => subscribe(),
+        }
+    }
+
     fn of<K: Cached>(
         &self,
         shared: &Shared<K>,

@@ -1,0 +1,102 @@
+use api::types::core::v1::ConfigMap;
+
+use super::*;
+
+fn config_map(name: &str, version: &str, label: &str) -> ConfigMap {
+    let mut object = ConfigMap::default();
+    object.metadata.name = Some(name.into());
+    object.metadata.resource_version = Some(version.into());
+    object.metadata.labels = Some([("l".to_owned(), label.to_owned())].into());
+    object
+}
+
+fn by_label(object: &ConfigMap) -> Vec<String> {
+    object.metadata.labels.iter().flatten().map(|(_, value)| value.clone()).collect()
+}
+
+#[tokio::test]
+async fn unused_objects_are_compressed_and_read_back_unchanged() {
+    let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]).compressing();
+    let objects = ["a", "b", "c"].map(|name| config_map(name, "1", name));
+    cache.replace(objects.to_vec(), 1);
+    let decoded = ["a", "b", "c"].map(|name| Arc::downgrade(&cache.get("", name).unwrap()));
+    cache.sweep().await;
+    assert!(cache.get("", "c").is_some());
+    cache.sweep().await;
+    cache.replace(objects.to_vec(), 2);
+    assert_eq!(decoded.map(|object| object.strong_count()), [0, 0, 1]);
+    assert_eq!(*cache.indexed("label", "a")[0], objects[0]);
+    cache.insert(config_map("b", "3", "a"));
+    assert_eq!(["a", "b"].map(|term| cache.count_indexed("label", term)), [Some(2), Some(0)]);
+}
+
+#[tokio::test]
+async fn a_burst_of_lookups_does_not_leave_every_object_decoded() {
+    let cache = Arc::new(Informer::<ConfigMap>::empty(vec![]).compressing());
+    let names: Vec<_> = (0..4 * SWEEP_AFTER_EXPANSIONS).map(|number| number.to_string()).collect();
+    cache.replace(names.iter().map(|name| config_map(name, "1", "x")).collect(), 1);
+    cache.sweep().await;
+    cache.sweep().await;
+    crate::tasks::spawn_task(sweep_periodically(Arc::downgrade(&cache)));
+    for name in &names {
+        assert_eq!(cache.get("", name).unwrap().metadata.name.as_ref(), Some(name));
+        tokio::task::yield_now().await;
+    }
+    let decoded = cache.state.read().objects.values().filter(|slot| slot.is_decoded()).count();
+    assert!(decoded < 3 * SWEEP_AFTER_EXPANSIONS, "{decoded}");
+}
+
+#[test]
+fn subscribers_see_each_change_once_and_indexes_follow() {
+    let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]);
+    cache.insert(config_map("a", "1", "x"));
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let log = Arc::clone(&seen);
+    cache.subscribe(move |change| {
+        log.lock().push((change.key.name.clone(), change.old.is_some(), change.new.is_some()));
+    });
+    cache.replace(vec![config_map("a", "1", "x"), config_map("b", "2", "x")], 5);
+    cache.insert(config_map("a", "6", "y"));
+    cache.remove(&ObjectKey::new("", "b"));
+    cache.remove(&ObjectKey::new("", "b"));
+    let expected = [("a", false, true), ("b", false, true), ("a", true, true), ("b", true, false)]
+        .map(|(name, old, new)| (name.to_owned(), old, new));
+    assert_eq!(*seen.lock(), expected);
+    assert_eq!((cache.indexed("label", "x").len(), cache.indexed("label", "y").len()), (0, 1));
+    assert_eq!(cache.revision(), 5);
+}
+
+async fn compressed_pair() -> Informer<ConfigMap> {
+    let cache = Informer::<ConfigMap>::empty(vec![]).compressing();
+    cache.replace(vec![config_map("a", "1", "x"), config_map("b", "1", "x")], 1);
+    cache.sweep().await;
+    cache.sweep().await;
+    cache
+}
+
+#[tokio::test]
+async fn subscribers_of_one_batch_share_each_decoded_object_and_leave_it_compressed() {
+    let cache = compressed_pair().await;
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let subscribe = || {
+        let log = Arc::clone(&seen);
+        cache.subscribe(move |change| log.lock().extend(change.new.cloned()));
+    };
+    cache.batch_subscriptions(|| (subscribe(), subscribe()));
+    assert!(matches!(&seen.lock()[..], [a, b, c, d] if Arc::ptr_eq(a, b) && Arc::ptr_eq(c, d) && a != c));
+    subscribe();
+    assert_eq!(seen.lock().len(), 6, "a later subscriber gets its initial events at once");
+    assert!(cache.state.read().objects.values().all(|slot| !slot.is_decoded()));
+    cache.insert(config_map("c", "2", "x"));
+    assert_eq!(seen.lock().len(), 9);
+}
+
+#[tokio::test]
+async fn a_relist_notices_a_new_uid_at_the_same_resource_version() {
+    let cache = compressed_pair().await;
+    let mut restored = config_map("a", "1", "restored");
+    restored.metadata.uid = Some("other".to_owned());
+    cache.replace(vec![restored.clone(), config_map("b", "1", "x")], 2);
+    assert_eq!(cache.state.read().objects.values().filter(|slot| slot.is_decoded()).count(), 1);
+    assert_eq!(*cache.get("", "a").unwrap(), restored);
+}
