@@ -55,6 +55,7 @@ pub const ALL: &[(&str, Start)] = &[
     ("root-ca-certificate-publisher-controller", crate::auth::root_ca::start),
     ("clusterrole-aggregation-controller", crate::auth::clusterrole_aggregation::start),
     ("node-lifecycle-controller", crate::nodes::node_lifecycle::start),
+    ("node-lifecycle-controller", crate::nodes::node_lifecycle::pod_readiness::start),
     ("taint-eviction-controller", crate::nodes::taint_eviction::start),
     ("device-taint-eviction-controller", crate::nodes::device_taint_eviction::start),
     ("node-ipam-controller", crate::network::node_ipam::start),

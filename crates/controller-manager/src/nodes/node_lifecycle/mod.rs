@@ -5,6 +5,7 @@
 //! our own clock when it is seen: the nodes' clocks need not agree with ours.
 
 mod plan;
+pub(crate) mod pod_readiness;
 #[cfg(test)]
 mod tests;
 mod zones;
@@ -24,8 +25,6 @@ use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::node_indexes;
-use crate::informers::pod_indexes::READY_ON_NODE;
-use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, owners};
 
 use zones::{Rates, Turn, Turns, Zone};
@@ -36,7 +35,6 @@ type Signs = Arc<Mutex<HashMap<String, Timestamp>>>;
 /// The loop's caches; its keys are nodes.
 pub struct NodeLifecycle {
     nodes: Arc<Informer<Node>>,
-    pods: Arc<Informer<Pod>>,
     signs: Signs,
     grace: Duration,
     clock: Arc<dyn Clock>,
@@ -59,8 +57,6 @@ pub struct Present {
     node: Arc<Node>,
     /// Whether it is seen for the first time.
     is_new: bool,
-    /// Its Pods that are Ready while it is not.
-    pods: Vec<Arc<Pod>>,
     last_sign: Option<Timestamp>,
     grace: Duration,
     /// Whether no node at all is well: then the fault may be ours, and nobody
@@ -72,11 +68,10 @@ pub struct Present {
 
 /// The loop, wired.
 pub fn start(context: &Context) -> Loop {
-    let (nodes, leases, pods) = (context.caches.nodes(), context.caches.node_leases(), context.caches.pods());
+    let (nodes, leases) = (context.caches.nodes(), context.caches.node_leases());
     let signs = Signs::default();
     let reconciler = NodeLifecycle {
         nodes: Arc::clone(&nodes),
-        pods: Arc::clone(&pods),
         signs: Arc::clone(&signs),
         grace: context.flags.node_monitor_grace_period,
         clock: Arc::clone(&context.clock),
@@ -92,7 +87,6 @@ pub fn start(context: &Context) -> Loop {
     let (clock, by_lease, by_node) = (Arc::clone(&context.clock), Arc::clone(&signs), signs);
     let now = Arc::clone(&clock);
     Loop::new(reconciler, 8)
-        .reads(&pods)
         .mapped(&nodes, move |change| {
             let heartbeat =
                 |node: &Arc<Node>| nodes::condition(node, "Ready").map(|one| one.last_heartbeat_time.clone());
@@ -148,14 +142,11 @@ impl Reconciler for NodeLifecycle {
         let [ready, not_ready] = node_indexes::count(&self.nodes, node_indexes::ALL_ZONES);
         let well = ready > 0 || not_ready == 0;
         let last_sign = self.signs.lock().get(owners::name(&*node)).copied();
-        let pods =
-            if nodes::is_ready(&node) { Vec::new() } else { self.pods.indexed(READY_ON_NODE, &key.name) };
         let turn = if well { self.turn(&node) } else { Turn::Now };
         let is_new = before != Some(uid);
         Some(Observed::Present(Present {
             node,
             is_new,
-            pods,
             last_sign,
             grace: self.grace,
             all_are_lost: !well,

@@ -11,8 +11,7 @@ use serde_json::json;
 
 use super::zones::{LOOK_AGAIN, Turn};
 use super::{Observed, Present};
-use crate::informers::trimmed_pod::Pod;
-use crate::objects::{nodes, owners, pods, status};
+use crate::objects::{nodes, owners, status};
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
@@ -75,10 +74,6 @@ fn watch_over(observed: &Present, now: Timestamp) -> Plan {
         plan.actions = declare_unknown(node, now);
         return plan;
     }
-    // A kubelet that lives says itself how its pods are.
-    if nodes::condition(node, "Ready").is_some_and(|ready| ready.status == "Unknown") {
-        plan.actions.extend(observed.pods.iter().flat_map(|pod| mark_not_ready(pod, now)).flatten());
-    }
     if let Turn::After(pause) = observed.turn {
         plan.wake(pause);
     }
@@ -137,23 +132,6 @@ fn declare_unknown(node: &Node, now: Timestamp) -> Vec<Action> {
         actions.push(Action::normal(reference(node), "NodeNotReady", text));
     }
     actions
-}
-
-/// Nobody vouches for the pods of a lost node.
-fn mark_not_ready(pod: &Pod, now: Timestamp) -> Option<[Action; 2]> {
-    if !pods::is_ready(pod) {
-        return None;
-    }
-    let mut conditions = pod.status.as_ref()?.conditions.clone()?;
-    let ready = conditions.iter_mut().find(|condition| condition.type_ == "Ready")?;
-    ready.status = "False".to_owned();
-    ready.last_transition_time = Some(status::time(now));
-    let change = json!({
-        "metadata": {"resourceVersion": pod.metadata.resource_version},
-        "status": {"conditions": conditions},
-    });
-    let told = Action::warning(reference(pod), "NodeNotReady", "Node is not ready");
-    Some([Action::patch_status(pod, change), told])
 }
 
 /// Whether a node has a taint of ours that drives pods away: another of them may take

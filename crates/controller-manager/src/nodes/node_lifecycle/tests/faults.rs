@@ -18,8 +18,11 @@ const NAMES: [&str; 3] = ["a", "b", "lost"];
 fn replica(clock: &Arc<SetClock>) -> Replica {
     let context = context_at(Arc::clone(clock) as Arc<dyn daemon::Clock>);
     let caches = &context.caches;
-    let loops =
-        vec![crate::nodes::node_lifecycle::start(&context), crate::nodes::taint_eviction::start(&context)];
+    let loops = vec![
+        crate::nodes::node_lifecycle::start(&context),
+        crate::nodes::node_lifecycle::pod_readiness::start(&context),
+        crate::nodes::taint_eviction::start(&context),
+    ];
     let feeds = vec![Feed::of(&caches.nodes()), Feed::of(&caches.pods()), Feed::of(&caches.node_leases())];
     Replica { loops, feeds }
 }
@@ -79,6 +82,8 @@ fn in_any_order_and_with_faults_only_a_lost_node_loses_its_pods() {
             simulation.live(Duration::from_secs(10));
         }
         assert_eq!(going(&simulation.world), ["on-lost"], "seed {seed}");
+        let lost = simulation.world.list::<Pod>().into_iter().find(crate::objects::pods::is_being_deleted);
+        assert!(!crate::objects::pods::is_ready(&lost.unwrap()), "seed {seed}");
         for node in simulation.world.list::<Node>() {
             let is_lost = node.metadata.name.as_deref() == Some("lost");
             assert_eq!(nodes::taints(&node).next().is_some(), is_lost, "seed {seed}: {node:?}");

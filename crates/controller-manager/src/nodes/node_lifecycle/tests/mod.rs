@@ -13,14 +13,13 @@ use serde_json::{Value, json};
 
 use super::zones::Turn;
 use super::{Observed, Present, plan};
-use crate::testing::{node, now, object, pod, running};
+use crate::testing::{node, now, object};
 
-/// A node with a pod, last heard of so many seconds ago.
+/// A node last heard of so many seconds ago.
 fn present(changes: Value, silent_seconds: i64) -> Present {
     Present {
         node: Arc::new(node("a", changes)),
         is_new: false,
-        pods: vec![Arc::new(pod("p", running("a", "10.0.0.1", true)))],
         last_sign: Some(now() - SignedDuration::from_secs(silent_seconds)),
         grace: Duration::from_secs(40),
         all_are_lost: false,
@@ -89,7 +88,7 @@ fn silence_makes_the_conditions_unknown_after_the_grace() {
         ),
     ];
     for (case, present, expected) in table {
-        assert_eq!(conditions(&plan_of(Present { pods: vec![], ..present })), expected, "{case}");
+        assert_eq!(conditions(&plan_of(present)), expected, "{case}");
     }
     let mut unseen =
         present(json!({"status": null, "metadata": {"creationTimestamp": "2026-11-23T11:59:05Z"}}), 0);
@@ -167,16 +166,6 @@ fn pods_are_driven_away_in_turn_and_not_if_all_is_lost() {
     let plan = plan_of(lost);
     assert_eq!(taints(&plan), only);
     assert_eq!(plan.wake_after, Some(Duration::from_secs(10)), "others may come back");
-}
-
-#[test]
-fn the_pods_of_a_lost_node_are_not_ready() {
-    let plan = plan_of(present(ready("Unknown"), 100));
-    let target = plan.actions[0].target().expect("a write");
-    assert_eq!((target.resource.as_str(), target.subresource.as_str()), ("pods", "status"));
-    assert!(matches!(&plan.actions[1], Action::Event(note) if note.message == "Node is not ready"));
-    let alive = plan_of(present(ready("False"), 1));
-    assert!(alive.actions.iter().all(|action| action.target().is_none_or(|one| one.resource != "pods")));
 }
 
 #[test]

@@ -1,0 +1,96 @@
+//! Marks the Pods of an unreachable Node as not Ready.
+//!
+//! This takes two writes per Pod, so it is a loop of its own: when hundreds of Nodes fail, their
+//! conditions and taints must not queue behind it.
+
+use std::sync::Arc;
+
+use api::ObjectKey;
+use api::types::core::v1::Node;
+use client::Informer;
+use client::events::reference;
+use jiff::Timestamp;
+use reconcile::{Action, Loop, Moment, Plan, Reconciler};
+use serde_json::json;
+
+use super::zones::LOOK_AGAIN;
+use crate::context::Context;
+use crate::informers::pod_indexes::READY_ON_NODE;
+use crate::informers::trimmed_pod::Pod;
+use crate::objects::{nodes, status};
+
+/// The loop's caches; its keys are Nodes.
+struct PodReadiness {
+    nodes: Arc<Informer<Node>>,
+    pods: Arc<Informer<Pod>>,
+}
+
+pub(crate) fn start(context: &Context) -> Loop {
+    let (nodes, pods) = (context.caches.nodes(), context.caches.pods());
+    Loop::new(PodReadiness { nodes: Arc::clone(&nodes), pods: Arc::clone(&pods) }, 8).own(&nodes).reads(&pods)
+}
+
+impl Reconciler for PodReadiness {
+    const NAME: &'static str = "node-lifecycle-pods";
+    const SOURCE: &'static str = "node-controller";
+    type Observed = Vec<Arc<Pod>>;
+
+    fn observe(&self, key: &ObjectKey) -> Option<Self::Observed> {
+        self.nodes.get_key(key).filter(|node| is_unreachable(node))?;
+        Some(self.pods.indexed(READY_ON_NODE, &key.name))
+    }
+
+    fn plan(&self, ready: &Self::Observed, moment: &Moment) -> Plan {
+        let mut plan =
+            Plan::of(ready.iter().filter_map(|pod| mark_not_ready(pod, moment.now)).flatten().collect());
+        // Not at each Pod event, which would fight a kubelet that reports its Pods before its Node.
+        plan.wake(LOOK_AGAIN);
+        plan
+    }
+}
+
+/// The kubelet of a Node that is merely not Ready still reports its own Pods.
+fn is_unreachable(node: &Node) -> bool {
+    nodes::condition(node, "Ready").is_some_and(|ready| ready.status == "Unknown")
+}
+
+fn mark_not_ready(pod: &Pod, now: Timestamp) -> Option<[Action; 2]> {
+    let mut conditions = pod.status.as_ref()?.conditions.clone()?;
+    let ready = conditions.iter_mut().find(|condition| condition.type_ == "Ready")?;
+    ready.status = "False".to_owned();
+    ready.last_transition_time = Some(status::time(now));
+    let change = json!({
+        "metadata": {"resourceVersion": pod.metadata.resource_version},
+        "status": {"conditions": conditions},
+    });
+    let told = Action::warning(reference(pod), "NodeNotReady", "Node is not ready");
+    Some([Action::patch_status(pod, change), told])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{context, node, now, pod, running};
+
+    #[test]
+    fn only_the_ready_pods_of_an_unreachable_node_are_marked() {
+        let caches = context().caches;
+        let reconciler = PodReadiness { nodes: caches.nodes(), pods: caches.pods() };
+        for status in ["Unknown", "False"] {
+            reconciler.nodes.insert(node(
+                status,
+                json!({"status": {"conditions": [{"type": "Ready", "status": status}]}}),
+            ));
+            for ready in [true, false] {
+                reconciler.pods.insert(pod(&format!("{status}-{ready}"), running(status, "10.0.0.1", ready)));
+            }
+        }
+        assert!(reconciler.observe(&ObjectKey::new("", "False")).is_none());
+        let observed = reconciler.observe(&ObjectKey::new("", "Unknown")).unwrap();
+        let [ready] = &observed[..] else { panic!("{observed:?}") };
+        let [write, event] = mark_not_ready(ready, now()).unwrap();
+        let target = write.target().unwrap();
+        assert_eq!([&target.resource, &target.name, &target.subresource], ["pods", "Unknown-true", "status"]);
+        assert!(matches!(event, Action::Event(note) if note.message == "Node is not ready"));
+    }
+}
