@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::metav1::ObjectMeta;
 use api::{ObjectKey, metav1};
@@ -158,6 +159,25 @@ impl Loop {
             }
         });
         self.reads(cache)
+    }
+
+    /// [`Self::mapped`] without the objects that are cached already. For a costly function whose
+    /// keys another trigger queues at the start anyway.
+    #[must_use]
+    pub fn mapped_updates<K: Cached>(
+        self,
+        cache: &Arc<Informer<K>>,
+        keys: impl Fn(&Change<'_, K>) -> Vec<ObjectKey> + Send + Sync + 'static,
+    ) -> Self {
+        let is_subscribed = Arc::new(AtomicBool::new(false));
+        let is_live = Arc::clone(&is_subscribed);
+        let control =
+            self.mapped(
+                cache,
+                move |change| if is_live.load(Ordering::Acquire) { keys(change) } else { Vec::new() },
+            );
+        is_subscribed.store(true, Ordering::Release);
+        control
     }
 }
 

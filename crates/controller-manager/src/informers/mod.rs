@@ -4,6 +4,7 @@ pub mod live_queries;
 pub mod metadata;
 pub(crate) mod node_indexes;
 pub(crate) mod pod_indexes;
+pub(crate) mod service_indexes;
 pub mod shared;
 pub mod trimmed_crd;
 pub mod trimmed_pod;

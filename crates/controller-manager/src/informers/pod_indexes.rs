@@ -16,12 +16,19 @@ pub const NAMESPACE: &str = "namespace";
 pub(crate) const TERMINATING: &str = "terminating";
 /// Pods with a PersistentVolumeClaim or an ephemeral volume, by namespace.
 pub(crate) const WITH_CLAIMS: &str = "with claims";
+/// The same Pods, by the name of their Node.
+pub(crate) const WITH_CLAIMS_ON_NODE: &str = "with claims on node";
 /// Ready Pods, by the name of their Node.
 pub(crate) const READY_ON_NODE: &str = "ready on node";
 const LABEL: &str = "label";
 
-pub(super) const ALL: [(&str, IndexTerms<Pod>); 4] =
-    [(LABEL, labels), (READY_ON_NODE, ready_on_node), (TERMINATING, terminating), (WITH_CLAIMS, with_claims)];
+pub(super) const ALL: [(&str, IndexTerms<Pod>); 5] = [
+    (LABEL, labels),
+    (READY_ON_NODE, ready_on_node),
+    (TERMINATING, terminating),
+    (WITH_CLAIMS, with_claims),
+    (WITH_CLAIMS_ON_NODE, with_claims_on_node),
+];
 
 /// The Pods of a namespace that match a selector, by name. Looks only at those with its rarest label.
 pub(crate) fn matching(pods: &Informer<Pod>, namespace: &str, selector: &LabelSelector) -> Vec<Arc<Pod>> {
@@ -37,11 +44,11 @@ pub(crate) fn matching(pods: &Informer<Pod>, namespace: &str, selector: &LabelSe
     found
 }
 
-fn label_term(namespace: &str, key: &str, value: &str) -> String {
+pub(super) fn label_term(namespace: &str, key: &str, value: &str) -> String {
     [namespace, key, value].join("=")
 }
 
-fn labels(pod: &Pod) -> Vec<String> {
+pub(super) fn labels(pod: &Pod) -> Vec<String> {
     pod.metadata
         .labels
         .iter()
@@ -59,8 +66,14 @@ fn terminating(pod: &Pod) -> Vec<String> {
 }
 
 fn with_claims(pod: &Pod) -> Vec<String> {
+    has_claim(pod).then(|| owners::namespace(pod).to_owned()).into_iter().collect()
+}
+
+fn with_claims_on_node(pod: &Pod) -> Vec<String> {
+    pod.spec.iter().filter(|_| has_claim(pod)).filter_map(|spec| spec.node_name.clone()).collect()
+}
+
+fn has_claim(pod: &Pod) -> bool {
     let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let has_claim =
-        volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
-    has_claim.then(|| owners::namespace(pod).to_owned()).into_iter().collect()
+    volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
 }

@@ -29,7 +29,7 @@ use reconcile::wiring::controller_of;
 pub use crate::informers::pod_indexes::NAMESPACE;
 use crate::informers::trimmed_crd::Crd;
 use crate::informers::trimmed_pod::Pod;
-use crate::informers::{node_indexes, pod_indexes};
+use crate::informers::{node_indexes, pod_indexes, service_indexes};
 use crate::objects::{owners, pods};
 
 /// Index of objects by the uid of their controller; those without one are found
@@ -501,7 +501,7 @@ impl SharedInformers {
     /// Services.
     #[must_use]
     pub fn services(&self) -> Arc<Informer<Service>> {
-        self.of(&self.services, Scope::default(), vec![(NAMESPACE, namespace)])
+        self.of(&self.services, Scope::default(), vec![(NAMESPACE, namespace), service_indexes::BY_SELECTOR])
     }
 
     /// Stateful sets.

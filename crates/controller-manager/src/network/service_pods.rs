@@ -8,9 +8,9 @@ use api::types::core::v1::{ObjectReference, Service, ServicePort};
 use api::{IntOrString, LabelSelector, ObjectKey};
 use client::{Change, Informer};
 
-use crate::informers::pod_indexes;
 use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::Pod;
+use crate::informers::{pod_indexes, service_indexes};
 use crate::objects::{owners, pods};
 
 /// The selector; `None` for services whose endpoints are somebody else's
@@ -137,7 +137,10 @@ pub fn selected(service: &Service, cache: &Informer<Pod>) -> Vec<Arc<Pod>> {
 /// The services that selected a pod before a change, or select it after.
 #[must_use]
 pub fn selecting(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
-    let candidates = services.indexed(NAMESPACE, &change.key.namespace);
+    selecting_among(&services.indexed(NAMESPACE, &change.key.namespace), change)
+}
+
+fn selecting_among(candidates: &[Arc<Service>], change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let selects = |service: &Service| {
         let selector = selector_labels(service);
         let mut pods = [change.old, change.new].into_iter().flatten();
@@ -152,5 +155,7 @@ pub fn selecting(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<
 pub(super) fn affected(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let mut statuses = [change.old, change.new].into_iter().filter_map(|pod| pod?.status.as_ref());
     let has_address = statuses.any(|status| status.pod_ip.is_some() || status.pod_ips.is_some());
-    if has_address { selecting(services, change) } else { Vec::new() }
+    let pods = [change.old, change.new].into_iter().flatten().filter(|_| has_address);
+    let candidates: Vec<_> = pods.flat_map(|pod| service_indexes::candidates(services, pod)).collect();
+    selecting_among(&candidates, change)
 }

@@ -61,7 +61,7 @@ pub fn start(context: &Context) -> Loop {
             let names = slices.filter_map(|slice| slice.metadata.labels.as_ref()?.get(SERVICE_NAME));
             names.map(|name| ObjectKey::new(change.key.namespace.clone(), name.clone())).collect()
         })
-        .mapped(&nodes, move |change| {
+        .mapped_updates(&nodes, move |change| {
             let moved = change.old.map(|node| nodes::zone(node)) != change.new.map(|node| nodes::zone(node));
             let weighs = |node: &Arc<Node>| topology::weight(node);
             let shifted = change.old.map(weighs) != change.new.map(weighs);

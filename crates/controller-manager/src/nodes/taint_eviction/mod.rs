@@ -53,8 +53,10 @@ pub fn start(context: &Context) -> Loop {
     };
     Loop::new(reconciler, 8)
         .mapped(&nodes, move |change| {
-            let same = change.old.map(|node| expelling(node)) == change.new.map(|node| expelling(node));
-            let concerned = if same { Vec::new() } else { known_pods.indexed(TIED_TO, &change.key.name) };
+            let [old, new] =
+                [change.old, change.new].map(|node| node.map(|node| expelling(node)).unwrap_or_default());
+            let concerned =
+                if old == new { Vec::new() } else { known_pods.indexed(TIED_TO, &change.key.name) };
             concerned.iter().map(|pod| ObjectKey::of(&**pod)).collect()
         })
         .mapped(&pods, move |change| {

@@ -18,8 +18,7 @@ use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
-use crate::informers::pod_indexes;
-use crate::informers::shared::TIED_TO;
+use crate::informers::pod_indexes::{WITH_CLAIMS, WITH_CLAIMS_ON_NODE};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
 use crate::storage::pvc_protection::claims_of;
@@ -113,7 +112,7 @@ struct Shared(Arc<AttachDetach>);
 impl AttachDetach {
     /// The nodes of the pods that use a claim.
     fn users(&self, namespace: &str, claim: &str) -> Vec<ObjectKey> {
-        let all = self.pods.indexed(pod_indexes::WITH_CLAIMS, namespace);
+        let all = self.pods.indexed(WITH_CLAIMS, namespace);
         let users = all.iter().filter(|pod| claims_of(pod).iter().any(|one| one == claim));
         let placed = users.filter(|pod| !pods::node_name(pod).is_empty());
         placed.map(|pod| ObjectKey::new("", pods::node_name(pod))).collect()
@@ -149,7 +148,7 @@ impl AttachDetach {
 
     fn uses(&self, node: &str) -> BTreeMap<String, Use> {
         let mut uses: BTreeMap<String, Use> = BTreeMap::new();
-        for pod in self.pods.indexed(TIED_TO, node).into_iter().filter(|pod| !is_over(pod)) {
+        for pod in self.pods.indexed(WITH_CLAIMS_ON_NODE, node).into_iter().filter(|pod| !is_over(pod)) {
             for claim in claims_of(&pod) {
                 let Some(volume) = self.attachable(owners::namespace(&*pod), &claim) else { continue };
                 let name = owners::name(&*volume).to_owned();
@@ -186,7 +185,8 @@ impl AttachDetach {
 
     /// The pods that use a claim on the nodes of attachments.
     fn rivals(&self, namespace: &str, claim: &str, attachments: &[Arc<VolumeAttachment>]) -> Vec<String> {
-        let on_node = attachments.iter().flat_map(|one| self.pods.indexed(TIED_TO, &one.spec.node_name));
+        let on_node =
+            attachments.iter().flat_map(|one| self.pods.indexed(WITH_CLAIMS_ON_NODE, &one.spec.node_name));
         let users = on_node.filter(|pod| {
             owners::namespace(&**pod) == namespace && claims_of(pod).iter().any(|one| one == claim)
         });

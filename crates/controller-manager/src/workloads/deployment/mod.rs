@@ -38,7 +38,7 @@ pub struct Observed {
     deployment: Arc<Deployment>,
     /// Its replica sets, and those of the namespace that nobody controls.
     replica_sets: Vec<Arc<ReplicaSet>>,
-    /// Uids of replica sets that have a pod which has not ended.
+    /// Uids of replica sets that have a pod which has not ended; only for the strategy `Recreate`.
     busy: Vec<String>,
     /// The replica set, whoever's, that has the name of the one to create.
     namesake: Option<Arc<ReplicaSet>>,
@@ -82,7 +82,8 @@ impl Reconciler for Deployments {
         let deployment = self.deployments.get_key(key)?;
         let replica_sets = claimable(&self.replica_sets, &*deployment, &key.namespace);
         let is_busy = |set: &&Arc<ReplicaSet>| {
-            self.pods.indexed(CONTROLLER, owners::uid(&***set)).iter().any(|pod| !pods::has_ended(pod))
+            !scale::is_rolling(&deployment)
+                && self.pods.indexed(CONTROLLER, owners::uid(&***set)).iter().any(|pod| !pods::has_ended(pod))
         };
         let busy = replica_sets.iter().filter(is_busy).map(|set| owners::uid(&**set).to_owned()).collect();
         let namesake = self.replica_sets.get(&key.namespace, &revisions::new_name(&deployment));

@@ -1,0 +1,60 @@
+//! A Service index that keeps the cost of a Pod event independent of its namespace's size.
+
+use std::sync::Arc;
+
+use api::types::core::v1::Service;
+use client::Informer;
+use client::informer::IndexTerms;
+
+use super::pod_indexes::{label_term, labels};
+use super::trimmed_pod::Pod;
+use crate::objects::owners;
+
+/// Services by the first label of their selector.
+const SELECTOR: &str = "selector";
+
+pub(super) const BY_SELECTOR: (&str, IndexTerms<Service>) = (SELECTOR, first_selector_label);
+
+/// A superset of the Services that select a Pod.
+pub(crate) fn candidates(services: &Informer<Service>, pod: &Pod) -> Vec<Arc<Service>> {
+    labels(pod).iter().flat_map(|term| services.indexed(SELECTOR, term)).collect()
+}
+
+fn first_selector_label(service: &Service) -> Vec<String> {
+    let first = service.spec.as_ref().and_then(|spec| spec.selector.as_ref()?.first_key_value());
+    first.map(|(key, value)| label_term(owners::namespace(service), key, value)).into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ObjectKey;
+    use client::Change;
+    use serde_json::json;
+
+    use super::*;
+    use crate::network::service_pods::affected;
+    use crate::testing::{context, object, pod, running};
+
+    #[test]
+    fn a_relabelled_pod_affects_the_services_that_it_leaves_and_joins() {
+        let services = context().caches.services();
+        for (namespace, name, selector) in [
+            ("ns", "old", json!({"app": "web"})),
+            ("ns", "new", json!({"app": "api", "tier": "back"})),
+            ("ns", "narrower", json!({"app": "api", "tier": "front"})),
+            ("ns", "unrelated", json!({"app": "db"})),
+            ("ns", "manual", json!({})),
+            ("other", "elsewhere", json!({"app": "web"})),
+        ] {
+            services.insert(object(
+                json!({"metadata": {"namespace": namespace, "name": name}, "spec": {"selector": selector}}),
+            ));
+        }
+        let old = Arc::new(pod("p", running("a", "10.0.0.1", true)));
+        let mut new = Pod::clone(&old);
+        new.metadata.labels = object(json!({"app": "api", "tier": "back"}));
+        assert_eq!(candidates(&services, &old).len(), 1);
+        let change = Change { key: &ObjectKey::of(&*old), old: Some(&old), new: Some(&Arc::new(new)) };
+        assert_eq!(affected(&services, &change), ["old", "new"].map(|name| ObjectKey::new("ns", name)));
+    }
+}
