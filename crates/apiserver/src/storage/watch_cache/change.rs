@@ -75,10 +75,12 @@ impl Selected {
         !(self.labels.is_everything() && self.fields.is_everything())
     }
 
-    /// [`Self::includes`] for an object of the selected namespace; expands as little as it can.
-    pub(super) fn includes_entry(&self, entry: &Entry) -> bool {
+    /// [`Self::includes`] for one of `Objects::candidates`; expands as little as it can.
+    pub(super) fn includes_candidate(&self, entry: &Entry) -> bool {
+        let is_only_node =
+            || self.labels.is_everything() && self.fields.terms().len() == 1 && self.node().is_some();
         match self.kind {
-            _ if !self.is_filtered() => true,
+            _ if !self.is_filtered() || is_only_node() => true,
             Some(_) => self.includes(&entry.object()),
             None => entry.with_header(|object| self.includes(object)),
         }

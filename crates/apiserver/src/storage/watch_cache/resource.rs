@@ -104,8 +104,8 @@ impl Resource {
         let (range, limit) =
             (KeyRange::new(&selected.namespace, after), if limit == 0 { usize::MAX } else { limit });
         let candidates = state.objects.candidates(selected, &range);
-        let unchanged =
-            candidates.filter(|(_, entry)| entry.revision() <= revision && selected.includes_entry(entry));
+        let unchanged = candidates
+            .filter(|(_, entry)| entry.revision() <= revision && selected.includes_candidate(entry));
         let mut found: Vec<(&Key, Entry)> =
             unchanged.take(limit.saturating_add(1)).map(|(key, entry)| (key, entry.clone())).collect();
         let (in_order, mut created, mut deleted) = (found.len(), 0, 0);

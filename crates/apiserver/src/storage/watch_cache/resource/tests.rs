@@ -103,9 +103,16 @@ fn pages_show_one_revision_despite_compression_and_later_changes() {
     assert!(resource.entries().iter().filter(|entry| matches!(entry, Entry::Packed(_))).count() > 400);
     let labelled = Selected { labels: LabelSelector::parse("l=1").unwrap(), ..Selected::default() };
     let namespaced = Selected { namespace: "a".into(), ..Selected::default() };
-    for selected in
-        [Selected::default(), namespaced, labelled, Selected::on_node("", "1"), Selected::on_node("a", "2")]
-    {
+    let fields = FieldSelector::parse("spec.nodeName=1,metadata.namespace!=a").unwrap();
+    for selected in [
+        Selected::default(),
+        namespaced,
+        Selected { labels: labelled.labels.clone(), ..Selected::on_node("", "1") },
+        Selected { fields, ..Selected::default() },
+        labelled,
+        Selected::on_node("", "1"),
+        Selected::on_node("a", "2"),
+    ] {
         let expected = model.values().flatten().filter(|object| selected.includes(object));
         let expected: Vec<_> = expected.map(|object| object.json.clone()).collect();
         let (mut listed, mut after) = (Vec::new(), None);
