@@ -13,6 +13,7 @@ use kubeadm::pki::{Authority, Folder, Subject};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
+use super::lease_histogram::LeaseHistogram;
 use crate::api::http::Http;
 use crate::api::server::free_port;
 use crate::process::Usage;
@@ -150,6 +151,16 @@ impl ControlPlane {
             }
         }
         Ok(totals)
+    }
+
+    pub(super) async fn lease_histogram(&self) -> anyhow::Result<LeaseHistogram> {
+        let (files, mut histogram) =
+            (self.credentials("bench", "system:masters")?, LeaseHistogram::default());
+        for url in &self.urls {
+            let (_, metrics) = Http::new(url, &files)?.get("/metrics").await?;
+            histogram.add(&String::from_utf8_lossy(&metrics));
+        }
+        Ok(histogram)
     }
 
     /// Fails with the end of the log if a process has exited.

@@ -32,6 +32,8 @@ pub(super) struct Fleet {
     /// The latency of each renewal, and whether its node was connected when it began.
     pub(super) renewals: Mutex<Vec<(Duration, bool)>>,
     pub(super) failed_renewals: AtomicUsize,
+    /// Makes nodes skip two of three renewals.
+    pub(super) skips_renewals: AtomicBool,
     /// Makes every node drop its connection and list its Pods again.
     pub(super) reconnect: Notify,
     /// Shown if a scenario fails.
@@ -116,6 +118,9 @@ impl HollowNode {
         let mut version = None;
         for round in self.number.. {
             interval.tick().await;
+            if self.fleet.skips_renewals.load(Ordering::Relaxed) && !round.is_multiple_of(3) {
+                continue;
+            }
             let (started, was_connected) = (Instant::now(), self.is_connected.load(Ordering::Relaxed));
             version = self.renew(version).await.ok();
             if version.is_some() {

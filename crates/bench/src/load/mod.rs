@@ -2,6 +2,7 @@
 
 mod control_plane;
 mod hollow_nodes;
+mod lease_histogram;
 mod objects;
 mod report;
 mod requests;
@@ -78,6 +79,9 @@ pub(crate) struct LoadBenchmark {
     /// Pause before the scenario `rest`; `empty` waits a sixth of it.
     #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = api::duration::parse_flag)]
     settle: Duration,
+    /// Renew Leases only every 30 s during `deploy`, to fill a cluster whose heartbeats load the machine.
+    #[arg(long)]
+    sparse_renewals: bool,
     /// Scenarios to run.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SCENARIO", default_values_t = Scenario::value_variants().to_vec())]
     only: Vec<Scenario>,
@@ -138,6 +142,10 @@ impl LoadBenchmark {
         report: &mut Report,
     ) -> anyhow::Result<()> {
         let name = scenario.to_possible_value().context("unnamed scenario")?.get_name().to_owned();
+        cluster
+            .fleet
+            .skips_renewals
+            .store(self.sparse_renewals && scenario == Scenario::Deploy, Ordering::Relaxed);
         match scenario {
             Scenario::Empty => sleep(self.settle / 6).await,
             Scenario::Rest => sleep(self.settle).await,
@@ -147,6 +155,12 @@ impl LoadBenchmark {
             }
             _ => {}
         }
+        // A restart resets the servers' metrics.
+        let leases = if scenario == Scenario::Restart {
+            Default::default()
+        } else {
+            cluster.plane.lease_histogram().await?
+        };
         let (before, started) = (cluster.plane.usage()?, Instant::now());
         let mut pods = None;
         match scenario {
@@ -189,6 +203,9 @@ impl LoadBenchmark {
             );
         }
         report_renewals(&name, &cluster.fleet, report);
+        if let Some(bound) = cluster.plane.lease_histogram().await?.p99_since(&leases) {
+            report.add(format!("{name}: Lease renewal p99 in the server, at most ms"), bound);
+        }
         Ok(())
     }
 }

@@ -25,6 +25,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
 /// Pods that may be requested and not yet Running.
 const PENDING_PODS: usize = 1500;
+/// Deployments between two progress lines.
+const PROGRESS_EVERY: usize = 1000;
 
 pub(super) struct Cluster {
     /// Stops the nodes when dropped.
@@ -63,8 +65,13 @@ impl Cluster {
     /// Creates Deployments, every second one with a Service. Returns the number of Pods.
     pub(super) async fn deploy(&mut self, pods: usize) -> anyhow::Result<usize> {
         self.deployments = pods.div_ceil(REPLICAS);
+        let started = Instant::now();
         repeat(0..self.deployments, 4, async |app| {
             reach(&self.fleet.pods_started, (app * REPLICAS).saturating_sub(PENDING_PODS)).await?;
+            if app > 0 && app.is_multiple_of(PROGRESS_EVERY) {
+                let mib: f64 = self.plane.usage()?.iter().map(|usage| usage.resident_mib).sum();
+                eprintln!("{} Pods requested after {:.0?}, {mib:.0} MiB", app * REPLICAS, started.elapsed());
+            }
             if (app + app / NAMESPACES).is_multiple_of(2) {
                 let path = format!("/api/v1/namespaces/{}/services", namespace_of(app));
                 self.admin.write(Method::POST, &path, &objects::service(app)).await?;
