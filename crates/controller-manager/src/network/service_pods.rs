@@ -152,7 +152,7 @@ fn selecting_among(candidates: &[Arc<Service>], change: &Change<'_, Pod>) -> Vec
 }
 
 /// The Services whose endpoints a Pod's change can alter. A Pod without an IP address is no endpoint.
-pub(super) fn affected(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
+pub(crate) fn affected(services: &Informer<Service>, change: &Change<'_, Pod>) -> Vec<ObjectKey> {
     let mut statuses = [change.old, change.new].into_iter().filter_map(|pod| pod?.status.as_ref());
     let has_address = statuses.any(|status| status.pod_ip.is_some() || status.pod_ips.is_some());
     let pods = [change.old, change.new].into_iter().flatten().filter(|_| has_address);
