@@ -54,7 +54,7 @@ pub const ALL: &[(&str, Start)] = &[
     ("service-cidr-controller", crate::network::service_cidr::start),
     ("root-ca-certificate-publisher-controller", crate::auth::root_ca::start),
     ("clusterrole-aggregation-controller", crate::auth::clusterrole_aggregation::start),
-    ("node-lifecycle-controller", crate::nodes::node_lifecycle::start),
+    ("node-lifecycle-controller", crate::nodes::node_lifecycle::start_nodes),
     ("node-lifecycle-controller", crate::nodes::node_lifecycle::pod_readiness::start),
     ("taint-eviction-controller", crate::nodes::taint_eviction::start),
     ("device-taint-eviction-controller", crate::nodes::device_taint_eviction::start),

@@ -4,6 +4,7 @@
 //! A sign of life is a change of the node's lease or of its heartbeat, timed by
 //! our own clock when it is seen: the nodes' clocks need not agree with ours.
 
+mod combined;
 mod plan;
 pub(crate) mod pod_readiness;
 #[cfg(test)]
@@ -27,6 +28,8 @@ use crate::context::Context;
 use crate::informers::node_indexes;
 use crate::objects::{nodes, owners};
 
+use combined::Combined;
+use pod_readiness::PodReadiness;
 use zones::{Rates, Turn, Turns, Zone};
 
 /// When each node last gave a sign of life.
@@ -66,8 +69,19 @@ pub struct Present {
     turn: Turn,
 }
 
-/// The loop, wired.
+/// The whole controller as one loop. The daemon runs its halves apart, so that taints do not wait
+/// for the writes to other Nodes' Pods.
 pub fn start(context: &Context) -> Loop {
+    let pods = PodReadiness::new(context);
+    wire(context, |nodes| Combined { nodes, pods }).reads(&context.caches.pods())
+}
+
+/// The half that writes Nodes' conditions and taints.
+pub(crate) fn start_nodes(context: &Context) -> Loop {
+    wire(context, |nodes| nodes)
+}
+
+fn wire<R: Reconciler>(context: &Context, wrap: impl FnOnce(NodeLifecycle) -> R) -> Loop {
     let (nodes, leases) = (context.caches.nodes(), context.caches.node_leases());
     let signs = Signs::default();
     let reconciler = NodeLifecycle {
@@ -86,7 +100,7 @@ pub fn start(context: &Context) -> Loop {
     };
     let (clock, by_lease, by_node) = (Arc::clone(&context.clock), Arc::clone(&signs), signs);
     let now = Arc::clone(&clock);
-    Loop::new(reconciler, 8)
+    Loop::new(wrap(reconciler), 8)
         .mapped(&nodes, move |change| {
             let heartbeat =
                 |node: &Arc<Node>| nodes::condition(node, "Ready").map(|one| one.last_heartbeat_time.clone());

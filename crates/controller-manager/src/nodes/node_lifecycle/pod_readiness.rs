@@ -20,14 +20,19 @@ use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, status};
 
 /// The loop's caches; its keys are Nodes.
-struct PodReadiness {
+pub(super) struct PodReadiness {
     nodes: Arc<Informer<Node>>,
     pods: Arc<Informer<Pod>>,
 }
 
+impl PodReadiness {
+    pub(super) fn new(context: &Context) -> Self {
+        Self { nodes: context.caches.nodes(), pods: context.caches.pods() }
+    }
+}
+
 pub(crate) fn start(context: &Context) -> Loop {
-    let (nodes, pods) = (context.caches.nodes(), context.caches.pods());
-    Loop::new(PodReadiness { nodes: Arc::clone(&nodes), pods: Arc::clone(&pods) }, 8).own(&nodes).reads(&pods)
+    Loop::new(PodReadiness::new(context), 8).own(&context.caches.nodes()).reads(&context.caches.pods())
 }
 
 impl Reconciler for PodReadiness {
@@ -74,8 +79,7 @@ mod tests {
 
     #[test]
     fn only_the_ready_pods_of_an_unreachable_node_are_marked() {
-        let caches = context().caches;
-        let reconciler = PodReadiness { nodes: caches.nodes(), pods: caches.pods() };
+        let reconciler = PodReadiness::new(&context());
         for status in ["Unknown", "False"] {
             reconciler.nodes.insert(node(
                 status,

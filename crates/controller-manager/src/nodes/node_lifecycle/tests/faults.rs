@@ -9,20 +9,22 @@ use reconcile::simulation::{Dice, Feed, Replica, Simulation, World};
 use serde_json::json;
 
 use crate::informers::trimmed_pod::Pod;
+use crate::nodes::node_lifecycle;
 use crate::objects::nodes;
 use crate::testing::{SetClock, context_at, node, now, pod, running};
 
 const NAMES: [&str; 3] = ["a", "b", "lost"];
 
 /// The loops that watch over nodes and drive pods from them.
-fn replica(clock: &Arc<SetClock>) -> Replica {
+fn replica(clock: &Arc<SetClock>, is_split: bool) -> Replica {
     let context = context_at(Arc::clone(clock) as Arc<dyn daemon::Clock>);
     let caches = &context.caches;
-    let loops = vec![
-        crate::nodes::node_lifecycle::start(&context),
-        crate::nodes::node_lifecycle::pod_readiness::start(&context),
-        crate::nodes::taint_eviction::start(&context),
-    ];
+    let mut loops = vec![crate::nodes::taint_eviction::start(&context)];
+    if is_split {
+        loops.extend([node_lifecycle::start_nodes(&context), node_lifecycle::pod_readiness::start(&context)]);
+    } else {
+        loops.push(node_lifecycle::start(&context));
+    }
     let feeds = vec![Feed::of(&caches.nodes()), Feed::of(&caches.pods()), Feed::of(&caches.node_leases())];
     Replica { loops, feeds }
 }
@@ -60,7 +62,7 @@ fn simulation(seed: u64, lives: fn(&str, i64) -> bool) -> Simulation {
     }
     let clock = Arc::new(SetClock(now().into()));
     let (of_replica, of_kubelets) = (Arc::clone(&clock), clock);
-    let build = move || replica(&of_replica);
+    let build = move || replica(&of_replica, seed.is_multiple_of(2));
     Simulation::new(seed, world, build, Box::new(kubelets(of_kubelets, lives)))
         .inspecting(crate::controllers::identities::tests::assert_permitted)
 }
