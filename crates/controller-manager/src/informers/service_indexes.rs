@@ -55,6 +55,7 @@ mod tests {
         new.metadata.labels = object(json!({"app": "api", "tier": "back"}));
         assert_eq!(candidates(&services, &old).len(), 1);
         let change = Change { key: &ObjectKey::of(&*old), old: Some(&old), new: Some(&Arc::new(new)) };
-        assert_eq!(affected(&services, &change), ["old", "new"].map(|name| ObjectKey::new("ns", name)));
+        assert_eq!(affected(&services, &change), ["new", "old"].map(|name| ObjectKey::new("ns", name)));
+        assert_eq!(affected(&services, &Change { new: Some(&old), ..change }), [ObjectKey::new("ns", "old")]);
     }
 }

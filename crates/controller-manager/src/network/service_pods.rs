@@ -157,5 +157,8 @@ pub(crate) fn affected(services: &Informer<Service>, change: &Change<'_, Pod>) -
     let has_address = statuses.any(|status| status.pod_ip.is_some() || status.pod_ips.is_some());
     let pods = [change.old, change.new].into_iter().flatten().filter(|_| has_address);
     let candidates: Vec<_> = pods.flat_map(|pod| service_indexes::candidates(services, pod)).collect();
-    selecting_among(&candidates, change)
+    let mut keys = selecting_among(&candidates, change);
+    keys.sort_unstable();
+    keys.dedup();
+    keys
 }
