@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch as latest};
 
-use self::slot::{Encode, Slot};
+use self::slot::{Encode, Identity, Slot, version_of};
 use crate::decode::decode;
 use crate::reflector::{Projection, Sink, Step, Watched, reflect};
 use crate::verbs::{Client, target};
@@ -25,6 +25,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
 /// Lookups that decompress this many objects bring the next sweep forward. A node failure has the
 /// controllers read nearly every Pod once.
 const SWEEP_AFTER_EXPANSIONS: usize = 5000;
+/// While a busy runtime delays that sweep, further objects are decoded for one reader only.
+const MAX_EXPANSIONS: usize = 2 * SWEEP_AFTER_EXPANSIONS;
 /// Smaller caches are not worth compressing.
 const COMPRESS_ABOVE: usize = 1000;
 
@@ -302,9 +304,21 @@ impl<K: Cached> Informer<K> {
 
     fn listed(&self, mut object: K) -> Listed<K> {
         let key = ObjectKey::of(&object);
-        let is_cached = self.state.read().objects.get(&key).is_some_and(|slot| slot.has_version_of(&object));
+        let is_cached =
+            self.state.read().objects.get(&key).is_some_and(|slot| slot.has_version(version_of(&object)));
         (self.lighten)(&mut object);
         Listed { key, changed: (!is_cached).then(|| Arc::new(object)) }
+    }
+
+    /// The item for JSON whose version is cached, which spares a relist most of its decoding.
+    fn unchanged(&self, json: &[u8]) -> Option<Listed<K>> {
+        if self.is_empty() {
+            return None;
+        }
+        let Identity { metadata } = serde_json::from_slice(json).ok()?;
+        let key = ObjectKey::new(metadata.namespace.unwrap_or_default(), metadata.name?);
+        let version = (metadata.uid, metadata.resource_version);
+        self.state.read().objects.get(&key)?.has_version(version).then_some(Listed { key, changed: None })
     }
 
     fn replace_with(&self, items: Vec<Listed<K>>, revision: u64) {
@@ -391,8 +405,12 @@ impl<K: Cached> Informer<K> {
 impl<K: Cached> State<K> {
     fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
         let (slot, Expansions { count, too_many }) = (self.objects.get(key)?, &*self.expansions);
-        if !slot.is_decoded() && count.fetch_add(1, Ordering::Relaxed) == SWEEP_AFTER_EXPANSIONS {
-            too_many.notify_one();
+        if !slot.is_decoded() {
+            match count.fetch_add(1, Ordering::Relaxed) {
+                SWEEP_AFTER_EXPANSIONS => too_many.notify_one(),
+                MAX_EXPANSIONS.. => return Some(slot.peek(&self.base)),
+                _ => {}
+            }
         }
         Some(slot.get(&self.base))
     }
@@ -451,7 +469,8 @@ impl<K: Cached> Sink for Feed<K> {
     const PROJECTION: Projection = Projection::WithoutManagedFields;
 
     fn decode(&self, json: Bytes) -> Option<Listed<K>> {
-        Some(self.0.upgrade()?.listed(read(&json)?))
+        let cache = self.0.upgrade()?;
+        cache.unchanged(&json).or_else(|| Some(cache.listed(read(&json)?)))
     }
 
     fn replace(&mut self, items: Vec<Listed<K>>, revision: u64) -> bool {

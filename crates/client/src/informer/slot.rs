@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use api::delta::Delta;
+use serde::Deserialize;
 
 use super::Cached;
 
@@ -18,18 +19,36 @@ pub(super) struct Slot<K> {
     was_used: AtomicBool,
 }
 
+/// An object's UID and resource version.
+type Version<'a> = (Option<&'a str>, Option<&'a str>);
+
+/// The fields of an object's JSON that give its key and its [`Version`].
+#[derive(Deserialize)]
+pub(super) struct Identity<'a> {
+    #[serde(borrow)]
+    pub(super) metadata: IdentityFields<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct IdentityFields<'a> {
+    pub(super) namespace: Option<&'a str>,
+    pub(super) name: Option<&'a str>,
+    pub(super) uid: Option<&'a str>,
+    pub(super) resource_version: Option<&'a str>,
+}
+
 /// Encodes an object as JSON that decodes to an equal one, if there is such JSON.
 pub(super) type Encode<K> = fn(&K) -> Option<Vec<u8>>;
 
 impl<K: Cached> Slot<K> {
     pub(super) fn new(object: Arc<K>) -> Self {
-        let version = version_hash(&*object);
+        let version = version_hash(version_of(&*object));
         Self { decoded: object.into(), compressed: None, version, was_used: AtomicBool::new(true) }
     }
 
-    /// Whether `object` has the same UID and resource version.
-    pub(super) fn has_version_of(&self, object: &K) -> bool {
-        self.version == version_hash(object)
+    pub(super) fn has_version(&self, version: Version<'_>) -> bool {
+        self.version == version_hash(version)
     }
 
     /// The object, which stays decoded for the next reader.
@@ -70,7 +89,11 @@ impl<K: Cached> Slot<K> {
     }
 }
 
-fn version_hash(object: &impl Cached) -> u64 {
+pub(super) fn version_of(object: &impl Cached) -> Version<'_> {
+    (object.metadata().uid.as_deref(), object.metadata().resource_version.as_deref())
+}
+
+fn version_hash(version: Version<'_>) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    HASHER.hash_one((&object.metadata().uid, &object.metadata().resource_version))
+    HASHER.hash_one(version)
 }

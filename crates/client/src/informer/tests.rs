@@ -46,6 +46,38 @@ async fn a_burst_of_lookups_does_not_leave_every_object_decoded() {
     assert!(decoded < 3 * SWEEP_AFTER_EXPANSIONS, "{decoded}");
 }
 
+#[tokio::test]
+async fn decoded_objects_are_bounded_while_no_sweep_runs() {
+    let cache = Informer::<ConfigMap>::empty(vec![]).compressing();
+    let names: Vec<_> = (0..MAX_EXPANSIONS + 100).map(|number| number.to_string()).collect();
+    cache.replace(names.iter().map(|name| config_map(name, "1", "x")).collect(), 1);
+    cache.sweep().await;
+    cache.sweep().await;
+    for name in &names {
+        assert_eq!(cache.get("", name).unwrap().metadata.name.as_ref(), Some(name));
+    }
+    assert_eq!(cache.state.read().objects.values().filter(|slot| slot.is_decoded()).count(), MAX_EXPANSIONS);
+}
+
+#[test]
+fn a_relist_decodes_only_new_versions() {
+    let cache = Arc::new(Informer::<ConfigMap>::empty(vec![]));
+    cache.replace(["a", "b", "c", "d\"", "gone"].map(|name| config_map(name, "1", "x")).to_vec(), 1);
+    let mut feed = Feed(Arc::downgrade(&cache));
+    let items = [
+        // A full decode would reject this `data`.
+        r#"{"data":7,"metadata":{"name":"a","resourceVersion":"1"}}"#,
+        r#"{"metadata":{"name":"b","resourceVersion":"2"}}"#,
+        r#"{"metadata":{"name":"c","resourceVersion":"1","uid":"other"}}"#,
+        r#"{"metadata":{"name":"d\"","resourceVersion":"1"}}"#,
+        r#"{"metadata":{"name":"a","namespace":"other","resourceVersion":"1"}}"#,
+    ]
+    .map(|json| feed.decode(json.into()).unwrap());
+    assert_eq!(items.each_ref().map(|item| item.changed.is_some()), [false, true, true, false, true]);
+    assert!(feed.replace(items.into(), 2));
+    assert_eq!((cache.len(), cache.get("", "gone")), (5, None));
+}
+
 #[test]
 fn subscribers_see_each_change_once_and_indexes_follow() {
     let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]);
