@@ -1,5 +1,7 @@
 //! An HTTP client with connections of its own.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use client::{ClientFiles, client_tls};
 use http::{Method, Request, Response};
@@ -22,7 +24,18 @@ pub(crate) struct Http {
 
 impl Http {
     pub(crate) fn new(server: &str, files: &ClientFiles) -> anyhow::Result<Self> {
+        Self::from_address(None, server, files)
+    }
+
+    /// Thousands of clients need source addresses of their own. With one, they run short of
+    /// ephemeral ports, and each `connect` searches the whole range.
+    pub(crate) fn from_address(
+        source: Option<IpAddr>,
+        server: &str,
+        files: &ClientFiles,
+    ) -> anyhow::Result<Self> {
         let mut tcp = HttpConnector::new();
+        tcp.set_local_address(source);
         // A small body must not wait for the acknowledgement of the head.
         tcp.set_nodelay(true);
         tcp.enforce_http(false);

@@ -1,7 +1,8 @@
 //! Hollow nodes. Each has its own certificate, TLS connection, Lease and Pod watch, and reports
 //! its Pods as Running without starting anything.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,7 +20,11 @@ use super::objects;
 use crate::api::http::Http;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+/// Each node connects from a loopback address of its own.
+const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// Lets the old connections close before the new ones open: all nodes share one limit on open files.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
 /// The kubelet reports an unchanged Node status every five minutes.
 const RENEWALS_PER_STATUS: usize = 30;
 
@@ -31,7 +36,8 @@ pub(super) struct Fleet {
     pub(super) pods_deleted: AtomicUsize,
     /// The latency of each renewal, and whether its node was connected when it began.
     pub(super) renewals: Mutex<Vec<(Duration, bool)>>,
-    pub(super) failed_renewals: AtomicUsize,
+    /// The number of failed renewals by cause.
+    pub(super) failed_renewals: Mutex<BTreeMap<String, usize>>,
     /// Makes nodes skip two of three renewals.
     pub(super) skips_renewals: AtomicBool,
     /// Makes every node drop its connection and list its Pods again.
@@ -95,7 +101,8 @@ impl HollowNode {
         credentials: ClientFiles,
         fleet: Arc<Fleet>,
     ) -> anyhow::Result<Self> {
-        let http = Http::new(url, &credentials)?;
+        let address = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + u32::try_from(number)?);
+        let http = Http::from_address(Some(address.into()), url, &credentials)?;
         let Metadata { name, uid, .. } =
             metadata(&http.write(Method::POST, "/api/v1/nodes", &objects::node(number)).await?)?;
         http.write(Method::POST, LEASES, &objects::lease(&name, &uid, "")).await?;
@@ -122,11 +129,15 @@ impl HollowNode {
                 continue;
             }
             let (started, was_connected) = (Instant::now(), self.is_connected.load(Ordering::Relaxed));
-            version = self.renew(version).await.ok();
-            if version.is_some() {
-                self.fleet.renewals.lock().push((started.elapsed(), was_connected));
-            } else {
-                self.fleet.failed_renewals.fetch_add(1, Ordering::Relaxed);
+            match self.renew(version.take()).await {
+                Ok(renewed) => {
+                    version = Some(renewed);
+                    self.fleet.renewals.lock().push((started.elapsed(), was_connected));
+                }
+                Err(error) => {
+                    let cause = error.root_cause().to_string().replace(&self.name, "NODE");
+                    *self.fleet.failed_renewals.lock().entry(cause).or_default() += 1;
+                }
             }
             if round % RENEWALS_PER_STATUS == 0 {
                 let status = json!({"status": {"conditions": objects::node_conditions()}});
@@ -160,6 +171,7 @@ impl HollowNode {
             pods.resource_version.clear();
             self.is_connected.store(false, Ordering::Relaxed);
             self.connection.send_replace(self.http().disconnected());
+            tokio::time::sleep(CLOSE_TIME).await;
         }
     }
 

@@ -223,7 +223,12 @@ fn report_renewals(scenario: &str, fleet: &Fleet, report: &mut Report) {
     if connected.len() < all.len() {
         add_p99("Lease renewal p99 once connected", &connected);
     }
-    if let failed @ 1.. = fleet.failed_renewals.swap(0, Ordering::Relaxed) {
+    let mut failures = Vec::from_iter(std::mem::take(&mut *fleet.failed_renewals.lock()));
+    if let failed @ 1.. = failures.iter().map(|(_, count)| count).sum::<usize>() {
         report.add(format!("{scenario}: failed Lease renewals"), failed as f64);
+    }
+    failures.sort_unstable_by_key(|(_, count)| std::cmp::Reverse(*count));
+    for (cause, count) in failures.iter().take(5) {
+        eprintln!("{count:>8} {cause}");
     }
 }
