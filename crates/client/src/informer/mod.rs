@@ -1,5 +1,6 @@
 //! Informers: indexed local caches of one kind, kept current by list and watch.
 
+mod blocking;
 mod slot;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -15,6 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch as latest};
 
+pub use self::blocking::{lock_after_pass, long_pass};
 use self::slot::{Encode, Identity, Slot, version_of};
 use crate::decode::decode;
 use crate::reflector::{Projection, Sink, Step, Watched, reflect};
@@ -257,12 +259,15 @@ impl<K: Cached> Informer<K> {
 
     fn add_subscribers(&self, new: Vec<Subscriber<K>>) {
         // Holding the subscribers' lock keeps changes from slipping in between.
-        let mut subscribers = self.subscribers.lock();
+        let mut subscribers = lock_after_pass(&self.subscribers);
         let present: Vec<Arc<ObjectKey>> = self.state.read().objects.keys().cloned().collect();
-        for key in &present {
-            let object = self.state.read().peek(key);
-            new.iter().for_each(|subscriber| subscriber(&Change { key, old: None, new: object.as_ref() }));
-        }
+        long_pass(present.len(), || {
+            for key in &present {
+                let object = self.state.read().peek(key);
+                new.iter()
+                    .for_each(|subscriber| subscriber(&Change { key, old: None, new: object.as_ref() }));
+            }
+        });
         subscribers.extend(new);
     }
 
@@ -378,7 +383,7 @@ impl<K: Cached> Informer<K> {
     }
 
     fn change(&self, key: &ObjectKey, new: Option<Arc<K>>) {
-        let subscribers = self.subscribers.lock();
+        let subscribers = lock_after_pass(&self.subscribers);
         let old = {
             let mut state = self.state.write();
             let (key, old) = match state.objects.remove_entry(key) {
@@ -474,7 +479,9 @@ impl<K: Cached> Sink for Feed<K> {
     }
 
     fn replace(&mut self, items: Vec<Listed<K>>, revision: u64) -> bool {
-        self.0.upgrade().map(|cache| cache.replace_with(items, revision)).is_some()
+        let Some(cache) = self.0.upgrade() else { return false };
+        long_pass(items.len(), || cache.replace_with(items, revision));
+        true
     }
 
     fn apply(&mut self, step: Step) -> bool {

@@ -1,4 +1,7 @@
+use std::sync::mpsc;
+
 use api::types::core::v1::ConfigMap;
+use tokio::sync::oneshot;
 
 use super::*;
 
@@ -131,4 +134,47 @@ async fn a_relist_notices_a_new_uid_at_the_same_resource_version() {
     cache.replace(vec![restored.clone(), config_map("b", "1", "x")], 2);
     assert_eq!(cache.state.read().objects.values().filter(|slot| slot.is_decoded()).count(), 1);
     assert_eq!(*cache.get("", "a").unwrap(), restored);
+}
+
+/// A subscriber's first event waits for another task, as a Lease renewal would run meanwhile.
+fn waiting_subscriber()
+-> (impl Fn(&Change<'_, ConfigMap>) + Send + Sync, oneshot::Receiver<()>, mpsc::Sender<()>) {
+    let ((began, has_begun), (proceed, may_proceed)) = (oneshot::channel(), mpsc::channel());
+    let first = Mutex::new(Some((began, may_proceed)));
+    let subscriber = move |_: &Change<'_, ConfigMap>| {
+        if let Some((began, may_proceed)) = first.lock().take() {
+            began.send(()).unwrap();
+            may_proceed.recv_timeout(Duration::from_secs(20)).expect("another task runs meanwhile");
+        }
+    };
+    (subscriber, has_begun, proceed)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn other_tasks_run_while_a_large_list_is_delivered() {
+    let cache = Arc::new(Informer::<ConfigMap>::empty(vec![]));
+    let (subscriber, has_begun, proceed) = waiting_subscriber();
+    cache.subscribe(subscriber);
+    let items = (0..2000).map(|number| cache.listed(config_map(&number.to_string(), "1", "x"))).collect();
+    let mut feed = Feed(Arc::downgrade(&cache));
+    let delivery = crate::spawn_task(async move { feed.replace(items, 1) });
+    has_begun.await.unwrap();
+    crate::spawn_task(async move { proceed.send(()) });
+    assert!(delivery.await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn other_tasks_run_while_a_watch_event_waits_for_a_new_subscriber() {
+    let cache = Arc::new(Informer::<ConfigMap>::empty(vec![]));
+    cache.insert(config_map("a", "1", "x"));
+    let (subscriber, has_begun, proceed) = waiting_subscriber();
+    let subscribed = Arc::clone(&cache);
+    let subscribing = std::thread::spawn(move || subscribed.subscribe(subscriber));
+    has_begun.await.unwrap();
+    let event = crate::spawn_task(async move {
+        crate::spawn_task(async move { proceed.send(()) });
+        cache.insert(config_map("b", "2", "x"));
+    });
+    event.await.unwrap();
+    subscribing.join().unwrap();
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use api::Object;
 use api::metav1::OwnerReference;
+use client::informer::{lock_after_pass, long_pass};
 use client::reflector::{Projection, Sink, Step, Watched, reflect};
 use client::{Client, Target};
 use parking_lot::{Mutex, RwLock};
@@ -187,7 +188,7 @@ impl MetadataInformer {
             // A panic is logged and counted, and costs this subscriber one event.
             let _ = daemon::panics::contain("event-handler", || subscriber(old, new));
         };
-        let mut subscribers = self.subscribers.lock();
+        let mut subscribers = lock_after_pass(&self.subscribers);
         let present: Vec<Arc<Entry>> = self.state.read().entries.values().cloned().collect();
         for entry in &present {
             subscriber(None, Some(entry));
@@ -278,7 +279,7 @@ impl MetadataInformer {
     }
 
     fn change(&self, uid: &str, new: Option<Arc<Entry>>) {
-        let subscribers = self.subscribers.lock();
+        let subscribers = lock_after_pass(&self.subscribers);
         let old = self.state.write().change(uid, new.clone());
         if old.is_some() || new.is_some() {
             for subscriber in subscribers.iter() {
@@ -425,7 +426,7 @@ impl Sink for KindFeed {
 
     fn replace(&mut self, entries: Vec<Entry>, revision: u64) -> bool {
         if let Some(inventory) = self.inventory.upgrade() {
-            inventory.replace(&self.kind, entries);
+            long_pass(entries.len(), || inventory.replace(&self.kind, entries));
         }
         self.apply(Step::Progress { revision })
     }
