@@ -1,4 +1,4 @@
-//! A Service index that keeps the cost of a Pod event independent of its namespace's size.
+//! Service indexes that keep the cost of a Pod or Node event independent of the number of Services.
 
 use std::sync::Arc;
 
@@ -14,6 +14,22 @@ use crate::objects::owners;
 const SELECTOR: &str = "selector";
 
 pub(super) const BY_SELECTOR: (&str, IndexTerms<Service>) = (SELECTOR, first_selector_label);
+
+/// Services of type LoadBalancer, and those that still have an ingress address.
+const LOAD_BALANCERS: &str = "load-balancers";
+
+pub(super) const BY_LOAD_BALANCER: (&str, IndexTerms<Service>) = (LOAD_BALANCERS, load_balancer_term);
+
+/// A superset of the Services whose status the built-in load balancer writes.
+pub(crate) fn load_balancers(services: &Informer<Service>) -> Vec<Arc<Service>> {
+    services.indexed(LOAD_BALANCERS, "")
+}
+
+fn load_balancer_term(service: &Service) -> Vec<String> {
+    let has_type = service.spec.as_ref().is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer"));
+    let ingress = service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    Vec::from_iter((has_type || ingress.is_some()).then(String::new))
+}
 
 /// A superset of the Services that select a Pod.
 pub(crate) fn candidates(services: &Informer<Service>, pod: &Pod) -> Vec<Arc<Service>> {
@@ -34,6 +50,26 @@ mod tests {
     use super::*;
     use crate::network::service_pods::affected;
     use crate::testing::{context, object, pod, running};
+
+    #[test]
+    fn only_present_and_former_load_balancers_are_indexed() {
+        let services = context().caches.services();
+        for (name, kind, ingress) in [
+            ("plain", "ClusterIP", json!(null)),
+            ("former", "ClusterIP", json!([{"ip": "192.0.2.1"}])),
+            ("present", "LoadBalancer", json!(null)),
+        ] {
+            let status = json!({"loadBalancer": {"ingress": ingress}});
+            services.insert(object(
+                json!({"metadata": {"name": name}, "spec": {"type": kind}, "status": status}),
+            ));
+        }
+        let found = load_balancers(&services);
+        assert_eq!(
+            found.iter().map(|service| owners::name(&**service)).collect::<Vec<_>>(),
+            ["former", "present"]
+        );
+    }
 
     #[test]
     fn a_relabelled_pod_affects_the_services_that_it_leaves_and_joins() {

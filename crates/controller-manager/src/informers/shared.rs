@@ -501,7 +501,8 @@ impl SharedInformers {
     /// Services.
     #[must_use]
     pub fn services(&self) -> Arc<Informer<Service>> {
-        self.of(&self.services, Scope::default(), vec![(NAMESPACE, namespace), service_indexes::BY_SELECTOR])
+        use service_indexes::{BY_LOAD_BALANCER, BY_SELECTOR};
+        self.of(&self.services, Scope::default(), vec![(NAMESPACE, namespace), BY_SELECTOR, BY_LOAD_BALANCER])
     }
 
     /// Stateful sets.

@@ -16,6 +16,7 @@ use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::flags::ServiceLoadBalancer;
+use crate::informers::service_indexes;
 use crate::informers::shared::TIED_TO;
 use crate::network::endpointslice::SERVICE_NAME;
 
@@ -48,8 +49,8 @@ pub fn start(context: &Context) -> Loop {
         is_wanted: context.flags.service_load_balancer == ServiceLoadBalancer::Nodes,
     };
     let balanced = |services: &Informer<Service>| {
-        let all = services.list();
-        let ours = all.iter().filter(|service| plan::is_ours(service) || plan::has_addresses(service));
+        let all = service_indexes::load_balancers(services);
+        let ours = all.iter().filter(|service| is_balanced(service));
         ours.map(|service| ObjectKey::of(&**service)).collect::<Vec<_>>()
     };
     let (by_service, by_node) = (Arc::clone(&services), Arc::clone(&services));
@@ -72,13 +73,18 @@ pub fn start(context: &Context) -> Loop {
         })
 }
 
+/// Whether a Service needs addresses, or has some that may have to be removed.
+fn is_balanced(service: &Service) -> bool {
+    plan::is_ours(service) || plan::has_addresses(service)
+}
+
 impl Reconciler for NodeLoadBalancer {
     const NAME: &'static str = "service-load-balancer";
     const SOURCE: &'static str = "service-controller";
     type Observed = Observed;
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
-        let service = self.services.get_key(key).filter(|_| self.is_wanted)?;
+        let service = self.services.get_key(key).filter(|service| self.is_wanted && is_balanced(service))?;
         let slices = self.slices.indexed(TIED_TO, &key.to_string());
         let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().flatten());
         let ready = endpoints.filter(|one| one.conditions.as_ref().is_some_and(|is| is.ready == Some(true)));
