@@ -24,7 +24,9 @@ impl Reconciler for Combined {
         let mut plan = self.nodes.plan(node, moment);
         if let Some(Plan { actions, wake_after }) = pods.as_ref().map(|pods| self.pods.plan(pods, moment)) {
             plan.actions.extend(actions);
-            plan.wake_after = plan.wake_after.into_iter().chain(wake_after).min();
+            if let Some(after) = wake_after {
+                plan.wake(after);
+            }
         }
         plan
     }
