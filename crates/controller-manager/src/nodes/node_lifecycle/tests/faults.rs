@@ -51,7 +51,7 @@ fn kubelets(clock: Arc<SetClock>, lives: fn(&str, i64) -> bool) -> impl FnMut(&m
 }
 
 /// A world of these nodes, each with a pod that stays half a minute after a taint.
-fn simulation(seed: u64, lives: fn(&str, i64) -> bool) -> Simulation {
+fn simulation(seed: u64, is_split: bool, lives: fn(&str, i64) -> bool) -> Simulation {
     let mut world = World::at(now());
     for name in NAMES {
         world.put(&node(name, json!({})));
@@ -62,9 +62,14 @@ fn simulation(seed: u64, lives: fn(&str, i64) -> bool) -> Simulation {
     }
     let clock = Arc::new(SetClock(now().into()));
     let (of_replica, of_kubelets) = (Arc::clone(&clock), clock);
-    let build = move || replica(&of_replica, seed.is_multiple_of(2));
+    let build = move || replica(&of_replica, is_split);
     Simulation::new(seed, world, build, Box::new(kubelets(of_kubelets, lives)))
         .inspecting(crate::controllers::identities::tests::assert_permitted)
+}
+
+/// Each seed with the daemon's two loops, and with the single one of `start`.
+fn cases(seeds: u64) -> impl Iterator<Item = (u64, bool)> {
+    (0..seeds).flat_map(|seed| [(seed, true), (seed, false)])
 }
 
 /// The pods that are being deleted.
@@ -76,8 +81,8 @@ fn going(world: &World) -> Vec<String> {
 
 #[test]
 fn in_any_order_and_with_faults_only_a_lost_node_loses_its_pods() {
-    for seed in 0..20 {
-        let mut simulation = simulation(seed, |name, _| name != "lost");
+    for (seed, is_split) in cases(20) {
+        let mut simulation = simulation(seed, is_split, |name, _| name != "lost");
         for round in 0..50 {
             // Whoever takes over waits for the nodes anew; so there must be an end of it.
             simulation.disturb(if round < 15 { 20 } else { 0 });
@@ -95,8 +100,8 @@ fn in_any_order_and_with_faults_only_a_lost_node_loses_its_pods() {
 
 #[test]
 fn no_pod_goes_while_all_nodes_are_lost_but_once_one_is_back_those_of_the_others_do() {
-    for seed in 0..5 {
-        let mut simulation = simulation(seed, |name, second| name == "a" && second > 200);
+    for (seed, is_split) in cases(5) {
+        let mut simulation = simulation(seed, is_split, |name, second| name == "a" && second > 200);
         for _ in 0..40 {
             simulation.live(Duration::from_secs(10));
             if simulation.world.now.duration_since(now()).as_secs() < 200 {
