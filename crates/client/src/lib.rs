@@ -17,6 +17,7 @@ mod metrics;
 pub mod proxy;
 pub mod reflector;
 mod released;
+mod relist;
 mod server_list;
 mod session;
 mod status;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use api::{Reason, Status};
 use bytes::Bytes;
-use tokio::sync::mpsc;
 use wire::objects::watch_event::Type;
 use wire::objects::{Form, ListRequest, Target, WatchRequest};
 
 use crate::metrics::observed;
+use crate::relist::Relist;
 use crate::verbs::{Client, of_grpc};
 
 /// An update from the reflector.
@@ -117,22 +117,15 @@ impl<F: FnMut(Step) -> bool> Sink for F {
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_secs(5);
 
-/// How long [`Client::relist`] waits for slow lists.
-const RELIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// [`Client::relist`] stops waiting for an informer whose backoff has grown to this: its resource
-/// may belong to an aggregated API that is down.
+/// may belong to an aggregated API that is down. Throttling (429) does not count: it passes.
 const RELIST_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Brings every informer of this client and its clones up to date, and waits for that. Cached
     /// objects stay, and subscribers see only the differences.
     pub async fn relist(&self) {
-        let (pending, mut done) = mpsc::channel(1);
-        // Without informers there is nothing to wait for.
-        drop(self.relists.send(pending));
-        if tokio::time::timeout(RELIST_TIMEOUT, done.recv()).await.is_err() {
-            tracing::warn!("some informers did not list in time");
-        }
+        self.relists.request().await;
     }
 }
 
@@ -157,17 +150,14 @@ pub async fn reflect(client: &Client, watched: &Watched, mut sink: impl Sink) {
 async fn list_and_watch(
     client: &Client,
     watched: &Watched,
-    mut pending: Option<mpsc::Sender<()>>,
+    mut pending: Option<Relist>,
     sink: &mut impl Sink,
 ) {
     let mut revision = None;
     let mut delay = FIRST_DELAY;
     loop {
-        let progressed = || {
-            delay = FIRST_DELAY;
-            drop(pending.take());
-        };
-        let outcome = Box::pin(once(client, watched, &mut revision, sink, progressed)).await;
+        let progressed = || delay = FIRST_DELAY;
+        let outcome = Box::pin(once(client, watched, &mut revision, &mut pending, sink, progressed)).await;
         match outcome {
             Ok(Ended::ByUs) => return,
             Ok(Ended::ByServer) => {}
@@ -183,8 +173,8 @@ async fn list_and_watch(
                 // Spread the herd: between half and all of the delay.
                 tokio::time::sleep(delay.mul_f64(rand::random_range(0.5..1.0))).await;
                 delay = (delay * 2).min(LONGEST_DELAY);
-                if delay >= RELIST_BACKOFF {
-                    drop(pending.take());
+                if delay >= RELIST_BACKOFF && status.reason != Reason::TooManyRequests {
+                    pending = None;
                 }
             }
         }
@@ -199,6 +189,7 @@ enum Ended {
 async fn list<S: Sink>(
     client: &Client,
     watched: &Watched,
+    relist: Option<&Relist>,
     sink: &mut S,
 ) -> Result<(Vec<S::Item>, u64), Status> {
     let request = S::PROJECTION.request(|form| ListRequest {
@@ -213,6 +204,9 @@ async fn list<S: Sink>(
     while let Some(page) = pages.message().await.map_err(|status| of_grpc(&status))? {
         items.extend(page.items.into_iter().filter_map(|json| sink.decode(json)));
         revision = page.revision.max(revision);
+        if let Some(relist) = relist {
+            relist.progress();
+        }
         // Leader election shares the runtime.
         tokio::task::yield_now().await;
     }
@@ -223,17 +217,19 @@ async fn once<S: Sink>(
     client: &Client,
     watched: &Watched,
     revision: &mut Option<u64>,
+    pending: &mut Option<Relist>,
     sink: &mut S,
     mut progressed: impl FnMut(),
 ) -> Result<Ended, Status> {
     let from = match *revision {
         Some(from) => from,
         None => {
-            let (items, listed_at) = Box::pin(list(client, watched, sink)).await?;
+            let (items, listed_at) = Box::pin(list(client, watched, pending.as_ref(), sink)).await?;
             *revision = Some(listed_at);
             if !sink.replace(items, listed_at) {
                 return Ok(Ended::ByUs);
             }
+            *pending = None;
             progressed();
             listed_at
         }

@@ -18,11 +18,9 @@ use wire::verdicts::verdicts_client::VerdictsClient;
 
 use crate::material::Material;
 use crate::metrics::observed;
+use crate::relist::Relists;
 use crate::session::Session;
 pub use crate::status::{of_grpc, to_grpc};
-
-/// Asks a client's informers to list again; each drops the sender it received when it is done.
-type Relists = tokio::sync::broadcast::Sender<tokio::sync::mpsc::Sender<()>>;
 
 /// The largest message that is taken from the server: a page, an object, or an
 /// OpenAPI document.
@@ -208,7 +206,7 @@ impl Client {
             manager: manager.into(),
             channel,
             token,
-            relists: Relists::new(1),
+            relists: Relists::new(),
         }
     }
 
