@@ -135,7 +135,7 @@ impl HollowNode {
                     self.fleet.renewals.lock().push((started.elapsed(), was_connected));
                 }
                 Err(error) => {
-                    let cause = error.root_cause().to_string().replace(&self.name, "NODE");
+                    let cause = error.root_cause().to_string().trim_end().replace(&self.name, "NODE");
                     *self.fleet.failed_renewals.lock().entry(cause).or_default() += 1;
                 }
             }
@@ -154,7 +154,11 @@ impl HollowNode {
         let (http, path) = (self.http(), format!("{LEASES}/{}", self.name));
         let version = match version {
             Some(version) => version,
-            None => metadata(&http.get(&path).await?.1)?.resource_version,
+            None => {
+                let (code, body) = http.get(&path).await?;
+                anyhow::ensure!(code == 200, "{path}: {}", String::from_utf8_lossy(&body));
+                metadata(&body)?.resource_version
+            }
         };
         let renewed =
             http.write(Method::PUT, &path, &objects::lease(&self.name, &self.uid, &version)).await?;

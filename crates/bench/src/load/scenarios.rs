@@ -20,8 +20,8 @@ use super::report::Report;
 use super::requests::{TABLE, repeat};
 use crate::api::http::{Http, JSON};
 
-/// A scenario fails after this long without progress.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// A scenario fails after this long without progress. With 500,000 Pods, a new leader needs minutes.
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(100);
 /// Pods that may be requested and not yet Running.
 const PENDING_PODS: usize = 1500;
