@@ -87,6 +87,13 @@ impl Http {
         read(self.request(Method::GET, path, JSON, String::new()).await?).await
     }
 
+    /// [`Self::get`] that expects 200, and returns the body.
+    pub(crate) async fn fetch(&self, path: &str) -> anyhow::Result<Bytes> {
+        let (code, body) = self.get(path).await?;
+        anyhow::ensure!(code == 200, "{path}: {}", String::from_utf8_lossy(&body));
+        Ok(body)
+    }
+
     pub(crate) async fn post(&self, path: &str, body: String) -> anyhow::Result<(u16, Bytes)> {
         read(self.request(Method::POST, path, JSON, body).await?).await
     }

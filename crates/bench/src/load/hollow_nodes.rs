@@ -154,11 +154,7 @@ impl HollowNode {
         let (http, path) = (self.http(), format!("{LEASES}/{}", self.name));
         let version = match version {
             Some(version) => version,
-            None => {
-                let (code, body) = http.get(&path).await?;
-                anyhow::ensure!(code == 200, "{path}: {}", String::from_utf8_lossy(&body));
-                metadata(&body)?.resource_version
-            }
+            None => metadata(&http.fetch(&path).await?)?.resource_version,
         };
         let renewed =
             http.write(Method::PUT, &path, &objects::lease(&self.name, &self.uid, &version)).await?;

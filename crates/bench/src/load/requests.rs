@@ -105,7 +105,7 @@ fn config_map(number: usize) -> Value {
 /// 200 watchers on 8 connections, and 100 writes a second, whose cost is included.
 async fn watch_fan_out(plane: &ControlPlane, http: &Http, report: &mut Report) -> anyhow::Result<()> {
     const WRITES: usize = 600;
-    let list: Value = serde_json::from_slice(&http.get(&format!("{CONFIG_MAPS}?limit=1")).await?.1)?;
+    let list: Value = serde_json::from_slice(&http.fetch(&format!("{CONFIG_MAPS}?limit=1")).await?)?;
     let version = list["metadata"]["resourceVersion"].as_str().context("the list has no resourceVersion")?;
     let mut watches = Vec::new();
     for _ in 0..8 {

@@ -144,7 +144,7 @@ impl Cluster {
         lost.values().for_each(AbortHandle::abort);
         for number in lost.keys() {
             until(async || {
-                let (_, json) = self.admin.get(&format!("/api/v1/nodes/node-{number}")).await?;
+                let json = self.admin.fetch(&format!("/api/v1/nodes/node-{number}")).await?;
                 let taints = serde_json::from_slice::<Node>(&json)?.spec.and_then(|spec| spec.taints);
                 Ok(taints.iter().flatten().any(|taint| taint.key == "node.kubernetes.io/unreachable"))
             })
