@@ -9,6 +9,7 @@
 
 pub mod action;
 mod execute;
+mod graph;
 mod metrics;
 pub mod queue;
 pub mod runtime;
@@ -22,6 +23,7 @@ use api::ObjectKey;
 use jiff::Timestamp;
 
 pub use action::{Action, Announcement, Guard, Note, Tone};
+pub use graph::{ActionGraph, Step};
 pub use metrics::Metrics;
 pub use runtime::Runtime;
 pub use wiring::Loop;
@@ -43,6 +45,13 @@ pub trait Reconciler: Send + Sync + 'static {
 
     /// What to do. Pure: the same look at the same moment gives the same plan.
     fn plan(&self, observed: &Self::Observed, moment: &Moment) -> Plan;
+
+    /// The plan with its dependencies, which is what the runtime executes. By default each action of
+    /// [`Self::plan`] depends on those before it. A reconciler with independent actions or with locks
+    /// implements this method, and `plan` as `self.graph(observed, moment).into()`.
+    fn graph(&self, observed: &Self::Observed, moment: &Moment) -> ActionGraph {
+        self.plan(observed, moment).into()
+    }
 }
 
 /// When a plan is made, and how the key's last plan fared.
