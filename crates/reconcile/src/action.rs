@@ -1,4 +1,4 @@
-//! What a plan can hold: writes with their preconditions, events, guards.
+//! The actions of a plan: writes, Events and preconditions.
 
 use std::sync::Arc;
 
@@ -10,7 +10,14 @@ use client::{DeleteOptions, Patch, Target};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// One step of a plan.
+// The names of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use self::{
+    Continuation as Sequel, EventRecord as Note, EventType as Tone, Mutator as Completion,
+    Precondition as Guard, Predicate as Search, ResultEvents as Announcement,
+};
+
+/// One API operation.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// Creates an object; a target may name a subresource.
@@ -20,7 +27,7 @@ pub enum Action {
         /// The object.
         object: Value,
         /// The events about it.
-        announce: Option<Announcement>,
+        announce: Option<ResultEvents>,
     },
     /// Replaces an object or a part of it; its resourceVersion is the precondition.
     Update {
@@ -37,7 +44,7 @@ pub enum Action {
         /// The object, but for what is missing.
         object: Value,
         /// Puts in what is missing, when the action is carried out.
-        by: Arc<dyn Completion>,
+        by: Arc<dyn Mutator>,
     },
     /// Asks the server for something that no cache has, and then does what follows from
     /// the answer.
@@ -47,7 +54,7 @@ pub enum Action {
         /// What is created to be answered, not kept; `None`: an object is read.
         question: Option<Value>,
         /// What to do with the answer.
-        then: Arc<dyn Sequel>,
+        then: Arc<dyn Continuation>,
     },
     /// Changes an object; a uid or resourceVersion in the patch is a precondition.
     Patch {
@@ -69,22 +76,22 @@ pub enum Action {
         /// Grace, propagation, preconditions.
         options: DeleteOptions,
         /// The events about it.
-        announce: Option<Announcement>,
+        announce: Option<ResultEvents>,
     },
     /// Deletes every object of a resource, or those of one namespace.
     DeleteCollection {
         /// Where.
         target: Target,
     },
-    /// Ends the plan here, to be made anew later, unless something holds on the
-    /// server at this moment. For decisions that no cache can vouch for.
-    Require(Guard),
-    /// Tells people.
-    Event(Note),
+    /// Fails, which skips the actions that depend on it, unless a precondition holds on the API
+    /// server. For decisions that a stale informer must not make.
+    Require(Precondition),
+    /// Records an Event.
+    Event(EventRecord),
 }
 
-/// Puts into an object what takes randomness, outside of plans.
-pub trait Completion: std::fmt::Debug + Send + Sync {
+/// Changes an object in a way that a pure plan cannot, such as signing it.
+pub trait Mutator: std::fmt::Debug + Send + Sync {
     /// The completed object.
     ///
     /// # Errors
@@ -92,8 +99,8 @@ pub trait Completion: std::fmt::Debug + Send + Sync {
     fn complete(&self, object: Value) -> Result<Value, String>;
 }
 
-/// What follows from an answer of the server.
-pub trait Sequel: std::fmt::Debug + Send + Sync {
+/// Turns a response of the API server into the next action.
+pub trait Continuation: std::fmt::Debug + Send + Sync {
     /// The action that follows; there is no answer if there is no such object to read.
     ///
     /// # Errors
@@ -101,15 +108,16 @@ pub trait Sequel: std::fmt::Debug + Send + Sync {
     fn follow(&self, answer: Option<Value>) -> Result<Action, String>;
 }
 
-/// Looks for something in objects.
-pub trait Search: std::fmt::Debug + Send + Sync {
-    /// Whether an object is what is looked for.
+/// A test on objects.
+pub trait Predicate: std::fmt::Debug + Send + Sync {
+    /// Whether an object matches.
     fn finds(&self, object: &Object) -> bool;
 }
 
-/// What must hold for the rest of a plan to be carried out.
+/// A condition that is checked with a consistent read. It does not hold for a resource or version
+/// that is not served.
 #[derive(Clone, Debug)]
-pub enum Guard {
+pub enum Precondition {
     /// There is no object there with this uid, or, if the uid is empty, none at all.
     Absent {
         /// Where.
@@ -119,12 +127,12 @@ pub enum Guard {
     },
     /// None of these collections has an object.
     Empty(Vec<Target>),
-    /// No object of a collection is what is looked for.
+    /// No object of a collection matches.
     NoneOf {
         /// The collection; or, with a name, one object, which must also exist.
         target: Target,
-        /// What is looked for.
-        search: Arc<dyn Search>,
+        /// The test.
+        search: Arc<dyn Predicate>,
     },
     /// The server answers one of these access reviews with yes.
     Allowed {
@@ -135,31 +143,31 @@ pub enum Guard {
     },
 }
 
-/// Whether an event is good news.
+/// The `type` of an Event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
+pub enum EventType {
     /// As it should be.
     Normal,
     /// Needs attention.
     Warning,
 }
 
-/// An event.
+/// An Event to record.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Note {
+pub struct EventRecord {
     /// The object that it is about.
     pub about: ObjectReference,
-    /// Good or bad news.
-    pub tone: Tone,
+    /// Normal or Warning.
+    pub tone: EventType,
     /// For machines.
     pub reason: String,
     /// For people.
     pub message: String,
 }
 
-/// The events that a create or delete makes.
+/// The Events for the result of a create or delete.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Announcement {
+pub struct ResultEvents {
     /// The object that the events are about.
     pub about: ObjectReference,
     /// Reason and text after a success; `{name}` in it is the object's name.
@@ -201,7 +209,7 @@ impl Action {
     }
 
     /// Completes an object and replaces a part of it, under the resourceVersion in it.
-    pub fn complete_part<K>(subresource: &str, object: &K, by: Arc<dyn Completion>) -> Self
+    pub fn complete_part<K>(subresource: &str, object: &K, by: Arc<dyn Mutator>) -> Self
     where
         K: Resource + Metadata<Ty = metav1::ObjectMeta> + Serialize,
     {
@@ -283,21 +291,31 @@ impl Action {
 
     /// Adds the events of a create or delete.
     #[must_use]
-    pub fn announced(mut self, announcement: Announcement) -> Self {
+    pub fn announced(mut self, announcement: ResultEvents) -> Self {
         if let Self::Create { announce, .. } | Self::Delete { announce, .. } = &mut self {
             *announce = Some(announcement);
         }
         self
     }
 
-    /// Good news.
+    /// Records a Normal Event.
     pub fn normal(about: ObjectReference, reason: &str, message: impl Into<String>) -> Self {
-        Self::Event(Note { about, tone: Tone::Normal, reason: reason.to_owned(), message: message.into() })
+        Self::Event(EventRecord {
+            about,
+            tone: EventType::Normal,
+            reason: reason.to_owned(),
+            message: message.into(),
+        })
     }
 
-    /// Bad news.
+    /// Records a Warning Event.
     pub fn warning(about: ObjectReference, reason: &str, message: impl Into<String>) -> Self {
-        Self::Event(Note { about, tone: Tone::Warning, reason: reason.to_owned(), message: message.into() })
+        Self::Event(EventRecord {
+            about,
+            tone: EventType::Warning,
+            reason: reason.to_owned(),
+            message: message.into(),
+        })
     }
 
     /// What it does, in a word.
@@ -331,7 +349,7 @@ impl Action {
         }
     }
 
-    /// Whether two neighbours may run at the same time.
+    /// Whether two adjacent actions of a [`crate::Plan`] are independent.
     pub(crate) fn runs_beside(&self, other: &Self) -> bool {
         let same = |one: &Target, two: &Target| one.group == two.group && one.resource == two.resource;
         match (self, other) {
@@ -346,7 +364,7 @@ impl Action {
     }
 }
 
-impl PartialEq for Guard {
+impl PartialEq for Precondition {
     fn eq(&self, other: &Self) -> bool {
         // Targets, reviews and searches hold only what their debug form shows.
         format!("{self:?}") == format!("{other:?}")

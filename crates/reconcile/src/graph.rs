@@ -3,9 +3,10 @@
 //! An [`ActionGraph`] is a tree of [`Step`]s. It only describes an order; `execute` sends the requests.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Action, Plan};
+use crate::action::{Action, Predicate};
 
 /// A plan with dependencies. Its steps run one after another, and each runs whether or not the
 /// earlier ones failed. Put actions that depend on each other into a [`Step::sequence`].
@@ -33,9 +34,10 @@ pub struct ActionGraph {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step(pub(crate) Node);
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Node {
     Action(Box<Action>),
+    Discovery(Arc<dyn Predicate>),
     Group(Order, Vec<Step>),
 }
 
@@ -61,8 +63,8 @@ impl ActionGraph {
     }
 
     /// Names a resource that other keys may also want, such as `volume/NAME`. The graph is only
-    /// executed if it was planned while this key held the lock. The lock is shared by all loops of
-    /// the process, and is held until the informers of this loop show the graph's writes.
+    /// executed if it was planned while this key held the lock. The lock is shared by all controllers
+    /// of the process, and is held until the informers of this controller show the graph's writes.
     pub fn lock(&mut self, resource: impl Into<String>) {
         self.locks.insert(resource.into());
     }
@@ -104,6 +106,12 @@ impl Step {
         Self::group(Order::SlowStart, steps)
     }
 
+    /// Reads API discovery, and fails like an unmet precondition if `differs` matches the document.
+    #[must_use]
+    pub fn require_discovery(differs: Arc<dyn Predicate>) -> Self {
+        Self(Node::Discovery(differs))
+    }
+
     fn group<S: Into<Self>>(order: Order, steps: impl IntoIterator<Item = S>) -> Self {
         Self(Node::Group(order, steps.into_iter().map(Into::into).collect()))
     }
@@ -111,8 +119,16 @@ impl Step {
     fn collect<'a>(&'a self, actions: &mut Vec<&'a Action>) {
         match &self.0 {
             Node::Action(action) => actions.push(action),
+            Node::Discovery(_) => {}
             Node::Group(_, steps) => steps.iter().for_each(|step| step.collect(actions)),
         }
+    }
+}
+
+impl PartialEq for Node {
+    fn eq(&self, other: &Self) -> bool {
+        // Actions and predicates hold only what their debug form shows.
+        format!("{self:?}") == format!("{other:?}")
     }
 }
 
@@ -125,31 +141,5 @@ impl From<Action> for Step {
 impl<S: Into<Step>> Extend<S> for ActionGraph {
     fn extend<I: IntoIterator<Item = S>>(&mut self, steps: I) {
         self.steps.extend(steps.into_iter().map(Into::into));
-    }
-}
-
-/// A [`Plan`] is one sequence. In it, adjacent creates of one resource start slowly, and adjacent
-/// deletes or rewrites of one resource run in parallel.
-impl From<Plan> for ActionGraph {
-    fn from(plan: Plan) -> Self {
-        let mut groups: Vec<Vec<Action>> = Vec::new();
-        for action in plan.actions {
-            match groups.last_mut() {
-                Some(group) if group[0].runs_beside(&action) => group.push(action),
-                _ => groups.push(vec![action]),
-            }
-        }
-        let sequence = Step::sequence(groups.into_iter().map(|group| match group[0] {
-            Action::Create { .. } => Step::slow_start(group),
-            _ => Step::parallel(group),
-        }));
-        Self { steps: vec![sequence], locks: BTreeSet::new(), wake_after: plan.wake_after }
-    }
-}
-
-/// The graph's actions as one sequence, without its locks.
-impl From<ActionGraph> for Plan {
-    fn from(graph: ActionGraph) -> Self {
-        Self { actions: graph.actions().into_iter().cloned().collect(), wake_after: graph.wake_after }
     }
 }

@@ -13,7 +13,7 @@ pub const FIRST_BACKOFF: Duration = Duration::from_millis(5);
 /// The longest delay after failures.
 pub const LONGEST_BACKOFF: Duration = Duration::from_secs(1000);
 
-/// The queue.
+/// A de-duplicating, rate-limited work queue, like client-go's.
 #[derive(Debug, Default)]
 pub struct Queue {
     ready: VecDeque<ObjectKey>,
@@ -51,6 +51,13 @@ impl Queue {
         self.forget_wake(&key);
         self.wakes.insert(key.clone(), at);
         self.by_time.insert((at, key));
+    }
+
+    /// [`Self::wake_at`], unless an earlier run is scheduled.
+    pub(crate) fn wake_no_later_than(&mut self, key: &ObjectKey, at: Duration) {
+        if self.wakes.get(key).is_none_or(|scheduled| at < *scheduled) {
+            self.wake_at(key.clone(), at);
+        }
     }
 
     /// Wants no run by time any more.

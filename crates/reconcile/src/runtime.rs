@@ -1,32 +1,32 @@
-//! Runs loops until told to stop.
+//! Runs controllers until shutdown.
 //!
-//! A key's run is: look and plan (on a worker), carry the plan out (same
-//! worker), then, off the workers, wait until the caches show what was written.
-//! Only then may the key run again, so that no plan is made from a past that the
-//! loop itself has changed.
+//! A worker plans for a key and executes the plan. Then, off the workers, the key waits until the
+//! informers show its writes. Only then are its locks released and may it run again, so that no plan
+//! is made from a state that the controller itself has changed.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::ObjectKey;
-use api::time::LONGEST_WAIT;
 use client::{Client, Recorder};
 use daemon::panics::{Panicked, contain_future};
 use jiff::Timestamp;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::execute::{Executed, Executor, Outcome};
+use crate::Failure;
+use crate::execute::{Outcome, Report, execute};
+use crate::locks::{LockGuard, Locks};
 use crate::metrics::{LoopMetrics, Metrics};
-use crate::wiring::{Followed, Loop, ResourceName};
-use crate::{Failure, Moment, Plan};
+use crate::request::{GrpcTransport, is_rejection};
+use crate::wiring::Controller;
+use crate::writes::{Expectation, UncertainWrite};
 
-/// How long a key waits for caches that do not show its writes, before that is
-/// reported; it goes on waiting, as a plan from the past would do harm.
-const CACHE_PATIENCE: Duration = Duration::from_secs(30);
+/// A key that waits this long for an informer logs a warning, and goes on waiting.
+const SLOW_INFORMER: Duration = Duration::from_secs(30);
+/// The delay between attempts to find out whether a write was applied.
+const RESOLVE_RETRY: Duration = Duration::from_secs(1);
 
 /// What all loops of a process share.
 #[derive(Clone)]
@@ -50,12 +50,12 @@ impl Runtime {
     }
 
     /// Runs loops until `stop` ends, then lets plans under way come to an end.
-    pub async fn run(&self, loops: Vec<Loop>, stop: impl Future<Output = ()>) {
+    pub async fn run(&self, loops: Vec<Controller>, stop: impl Future<Output = ()>) {
         let (stopping, _) = tokio::sync::watch::channel(false);
-        let mut running = JoinSet::new();
+        let (mut running, locks) = (JoinSet::new(), Locks::default());
         for one in loops {
             let mut stopped = stopping.subscribe();
-            let active = Active::new(self.clone(), one);
+            let active = Active::new(self.clone(), one, locks.clone());
             running.spawn(async move {
                 let stopped = async move {
                     // A sender that is gone has stopped as well.
@@ -74,24 +74,24 @@ impl Runtime {
     }
 }
 
-/// A loop that runs.
+/// A running controller.
 struct Active {
     runtime: Runtime,
-    executor: Executor,
-    control: Loop,
+    /// Sends the plans' requests with the controller's identity.
+    transport: GrpcTransport,
+    control: Controller,
     metrics: LoopMetrics,
-    failures: Mutex<HashMap<ObjectKey, Failure>>,
+    locks: Locks,
     started: Instant,
 }
 
 impl Active {
-    fn new(runtime: Runtime, control: Loop) -> Arc<Self> {
+    fn new(runtime: Runtime, control: Controller, locks: Locks) -> Arc<Self> {
         let metrics = runtime.metrics.of(control.name);
         let recorder = (runtime.recorder)(control.source);
         let client = control.client.as_ref().unwrap_or(&runtime.client).clone();
-        let executor = Executor { client, recorder };
-        let (failures, started) = (Mutex::default(), Instant::now());
-        Arc::new(Self { runtime, executor, control, metrics, failures, started })
+        let transport = GrpcTransport { client, recorder };
+        Arc::new(Self { runtime, transport, control, metrics, locks, started: Instant::now() })
     }
 
     async fn run(self: Arc<Self>, stopped: impl Future<Output = ()>) {
@@ -118,12 +118,18 @@ impl Active {
             while runs.try_join_next().is_some() {}
             let this = Arc::clone(&self);
             runs.spawn(async move {
-                let executed = contain_future("reconcile", this.run_key(&key)).await.unwrap_or_else(failed);
+                let synced = contain_future("reconcile", this.sync(&key)).await;
                 drop(permit);
-                if !executed.written.is_empty() {
-                    this.see(&key, &executed.written).await;
-                }
-                this.conclude(&key, executed.outcome);
+                let outcome = match synced {
+                    Ok(Some((report, locks))) => {
+                        this.await_writes(&key, report.written, &report.uncertain).await;
+                        drop(locks);
+                        Some(report.outcome)
+                    }
+                    Ok(None) => None,
+                    Err(panicked) => Some(failed(panicked)),
+                };
+                this.finish(&key, outcome.as_ref());
             });
         }
         // Plans end; waits for caches need not.
@@ -151,114 +157,98 @@ impl Active {
             if let Some(key) = key {
                 return key;
             }
-            let news = self.control.shared.news.notified();
+            let changed = self.control.shared.changed.notified();
             match next {
                 Some(at) => {
                     tokio::select! {
-                        () = news => {}
+                        () = changed => {}
                         () = tokio::time::sleep_until(self.started + at) => {}
                     }
                 }
-                None => news.await,
+                None => changed.await,
             }
         }
     }
 
-    async fn run_key(&self, key: &ObjectKey) -> Executed {
-        let began = Instant::now();
-        let failure = self.failures.lock().get(key).cloned();
-        let plan = self.decide(key, failure);
+    /// `None` if the key waits for a lock.
+    async fn sync(&self, key: &ObjectKey) -> Option<(Report, LockGuard)> {
+        let (began, now) = (Instant::now(), (self.runtime.now)());
+        let (graph, locks) = self.control.begin_sync(key, &self.locks, now, self.started.elapsed())?;
         self.metrics.runs.inc();
-        // The newest plan says when to look again; older wishes are void.
-        {
-            let mut queue = self.control.shared.queue.lock();
-            match plan.wake_after {
-                Some(after) => queue.wake_at(key.clone(), self.started.elapsed() + after.min(LONGEST_WAIT)),
-                None => queue.forget_wake(key),
-            }
+        let report = Box::pin(execute(&self.transport, &graph)).await;
+        if !report.written.is_empty() {
+            tracing::debug!(controller = self.control.name, %key, writes = report.written.len(), "applied a plan");
         }
-        if !plan.actions.is_empty() {
-            tracing::debug!(controller = self.control.name, %key, actions = plan.actions.len(), "applying a plan");
-        }
-        let executed = if plan.actions.is_empty() {
-            Executed { written: Vec::new(), outcome: Outcome::Done }
-        } else {
-            Box::pin(self.executor.carry_out(&plan.actions)).await
-        };
         self.metrics.duration.observe(began.elapsed().as_secs_f64());
-        executed
+        Some((report, locks))
     }
 
-    fn decide(&self, key: &ObjectKey, failure: Option<Failure>) -> Plan {
-        let moment = Moment { now: (self.runtime.now)(), failure };
-        self.control.decide.decide(key, &moment).unwrap_or_default()
-    }
-
-    /// Waits until the caches show what was written.
-    async fn see(&self, key: &ObjectKey, written: &[(ResourceName, u64)]) {
-        for (cache, revision) in newest(&self.control.caches, written) {
-            while tokio::time::timeout(CACHE_PATIENCE, cache.reached(revision)).await.is_err() {
-                tracing::warn!(
-                    controller = self.control.name, %key, revision, shown = cache.revision(),
-                    "timed out waiting for the informer to observe a write"
-                );
+    async fn await_writes(
+        &self,
+        key: &ObjectKey,
+        mut written: Vec<Expectation>,
+        uncertain: &[UncertainWrite],
+    ) {
+        for write in uncertain.iter().filter(|write| self.control.caches.contains_key(&write.resource())) {
+            written.extend(Box::pin(self.resolve(key, write)).await);
+        }
+        // The last write usually covers the earlier ones.
+        for write in written.iter().rev() {
+            let Some(cache) = self.control.caches.get(&write.resource) else { continue };
+            loop {
+                let shown = cache.revision();
+                if self.control.shows(write) {
+                    break;
+                }
+                if tokio::time::timeout(SLOW_INFORMER, cache.reached(shown + 1)).await.is_err() {
+                    tracing::warn!(
+                        controller = self.control.name, %key, revision = write.revision, shown,
+                        "timed out waiting for the informer to observe a write"
+                    );
+                }
             }
         }
     }
 
-    fn conclude(&self, key: &ObjectKey, outcome: Outcome) {
-        let mut queue = self.control.shared.queue.lock();
-        let mut retry = |failure: Option<Failure>| {
-            let delay = queue.backoff(key);
-            self.metrics.retries.inc();
-            queue.wake_at(key.clone(), self.started.elapsed() + delay);
-            if let Some(failure) = failure {
-                self.failures.lock().insert(key.clone(), failure);
+    /// Retries while the API server is unavailable. The list uses the identity of the informers,
+    /// because a controller's own role may lack it.
+    async fn resolve(&self, key: &ObjectKey, write: &UncertainWrite) -> Option<Expectation> {
+        let (client, recorder) = (self.runtime.client.clone(), self.transport.recorder.clone());
+        let transport = GrpcTransport { client, recorder };
+        loop {
+            match write.resolve(&transport).await {
+                Ok(expectation) => return Some(expectation),
+                // No retry makes an invalid selector valid, and its object was not created either.
+                Err(status) if status.reason == api::Reason::BadRequest => return None,
+                Err(status) if is_rejection(&status) => {
+                    tracing::warn!(controller = self.control.name, %key, error = %status, "cannot confirm a write");
+                }
+                Err(_) => {}
             }
-            delay
-        };
+            tokio::time::sleep(RESOLVE_RETRY).await;
+        }
+    }
+
+    fn finish(&self, key: &ObjectKey, outcome: Option<&Outcome>) {
+        let controller = self.control.name;
+        let Some(retry_in) = self.control.end_sync(key, outcome, self.started.elapsed()) else { return };
+        self.metrics.retries.inc();
         match outcome {
-            Outcome::Done => {
-                queue.forget_failures(key);
-                self.failures.lock().remove(key);
-            }
-            Outcome::Again(why) => {
-                let delay = retry(None);
-                tracing::debug!(controller = self.control.name, %key, why, retry_in = ?delay, "planning again");
-            }
-            Outcome::Failed(failure) => {
+            Some(Outcome::Failed(Failure { verb, message, .. })) => {
                 self.metrics.errors.inc();
-                let message = failure.message.clone();
-                let verb = failure.verb;
-                let delay = retry(Some(failure));
-                tracing::warn!(
-                    controller = self.control.name, %key, verb, error = message, retry_in = ?delay, "reconciliation failed"
-                );
+                tracing::warn!(controller, %key, verb, error = message, ?retry_in, "reconciliation failed");
             }
+            Some(Outcome::Conflict(why)) => {
+                tracing::debug!(controller, %key, %why, ?retry_in, "planning again")
+            }
+            Some(Outcome::Succeeded) | None => {}
         }
-        queue.done(key);
-        drop(queue);
-        self.control.shared.news.notify_one();
     }
 }
 
 /// A key that panicked is retried with backoff, like any other failure.
-fn failed(panicked: Panicked) -> Executed {
-    let failure = Failure { verb: panicked.unit, message: panicked.message, is_final: false };
-    Executed { written: Vec::new(), outcome: Outcome::Failed(failure) }
-}
-
-/// The caches that have writes to show, each with the newest revision.
-fn newest<'a>(
-    caches: &'a HashMap<ResourceName, Arc<dyn Followed>>,
-    written: &[(ResourceName, u64)],
-) -> Vec<(&'a Arc<dyn Followed>, u64)> {
-    let mut revisions: HashMap<&ResourceName, u64> = HashMap::new();
-    for (name, revision) in written {
-        let newest = revisions.entry(name).or_default();
-        *newest = (*newest).max(*revision);
-    }
-    revisions.into_iter().filter_map(|(name, revision)| Some((caches.get(name)?, revision))).collect()
+fn failed(panicked: Panicked) -> Outcome {
+    Outcome::Failed(Failure { verb: panicked.unit, message: panicked.message, is_final: false })
 }
 
 #[cfg(test)]
@@ -267,7 +257,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::Reconciler;
+    use crate::{Plan, Reconciler, SyncContext};
 
     /// Panics at a key's first run; reports that failure at the second, and sleeps for ever.
     struct Flaky(mpsc::UnboundedSender<String>);
@@ -280,7 +270,7 @@ mod tests {
             Some(key.clone())
         }
 
-        fn plan(&self, key: &ObjectKey, moment: &Moment) -> Plan {
+        fn plan(&self, key: &ObjectKey, moment: &SyncContext) -> Plan {
             let failure = moment.failure.as_ref().expect(&key.name);
             self.0.send(failure.message.clone()).expect("the test listens");
             Plan { actions: Vec::new(), wake_after: Some(Duration::MAX) }
@@ -309,7 +299,7 @@ mod tests {
             Metrics::default(),
         );
         let (sender, mut retried) = mpsc::unbounded_channel();
-        let control = Loop::new(Flaky(sender), 1);
+        let control = Controller::new(Flaky(sender), 1);
         let waker = control.waker();
         let test = async {
             for name in ["first", "second"] {

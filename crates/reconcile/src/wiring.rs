@@ -14,29 +14,34 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::queue::Queue;
-use crate::{Moment, Plan, Reconciler};
+use crate::{ActionGraph, Failure, Reconciler, SyncContext};
 
 /// Group and plural name of a resource.
 pub type ResourceName = (String, String);
 
-/// A reconciler with its kind of observation erased.
-pub(crate) trait Decide: Send + Sync {
-    fn decide(&self, key: &ObjectKey, moment: &Moment) -> Option<Plan>;
+// The name of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use self::Controller as Loop;
+
+/// A [`Reconciler`] without its `Observed` type.
+pub(crate) trait Planner: Send + Sync {
+    fn plan_key(&self, key: &ObjectKey, context: &SyncContext) -> Option<ActionGraph>;
 }
 
-impl<R: Reconciler> Decide for R {
-    fn decide(&self, key: &ObjectKey, moment: &Moment) -> Option<Plan> {
-        self.observe(key).map(|observed| self.plan(&observed, moment))
+impl<R: Reconciler> Planner for R {
+    fn plan_key(&self, key: &ObjectKey, context: &SyncContext) -> Option<ActionGraph> {
+        self.observe(key).map(|observed| self.graph(&observed, context))
     }
 }
 
-/// A cache whose progress can be waited for.
-pub(crate) trait Followed: Send + Sync {
+/// An [`Informer`] without its kind.
+pub(crate) trait Cache: Send + Sync {
     fn reached(&self, revision: u64) -> BoxFuture<'_, ()>;
     fn revision(&self) -> u64;
+    fn contains(&self, key: &ObjectKey) -> bool;
 }
 
-impl<K: Cached> Followed for Informer<K> {
+impl<K: Cached> Cache for Informer<K> {
     fn reached(&self, revision: u64) -> BoxFuture<'_, ()> {
         Box::pin(Self::reached(self, revision))
     }
@@ -44,15 +49,21 @@ impl<K: Cached> Followed for Informer<K> {
     fn revision(&self) -> u64 {
         Self::revision(self)
     }
+
+    fn contains(&self, key: &ObjectKey) -> bool {
+        self.get_key(key).is_some()
+    }
 }
 
-/// The queue that triggers add to and the loop takes from.
+/// The state that event handlers and workers share.
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) queue: Mutex<Queue>,
     /// The origin of the queue's times; unset in simulations.
     pub(crate) started: std::sync::OnceLock<tokio::time::Instant>,
-    pub(crate) news: Notify,
+    /// Notified when a key is added or done.
+    pub(crate) changed: Notify,
+    pub(crate) failures: Mutex<HashMap<ObjectKey, Failure>>,
 }
 
 /// Wakes keys of one loop. Clones wake the same loop.
@@ -67,29 +78,29 @@ impl Waker {
             queue.now = started.elapsed();
         }
         if queue.add(key) {
-            self.0.news.notify_one();
+            self.0.changed.notify_one();
         }
     }
 }
 
 /// A reconciler with its triggers, ready to run.
-pub struct Loop {
+pub struct Controller {
     pub(crate) name: &'static str,
     pub(crate) source: &'static str,
-    pub(crate) decide: Arc<dyn Decide>,
+    pub(crate) planner: Arc<dyn Planner>,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) caches: HashMap<ResourceName, Arc<dyn Followed>>,
+    pub(crate) caches: HashMap<ResourceName, Arc<dyn Cache>>,
     pub(crate) workers: usize,
     pub(crate) client: Option<Client>,
 }
 
-impl Loop {
+impl Controller {
     /// A loop that makes at most `workers` runs at a time, each of another key.
     pub fn new<R: Reconciler>(reconciler: R, workers: usize) -> Self {
         Self {
             name: R::NAME,
             source: R::SOURCE,
-            decide: Arc::new(reconciler),
+            planner: Arc::new(reconciler),
             shared: Arc::default(),
             caches: HashMap::new(),
             workers: workers.max(1),
@@ -120,7 +131,7 @@ impl Loop {
     #[must_use]
     pub fn reads<K: Cached>(mut self, cache: &Arc<Informer<K>>) -> Self {
         let name = (K::GROUP.to_owned(), K::URL_PATH_SEGMENT.to_owned());
-        self.caches.insert(name, Arc::clone(cache) as Arc<dyn Followed>);
+        self.caches.insert(name, Arc::clone(cache) as Arc<dyn Cache>);
         self
     }
 

@@ -1,134 +1,72 @@
-//! Runs loops against an in-memory server, in an order that a seed decides:
-//! changes arrive late, watches are lost, processes crash between two writes of
-//! a plan and another replica takes over. What must hold is checked at the end.
+//! Runs controllers against an in-memory server, in an order that a seed decides.
+//!
+//! Plans go through the real executor, one request at a time. Requests of different keys interleave,
+//! and are delayed, rejected or lost, before or after the server applies them. Watch events arrive
+//! late, watches break, and the process crashes with requests in flight.
 
+mod direct;
+mod in_flight;
+mod requests;
+mod rng;
+mod watch;
 mod world;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use api::ObjectKey;
-use client::Informer;
-use client::informer::Cached;
+use api::{ObjectKey, Reason, Status};
 use jiff::{SignedDuration, Timestamp};
-use serde_json::Value;
 
-use crate::wiring::ResourceName;
-use crate::{Action, Loop, Moment};
+use self::in_flight::{Execution, PendingRequest};
+use crate::execute::{Outcome, Report};
+use crate::locks::{LockGuard, Locks};
+use crate::request::Request;
+use crate::writes::Expectation;
+use crate::{Action, Controller};
 
+pub use rng::Rng;
+pub use watch::{FakeWatch, WatchSink};
 pub use world::{Change, World};
 
-/// A small generator of repeatable numbers (splitmix64).
-#[derive(Clone, Debug)]
-pub struct Dice(u64);
-
-impl Dice {
-    /// A generator that a seed decides.
-    #[must_use]
-    pub const fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// A number below a limit; 0 for a limit of 0.
-    pub fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^= mixed >> 31;
-        usize::try_from(mixed % limit.max(1) as u64).unwrap_or_default()
-    }
-
-    /// Whether an event of this many in a hundred happens.
-    pub fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
-    }
-}
-
-/// A cache that the simulation fills.
-pub struct Feed {
-    name: ResourceName,
-    position: usize,
-    cache: Box<dyn Fed>,
-}
-
-/// What a feed fills.
-pub trait Fed {
-    /// Takes a change of an object.
-    fn take(&self, change: &Change);
-    /// Takes the complete state at a revision.
-    fn list(&self, objects: Vec<Value>, revision: u64);
-    /// Takes that nothing else changed up to a revision.
-    fn advance(&self, revision: u64);
-    /// Up to which revision it is complete.
-    fn revision(&self) -> u64;
-}
-
-impl<K: Cached> Fed for Arc<Informer<K>> {
-    fn take(&self, change: &Change) {
-        match &change.object {
-            Some(object) => self.insert(read(object)),
-            None => self.remove(&change.key),
-        }
-        Informer::advance(self, change.revision);
-    }
-
-    fn list(&self, objects: Vec<Value>, revision: u64) {
-        self.replace(objects.iter().map(read).collect(), revision);
-    }
-
-    fn advance(&self, revision: u64) {
-        Informer::advance(self, revision);
-    }
-
-    fn revision(&self) -> u64 {
-        Informer::revision(self)
-    }
-}
-
-fn read<K: Cached>(object: &Value) -> K {
-    serde_json::from_value(object.clone()).expect("the world holds objects of their kind")
-}
-
-impl Feed {
-    /// Fills this cache with the world's objects of its kind.
-    #[must_use]
-    pub fn of<K: Cached>(cache: &Arc<Informer<K>>) -> Self {
-        let name = (K::GROUP.to_owned(), K::URL_PATH_SEGMENT.to_owned());
-        Self::filling(name, Arc::clone(cache))
-    }
-
-    /// Fills something else with the objects of a resource.
-    #[must_use]
-    pub fn filling(name: ResourceName, fed: impl Fed + 'static) -> Self {
-        Self { name, position: 0, cache: Box::new(fed) }
-    }
-}
+// The names of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use self::{Environment as Surroundings, FakeWatch as Feed, Rng as Dice, WatchSink as Fed};
 
 /// One process: its loops and its caches.
 pub struct Replica {
     /// The loops.
-    pub loops: Vec<Loop>,
+    pub loops: Vec<Controller>,
     /// Their caches.
-    pub feeds: Vec<Feed>,
+    pub feeds: Vec<FakeWatch>,
 }
 
 /// What happens beside the loops: kubelets, users. Returns whether it did something.
-pub type Surroundings = Box<dyn FnMut(&mut World, &mut Dice) -> bool>;
+pub type Environment = Box<dyn FnMut(&mut World, &mut Rng) -> bool>;
 
 /// A world, a replica that acts in it, and what happens beside.
 pub struct Simulation {
     /// The server.
     pub world: World,
-    dice: Dice,
+    rng: Rng,
     build: Box<dyn Fn() -> Replica>,
-    surroundings: Surroundings,
+    environment: Environment,
     replica: Replica,
-    /// Keys that ran, and the revision that their caches must reach first.
-    waiting: Vec<(usize, ObjectKey, Vec<(ResourceName, u64)>)>,
+    locks: Locks,
+    /// Reconciliations with requests in flight.
+    executing: Vec<(ActiveKey, Execution)>,
+    /// Reconciliations that wait until the informers show their writes.
+    waiting: Vec<(ActiveKey, Outcome, Vec<Expectation>)>,
+    /// Whether faults include final rejections, as from a quota or a webhook.
+    rejects: bool,
     elapsed: Duration,
     clock: Box<dyn Fn(Timestamp)>,
     inspect: fn(&str, &Action),
+}
+
+struct ActiveKey {
+    /// The index in [`Replica::loops`].
+    controller: usize,
+    key: ObjectKey,
+    _locks: LockGuard,
 }
 
 /// No more time passes at once while [`Simulation::live`] goes on.
@@ -140,16 +78,19 @@ impl Simulation {
         seed: u64,
         world: World,
         build: impl Fn() -> Replica + 'static,
-        surroundings: Surroundings,
+        environment: Environment,
     ) -> Self {
         let replica = build();
         let mut simulation = Self {
             world,
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             build: Box::new(build),
-            surroundings,
+            environment,
             replica,
+            locks: Locks::default(),
+            executing: Vec::new(),
             waiting: Vec::new(),
+            rejects: false,
             elapsed: Duration::ZERO,
             clock: Box::new(|_| {}),
             inspect: |_, _| {},
@@ -164,6 +105,12 @@ impl Simulation {
         Self { inspect, ..self }
     }
 
+    /// Lets [`Self::disturb`] also answer writes with 403, as admission does.
+    #[must_use]
+    pub fn rejecting(self) -> Self {
+        Self { rejects: true, ..self }
+    }
+
     /// Tells the world's time to a clock that loops look at by themselves.
     pub fn tell_time(&mut self, clock: impl Fn(Timestamp) + 'static) {
         clock(self.world.now);
@@ -176,10 +123,7 @@ impl Simulation {
         let end = self.elapsed + time;
         loop {
             let mut steps = 0;
-            while self.deliver_one()
-                || self.run_one(false)
-                || (self.surroundings)(&mut self.world, &mut self.dice)
-            {
+            while self.step() {
                 steps += 1;
                 assert!(steps < 100_000, "the loops never come to rest");
             }
@@ -195,31 +139,46 @@ impl Simulation {
 
     /// Another replica takes over: what was queued and cached is lost.
     pub fn take_over(&mut self) {
-        self.replica = (self.build)();
+        for (_, execution) in std::mem::take(&mut self.executing) {
+            for pending in execution.transport.requests.lock().iter() {
+                if pending.result.is_none() && self.rng.chance(50) {
+                    // Nobody is left to read the response.
+                    let _ = self.world.handle(&pending.request);
+                }
+            }
+        }
         self.waiting.clear();
+        self.replica = (self.build)();
         self.list_all();
     }
 
     fn list_all(&mut self) {
         for feed in &mut self.replica.feeds {
-            relist(&self.world, feed);
+            feed.relist(&self.world);
         }
     }
 
     /// Some steps in an order that the seed decides, with faults.
     pub fn disturb(&mut self, steps: usize) {
+        // One watch is slow for a while, so that informers disagree for longer than a few steps.
+        let mut slow = self.rng.below(2 * self.replica.feeds.len());
         for _ in 0..steps {
-            match self.dice.below(100) {
-                0..40 => drop(self.deliver_one()),
-                40..75 => drop(self.run_one(true)),
-                75..90 => drop((self.surroundings)(&mut self.world, &mut self.dice)),
-                90..95 => self.pass(Duration::from_millis(200)),
-                95..98 => {
+            match self.rng.below(200) {
+                0..80 => drop(self.deliver(Some(slow))),
+                80..120 => drop(self.begin_one()),
+                120..150 => drop(self.serve_one(true)),
+                150..180 => drop((self.environment)(&mut self.world, &mut self.rng)),
+                180..190 => self.pass(Duration::from_millis(200)),
+                190..194 => slow = self.rng.below(2 * self.replica.feeds.len()),
+                194..199 => {
                     // A watch was lost: the list skips what happened between.
-                    let index = self.dice.below(self.replica.feeds.len());
-                    relist(&self.world, &mut self.replica.feeds[index]);
+                    let index = self.rng.below(self.replica.feeds.len());
+                    self.replica.feeds[index].relist(&self.world);
                 }
                 _ => self.take_over(),
+            }
+            if self.rng.chance(60) {
+                self.serve_one(true);
             }
         }
     }
@@ -230,10 +189,7 @@ impl Simulation {
         let mut quiet = Duration::ZERO;
         let tick = Duration::from_secs(1);
         for _ in 0..200_000 {
-            let moved = self.deliver_one()
-                || self.run_one(false)
-                || (self.surroundings)(&mut self.world, &mut self.dice);
-            if moved {
+            if self.step() {
                 quiet = Duration::ZERO;
                 continue;
             }
@@ -246,6 +202,14 @@ impl Simulation {
         panic!("the loops never come to rest");
     }
 
+    /// One step without faults; `false` if there is nothing to do.
+    fn step(&mut self) -> bool {
+        self.deliver_one()
+            || self.serve_one(false)
+            || self.begin_one()
+            || (self.environment)(&mut self.world, &mut self.rng)
+    }
+
     fn pass(&mut self, time: Duration) {
         self.elapsed += time;
         self.world.now += SignedDuration::try_from(time).expect("a simulation is short");
@@ -256,18 +220,20 @@ impl Simulation {
     }
 
     fn deliver_one(&mut self) -> bool {
-        let behind: Vec<usize> = (0..self.replica.feeds.len())
-            .filter(|index| {
-                self.world
-                    .after(&self.replica.feeds[*index].name, self.replica.feeds[*index].position)
-                    .is_some()
-            })
-            .collect();
+        self.deliver(None)
+    }
+
+    /// Delivers one watch event, of any watch but `slow`.
+    fn deliver(&mut self, slow: Option<usize>) -> bool {
+        let feeds = self.replica.feeds.iter().enumerate().filter(|(index, _)| Some(*index) != slow);
+        let (behind, current): (Vec<_>, Vec<_>) =
+            feeds.partition(|(_, feed)| self.world.after(&feed.name, feed.position).is_some());
         if behind.is_empty() {
-            self.replica.feeds.iter().for_each(|feed| feed.cache.advance(self.world.revision()));
+            current.iter().for_each(|(_, feed)| feed.cache.advance(self.world.revision()));
             return self.release();
         }
-        let feed = &mut self.replica.feeds[behind[self.dice.below(behind.len())]];
+        let (index, _) = behind[self.rng.below(behind.len())];
+        let feed = &mut self.replica.feeds[index];
         if let Some((position, change)) = self.world.after(&feed.name, feed.position) {
             feed.cache.take(change);
             feed.position = position + 1;
@@ -276,81 +242,86 @@ impl Simulation {
         true
     }
 
-    /// Ends the runs whose writes the caches show.
+    /// Ends the reconciliations whose writes the informers show.
     fn release(&mut self) -> bool {
-        let feeds = &self.replica.feeds;
-        let shown = |written: &[(ResourceName, u64)]| {
-            written.iter().all(|(name, revision)| {
-                feeds
-                    .iter()
-                    .find(|feed| feed.name == *name)
-                    .is_none_or(|feed| feed.cache.revision() >= *revision)
-            })
-        };
-        let before = self.waiting.len();
         let loops = &self.replica.loops;
-        self.waiting.retain(|(index, key, written)| {
-            if shown(written) {
-                loops[*index].shared.queue.lock().done(key);
-                return false;
-            }
-            true
+        let shown = self.waiting.extract_if(.., |(active, _, written)| {
+            written.iter().all(|write| loops[active.controller].shows(write))
         });
-        self.waiting.len() < before
+        let mut is_any = false;
+        for (active, outcome, _) in shown {
+            loops[active.controller].end_sync(&active.key, Some(&outcome), self.elapsed);
+            is_any = true;
+        }
+        is_any
     }
 
-    fn run_one(&mut self, may_crash: bool) -> bool {
-        let ready: Vec<usize> = (0..self.replica.loops.len())
-            .filter(|index| !self.replica.loops[*index].shared.queue.lock().is_empty())
-            .collect();
+    /// Plans for one queued key of a controller that has a free worker.
+    fn begin_one(&mut self) -> bool {
+        let is_ready = |(index, control): &(usize, &Controller)| {
+            let busy = self.executing.iter().filter(|(active, _)| active.controller == *index).count();
+            busy < control.workers && !control.shared.queue.lock().is_empty()
+        };
+        let ready: Vec<_> = self.replica.loops.iter().enumerate().filter(is_ready).collect();
         if ready.is_empty() {
             return false;
         }
-        let index = ready[self.dice.below(ready.len())];
-        let (key, decide) = {
-            let one = &self.replica.loops[index];
-            let mut queue = one.shared.queue.lock();
-            let turn = self.dice.below(queue.len());
-            (queue.pop_at(turn).expect("the queue was not empty"), Arc::clone(&one.decide))
+        let (controller, control) = ready[self.rng.below(ready.len())];
+        let key = {
+            let mut queue = control.shared.queue.lock();
+            let turn = self.rng.below(queue.len());
+            queue.pop_at(turn).expect("the queue is not empty")
         };
-        let plan = decide.decide(&key, &Moment::at(self.world.now)).unwrap_or_default();
-        let crash_after = (may_crash && self.dice.chance(3)).then(|| self.dice.below(plan.actions.len() + 1));
-        let mut written = Vec::new();
-        let mut refused = false;
-        for (done, action) in plan.actions.iter().enumerate() {
-            if crash_after == Some(done) {
-                self.take_over();
-                return true;
+        match control.begin_sync(&key, &self.locks, self.world.now, self.elapsed) {
+            Some((graph, locks)) => {
+                let execution = Execution::new(control.name, self.inspect, graph);
+                self.resume(ActiveKey { controller, key, _locks: locks }, execution);
             }
-            (self.inspect)(self.replica.loops[index].name, action);
-            match self.world.act(action) {
-                Ok(Some(write)) => written.push(write),
-                Ok(None) => {}
-                Err(_) => {
-                    refused = true;
-                    break;
-                }
-            }
+            None => drop(control.end_sync(&key, None, self.elapsed)),
         }
-        let mut queue = self.replica.loops[index].shared.queue.lock();
-        if refused {
-            let delay = queue.backoff(&key);
-            queue.wake_at(key.clone(), self.elapsed + delay);
-        } else {
-            queue.forget_failures(&key);
-            match plan.wake_after {
-                Some(after) => queue.wake_at(key.clone(), self.elapsed + after),
-                None => queue.forget_wake(&key),
-            }
-        }
-        drop(queue);
-        self.waiting.push((index, key, written));
-        self.release();
         true
     }
-}
 
-fn relist(world: &World, feed: &mut Feed) {
-    feed.cache.list(world.objects(&feed.name), world.revision());
-    feed.position = world.log_length();
+    /// Lets the server handle one request in flight, or delivers the response to one.
+    fn serve_one(&mut self, with_faults: bool) -> bool {
+        if self.executing.is_empty() {
+            return false;
+        }
+        let (active, execution) = self.executing.remove(self.rng.below(self.executing.len()));
+        let mut requests = execution.transport.requests.lock();
+        let turn = self.rng.below(requests.len());
+        let PendingRequest { request, result, respond } = requests.remove(turn);
+        let result = result.unwrap_or_else(|| {
+            let timeout = || Err(Status::new(Reason::Timeout, "the request or its response was lost"));
+            let is_write = !matches!(request, Request::Get(_) | Request::List(..) | Request::Discover);
+            match if with_faults { self.rng.below(100) } else { 100 } {
+                0..3 => timeout(),
+                3..7 => self.world.handle(&request).and_then(|_| timeout()),
+                7..9 => Err(Status::too_many_requests("the server is busy", 1)),
+                9..16 if self.rejects && is_write => {
+                    Err(Status::new(Reason::Forbidden, "denied by admission"))
+                }
+                _ => self.world.handle(&request),
+            }
+        });
+        if with_faults && self.rng.chance(25) {
+            requests.push(PendingRequest { request, result: Some(result), respond });
+        } else {
+            respond.send(result).expect("the executor awaits every request");
+        }
+        drop(requests);
+        self.resume(active, execution);
+        true
+    }
+
+    fn resume(&mut self, active: ActiveKey, mut execution: Execution) {
+        let report = execution.poll();
+        self.world.events.append(&mut execution.transport.events.lock());
+        let Some(Report { outcome, mut written, uncertain }) = report else {
+            return self.executing.push((active, execution));
+        };
+        written.extend(uncertain.iter().filter_map(|write| self.world.resolve(write)));
+        self.waiting.push((active, outcome, written));
+        self.release();
+    }
 }
