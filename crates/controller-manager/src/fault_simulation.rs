@@ -128,6 +128,7 @@ impl Trial {
     fn begin(self: &Arc<Self>, seed: u64) -> Simulation {
         let mut world = World::at(now());
         world.clerk = self.clerk;
+        world.discovery = crate::testing::discovery_document(&self.kinds);
         (self.given)(&mut world);
         let clock = Arc::new(SetClock(now().into()));
         let (trial, of_replica) = (Arc::clone(self), Arc::clone(&clock));

@@ -212,3 +212,13 @@ pub(crate) fn of_core(resource: &str, kind: &str) -> Arc<Kind> {
         verbs: ["delete", "deletecollection", "list", "watch"].map(str::to_owned).to_vec(),
     })
 }
+
+/// The API discovery document of a server with these resources.
+pub(crate) fn discovery_document(kinds: &[Arc<Kind>]) -> Value {
+    let group = |kind: &Arc<Kind>| {
+        let scope = if kind.namespaced { "Namespaced" } else { "Cluster" };
+        let resource = json!({"resource": kind.resource, "responseKind": {"kind": kind.kind}, "scope": scope, "verbs": kind.verbs});
+        json!({"metadata": {"name": kind.group}, "versions": [{"version": kind.version, "resources": [resource]}]})
+    };
+    json!({"items": kinds.iter().map(group).collect::<Vec<_>>()})
+}

@@ -65,7 +65,7 @@ expand-controller:
     - {verbs: [patch], groups: [""], resources: [persistentvolumeclaims]}
 generic-garbage-collector:
   rules:
-    - {verbs: [delete, get, patch], groups: ["*"], resources: ["*"]}
+    - {verbs: [delete, get, list, patch], groups: ["*"], resources: ["*"]}
 horizontal-pod-autoscaler:
   rules:
     - {verbs: [patch], groups: [autoscaling], resources: [horizontalpodautoscalers/status]}
@@ -85,6 +85,7 @@ local-path-provisioner:
     - {verbs: [update], groups: [""], resources: [persistentvolumes/finalizers]}
 namespace-controller:
   rules:
+    - {verbs: [get], groups: [""], resources: [namespaces]}
     - {verbs: [patch], groups: [""], resources: [namespaces/status]}
     - {verbs: [update], groups: [""], resources: [namespaces/finalize]}
     - {verbs: [delete, deletecollection, list], groups: ["*"], resources: ["*"]}

@@ -1,22 +1,23 @@
 //! Metadata informers for every served kind but Event, indexed by owner and namespace.
 
+mod discovery;
 #[cfg(test)]
 mod fed;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use api::Object;
 use api::metav1::OwnerReference;
 use client::informer::{lock_after_pass, long_pass};
-use client::reflector::{Projection, Sink, Step, Watched, reflect};
+use client::reflector::{Projection, Sink, Step};
 use client::{Client, Target};
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
+use tokio::sync::Notify;
 
-/// How often the server is asked for new kinds.
-const DISCOVERY: Duration = Duration::from_secs(30);
+pub(crate) use discovery::Discovery;
 
 /// A resource that the server has.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,8 +56,19 @@ impl Kind {
         self.verbs.iter().any(|one| one == verb)
     }
 
-    fn is_followed(&self) -> bool {
-        self.resource != "events" && ["list", "watch", "delete"].iter().all(|verb| self.can(verb))
+    /// Whether the informer watches this resource.
+    pub(crate) fn is_watched(&self) -> bool {
+        let is_events = self.resource == "events" && matches!(self.group.as_str(), "" | "events.k8s.io");
+        !is_events && ["list", "watch", "delete"].iter().all(|verb| self.can(verb))
+    }
+
+    /// Whether both are the same resource, in any version.
+    pub(crate) fn is_same_resource(&self, other: &Self) -> bool {
+        self.group == other.group && self.resource == other.resource
+    }
+
+    fn changes_discovery(&self) -> bool {
+        matches!(self.group.as_str(), "apiextensions.k8s.io" | "apiregistration.k8s.io")
     }
 }
 
@@ -152,8 +164,11 @@ struct State {
     /// Uids by the uid of an owner.
     dependents: HashMap<String, BTreeSet<Arc<str>>>,
     by_namespace: HashMap<String, BTreeSet<Arc<str>>>,
-    /// Every resource, and of those followed whether they were listed.
-    kinds: Vec<Arc<Kind>>,
+    /// Objects whose deletion was watched, for as long as they have dependents.
+    deleted_owners: HashMap<String, Arc<Entry>>,
+    /// It keeps the resources of an API that is down.
+    discovery: Discovery,
+    /// The watched resources, and whether each was listed.
     listed: HashMap<Arc<Kind>, bool>,
     /// Up to which revision what is known of a kind is complete.
     revisions: HashMap<Arc<Kind>, u64>,
@@ -167,6 +182,7 @@ type Subscriber = Box<dyn Fn(Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + 
 pub struct MetadataInformer {
     state: RwLock<State>,
     subscribers: Mutex<Vec<Subscriber>>,
+    discovery_changed: Arc<Notify>,
 }
 
 impl MetadataInformer {
@@ -175,7 +191,8 @@ impl MetadataInformer {
     pub fn following(client: &Client) -> Arc<Self> {
         let inventory = Arc::new(Self::default());
         let weak = Arc::downgrade(&inventory);
-        daemon::tasks::spawn("inventory", discover_forever(weak, client.clone()));
+        let changed = Arc::clone(&inventory.discovery_changed);
+        daemon::tasks::spawn("discovery", discovery::run(weak, client.clone(), changed));
         inventory
     }
 
@@ -205,19 +222,19 @@ impl MetadataInformer {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         let state = self.state.read();
-        !state.kinds.is_empty() && state.listed.values().all(|listed| *listed)
+        !state.discovery.kinds.is_empty() && state.listed.values().all(|listed| *listed)
     }
 
     /// Whether the server was asked which resources it has.
     #[must_use]
     pub fn knows_kinds(&self) -> bool {
-        !self.state.read().kinds.is_empty()
+        !self.state.read().discovery.kinds.is_empty()
     }
 
     /// Every resource that the server has.
     #[must_use]
     pub fn kinds(&self) -> Vec<Arc<Kind>> {
-        self.state.read().kinds.clone()
+        self.state.read().discovery.kinds.clone()
     }
 
     /// The revision up to which the objects of a kind are known, once they were listed.
@@ -231,7 +248,7 @@ impl MetadataInformer {
     pub fn kind_of(&self, owner: &OwnerReference) -> Option<Arc<Kind>> {
         let group = owner.api_version.rsplit_once('/').map_or("", |(group, _)| group);
         let state = self.state.read();
-        state.kinds.iter().find(|kind| kind.group == group && kind.kind == owner.kind).cloned()
+        state.discovery.kinds.iter().find(|kind| kind.group == group && kind.kind == owner.kind).cloned()
     }
 
     /// An object.
@@ -275,7 +292,50 @@ impl MetadataInformer {
 
     /// Takes the resources that the server has.
     pub fn set_kinds(&self, kinds: Vec<Arc<Kind>>) {
-        self.state.write().kinds = kinds;
+        self.state.write().discovery.kinds = kinds;
+    }
+
+    /// The last result of API discovery.
+    pub(crate) fn discovery(&self) -> Discovery {
+        self.state.read().discovery.clone()
+    }
+
+    /// An object with dependents whose deletion a watch has reported.
+    pub(crate) fn deleted_owner(&self, uid: &str) -> Option<Arc<Entry>> {
+        self.state.read().deleted_owners.get(uid).cloned()
+    }
+
+    /// Takes a result of API discovery, and returns the resources to watch. Objects are dropped only
+    /// with their whole resource: a new version replaces them once it is listed.
+    fn set_discovery(&self, mut discovery: Discovery) -> Vec<Arc<Kind>> {
+        let mut state = self.state.write();
+        let mut removed = std::mem::take(&mut state.discovery.kinds);
+        removed.retain(|old| !discovery.kinds.iter().any(|new| new.is_same_resource(old)));
+        let unavailable: Vec<_> = removed.extract_if(.., |old| discovery.is_unavailable(old)).collect();
+        discovery.kinds.extend(unavailable);
+        let watched: Vec<Arc<Kind>> =
+            discovery.kinds.iter().filter(|kind| kind.is_watched()).cloned().collect();
+        state.revisions.retain(|kind, _| watched.contains(kind));
+        state.listed =
+            watched.iter().map(|kind| (Arc::clone(kind), state.revisions.contains_key(kind))).collect();
+        state.discovery = discovery;
+        drop(state);
+        removed.iter().for_each(|kind| self.replace(kind, Vec::new()));
+        watched
+    }
+
+    fn is_watching(&self, kind: &Arc<Kind>) -> bool {
+        self.state.read().listed.contains_key(kind)
+    }
+
+    fn delete(&self, entry: Entry) {
+        let uid = entry.uid.clone();
+        let mut state = self.state.write();
+        if state.dependents.contains_key(&uid) {
+            state.deleted_owners.insert(uid.clone(), Arc::new(entry));
+        }
+        drop(state);
+        self.remove(&uid);
     }
 
     fn change(&self, uid: &str, new: Option<Arc<Entry>>) {
@@ -290,7 +350,8 @@ impl MetadataInformer {
 
     fn replace(&self, kind: &Arc<Kind>, entries: Vec<Entry>) {
         let keep: HashSet<&str> = entries.iter().map(|entry| entry.uid.as_str()).collect();
-        let is_gone = |entry: &&Arc<Entry>| entry.kind == *kind && !keep.contains(entry.uid.as_str());
+        let is_gone =
+            |entry: &&Arc<Entry>| entry.kind.is_same_resource(kind) && !keep.contains(entry.uid.as_str());
         let gone: Vec<String> =
             self.state.read().entries.values().filter(is_gone).map(|entry| entry.uid.clone()).collect();
         gone.iter().for_each(|uid| self.remove(uid));
@@ -301,6 +362,12 @@ impl MetadataInformer {
     }
 
     fn take(&self, kind: &Arc<Kind>, step: Step) -> bool {
+        if !self.is_watching(kind) {
+            return false;
+        }
+        if kind.changes_discovery() && matches!(step, Step::Applied { .. } | Step::Deleted { .. }) {
+            self.discovery_changed.notify_one();
+        }
         let (Step::Listed { revision, .. }
         | Step::Applied { revision, .. }
         | Step::Deleted { revision, .. }
@@ -310,9 +377,7 @@ impl MetadataInformer {
                 self.replace(kind, items.iter().filter_map(|json| read(kind, json)).collect());
             }
             Step::Applied { json, .. } => read(kind, &json).into_iter().for_each(|entry| self.insert(entry)),
-            Step::Deleted { json, .. } => {
-                read(kind, &json).into_iter().for_each(|entry| self.remove(&entry.uid))
-            }
+            Step::Deleted { json, .. } => read(kind, &json).into_iter().for_each(|entry| self.delete(entry)),
             Step::Progress { .. } => {}
         }
         let mut state = self.state.write();
@@ -330,6 +395,10 @@ impl State {
         let key = key.unwrap_or_else(|| uid.into());
         if let Some(new) = &new {
             self.entries.insert(Arc::clone(&key), Arc::clone(new));
+            if old.is_none() {
+                // A restore can bring an object back.
+                self.deleted_owners.remove(uid);
+            }
             if old.as_ref().is_some_and(|old| old.owners == new.owners && old.namespace == new.namespace) {
                 return old;
             }
@@ -348,6 +417,11 @@ impl State {
                 self.by_namespace.entry(new.namespace.clone()).or_default().insert(Arc::clone(&key));
             }
         }
+        for owner in old.iter().flat_map(|old| &old.owners) {
+            if !self.dependents.contains_key(&owner.uid) {
+                self.deleted_owners.remove(&owner.uid);
+            }
+        }
         old
     }
 }
@@ -359,55 +433,6 @@ fn unlink(index: &mut HashMap<String, BTreeSet<Arc<str>>>, term: &str, uid: &str
             index.remove(term);
         }
     }
-}
-
-async fn discover_forever(inventory: Weak<MetadataInformer>, client: Client) {
-    loop {
-        let pause = match client.discover().await {
-            Ok(document) => {
-                let Some(inventory) = inventory.upgrade() else { return };
-                take_kinds(&inventory, kinds_in(&document), &client);
-                DISCOVERY
-            }
-            Err(status) => {
-                tracing::warn!(error = %status, "API discovery failed");
-                Duration::from_secs(2)
-            }
-        };
-        tokio::time::sleep(pause).await;
-        if inventory.strong_count() == 0 {
-            return;
-        }
-    }
-}
-
-fn take_kinds(inventory: &Arc<MetadataInformer>, kinds: Vec<Arc<Kind>>, client: &Client) {
-    let gone: Vec<Arc<Kind>> = {
-        let mut state = inventory.state.write();
-        let gone = state.listed.keys().filter(|kind| !kinds.contains(kind)).cloned().collect();
-        state.listed.retain(|kind, _| kinds.contains(kind));
-        state.revisions.retain(|kind, _| kinds.contains(kind));
-        gone
-    };
-    for kind in gone {
-        inventory.replace(&kind, Vec::new());
-    }
-    for kind in kinds.iter().filter(|kind| kind.is_followed()) {
-        let news = !inventory.state.read().listed.contains_key(kind);
-        if news {
-            inventory.state.write().listed.insert(Arc::clone(kind), false);
-            daemon::tasks::spawn(
-                "inventory-kind",
-                follow_kind(Arc::downgrade(inventory), Arc::clone(kind), client.clone()),
-            );
-        }
-    }
-    inventory.set_kinds(kinds);
-}
-
-async fn follow_kind(inventory: Weak<MetadataInformer>, kind: Arc<Kind>, client: Client) {
-    let watched = Watched { target: kind.target("", ""), labels: String::new(), fields: String::new() };
-    reflect(&client, &watched, KindFeed { inventory, kind }).await;
 }
 
 /// Fills the inventory with one kind, until either is gone.
@@ -425,7 +450,9 @@ impl Sink for KindFeed {
     }
 
     fn replace(&mut self, entries: Vec<Entry>, revision: u64) -> bool {
-        if let Some(inventory) = self.inventory.upgrade() {
+        if let Some(inventory) =
+            self.inventory.upgrade().filter(|inventory| inventory.is_watching(&self.kind))
+        {
             long_pass(entries.len(), || inventory.replace(&self.kind, entries));
         }
         self.apply(Step::Progress { revision })
@@ -434,35 +461,4 @@ impl Sink for KindFeed {
     fn apply(&mut self, step: Step) -> bool {
         self.inventory.upgrade().is_some_and(|inventory| inventory.take(&self.kind, step))
     }
-}
-
-/// The resources in a discovery document (`apidiscovery.k8s.io/v2`), each in
-/// its group's preferred version.
-fn kinds_in(document: &Object) -> Vec<Arc<Kind>> {
-    let mut seen = HashSet::new();
-    let mut kinds = Vec::new();
-    let list = |value: Option<&serde_json::Value>| {
-        value.and_then(serde_json::Value::as_array).cloned().unwrap_or_default()
-    };
-    let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-    for group in list(document.get("items")) {
-        let group_name = text(&group["metadata"]["name"]);
-        for version in list(group.get("versions")) {
-            for resource in list(version.get("resources")) {
-                let name = text(&resource["resource"]);
-                if !seen.insert((group_name.clone(), name.clone())) {
-                    continue;
-                }
-                kinds.push(Arc::new(Kind {
-                    group: group_name.clone(),
-                    version: text(&version["version"]),
-                    resource: name,
-                    kind: text(&resource["responseKind"]["kind"]),
-                    namespaced: resource["scope"] == "Namespaced",
-                    verbs: list(resource.get("verbs")).iter().map(text).collect(),
-                }));
-            }
-        }
-    }
-    kinds
 }

@@ -37,8 +37,13 @@ pub struct Version {
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Status {
     /// Conditions, as they are written.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_empty")]
     pub conditions: Vec<Value>,
+}
+
+/// A new CRD has `conditions: null`.
+fn null_as_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Value>, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 impl Resource for Crd {
@@ -59,5 +64,14 @@ impl Metadata for Crd {
 
     fn metadata_mut(&mut self) -> &mut ObjectMeta {
         &mut self.metadata
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_new_crd_is_decoded() {
+        let json = r#"{"metadata": {}, "spec": {"versions": []}, "status": {"conditions": null}}"#;
+        assert!(serde_json::from_str::<super::Crd>(json).unwrap().status.conditions.is_empty());
     }
 }

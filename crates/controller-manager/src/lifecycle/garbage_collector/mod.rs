@@ -1,8 +1,8 @@
 //! The garbage collector: background, foreground and orphan deletion by owner references (upstream:
 //! `pkg/controller/garbagecollector`).
 //!
-//! A key is the uid of an object. That an owner is absent is asked of the
-//! server itself before anything is deleted: no cache can vouch for absence.
+//! A key is the UID of an object. No informer proves that an owner or a dependent is absent, so the
+//! API server is asked before an object is deleted or an `orphan` finalizer is removed.
 
 mod plan;
 #[cfg(test)]
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::metav1::OwnerReference;
 use jiff::Timestamp;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
-use crate::informers::metadata::{Entry, Kind, MetadataInformer};
+use crate::informers::metadata::{Discovery, Entry, Kind, MetadataInformer};
 
 /// The loop's view.
 pub struct GarbageCollector {
@@ -29,6 +29,8 @@ pub struct Owner {
     reference: OwnerReference,
     kind: Option<Arc<Kind>>,
     entry: Option<Arc<Entry>>,
+    /// Its last state, if a watch has reported its deletion.
+    deleted: Option<Arc<Entry>>,
 }
 
 /// What a plan is made of.
@@ -36,6 +38,8 @@ pub struct Observed {
     item: Arc<Entry>,
     owners: Vec<Owner>,
     dependents: Vec<Arc<Entry>>,
+    /// The resources that may hold further dependents; read only for an orphan deletion.
+    discovery: Discovery,
     /// Whether the inventory has every kind.
     complete: bool,
     /// Since when it is being made.
@@ -85,15 +89,21 @@ impl Reconciler for GarbageCollector {
         let owner = |reference: &OwnerReference| Owner {
             kind: self.inventory.kind_of(reference),
             entry: self.inventory.get(&reference.uid),
+            deleted: self.inventory.deleted_owner(&reference.uid),
             reference: reference.clone(),
         };
         let owners = item.owners.iter().map(owner).collect();
         let dependents = self.inventory.dependents(&key.name);
         let complete = self.inventory.is_complete();
-        Some(Observed { item, owners, dependents, complete, began: self.began })
+        let discovery = plan::is_orphaning(&item).then(|| self.inventory.discovery()).unwrap_or_default();
+        Some(Observed { item, owners, dependents, discovery, complete, began: self.began })
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment.now)
     }
 }

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Object;
 use api::metav1::{OwnerReference, Preconditions};
 use api::types::core::v1::ObjectReference;
 use client::{DeleteOptions, Patch};
 use jiff::Timestamp;
-use reconcile::{Action, Guard, Plan};
+use reconcile::action::Predicate;
+use reconcile::{Action, ActionGraph, Plan, Precondition, Step};
 use serde_json::{Value, json};
 
 use super::{Observed, Owner};
-use crate::informers::metadata::Entry;
+use crate::informers::metadata::{Entry, Kind};
 
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
@@ -22,35 +24,40 @@ const UNKNOWN_KIND: Duration = Duration::from_secs(30);
 /// keep the others' garbage.
 const FIRST_LISTS: Duration = Duration::from_secs(30);
 
-/// What an owner means for its dependent.
-enum Bond {
-    /// It is there.
+/// The longest backoff of an orphan deletion, which a lagging informer makes fail.
+const ORPHAN_RETRY: Duration = Duration::from_secs(10);
+
+/// The state of an owner, in upstream's terms. The preconditions confirm it.
+enum OwnerState {
+    /// It exists.
     Solid,
-    /// Nobody can tell.
-    Unclear,
-    /// It seems to be gone; ask before believing it.
-    Dangling(Guard),
-    /// It waits for its dependents to go.
-    Waiting,
+    /// Its kind is not served, or the reference is invalid.
+    Unknown,
+    /// It is gone.
+    Dangling(Option<Precondition>),
+    /// It is deleted in the foreground.
+    Waiting(Precondition),
 }
 
-pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
-    if !observed.complete && now.duration_since(observed.began).unsigned_abs() < FIRST_LISTS {
-        let mut plan = Plan::default();
-        plan.wake(Duration::from_secs(1));
-        return plan;
-    }
+pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     let item = &*observed.item;
-    if item.deleting && item.has_finalizer(ORPHAN) {
-        return orphan_dependents(observed);
+    if !observed.complete && now.duration_since(observed.began).unsigned_abs() < FIRST_LISTS {
+        let mut graph = ActionGraph::default();
+        graph.wake(Duration::from_secs(1));
+        graph
+    } else if is_orphaning(item) {
+        orphan_dependents(observed)
+    } else if item.awaits_dependents() {
+        release_when_alone(observed).into()
+    } else if item.deleting || item.owners.is_empty() {
+        ActionGraph::default()
+    } else {
+        judge_owners(observed).into()
     }
-    if item.awaits_dependents() {
-        return release_when_alone(observed);
-    }
-    if item.deleting || item.owners.is_empty() {
-        return Plan::default();
-    }
-    judge_owners(observed)
+}
+
+pub(super) fn is_orphaning(item: &Entry) -> bool {
+    item.deleting && item.has_finalizer(ORPHAN)
 }
 
 fn patch(entry: &Entry, mut change: Value) -> Action {
@@ -69,12 +76,46 @@ fn without_owners(entry: &Entry, uids: &[&str]) -> Action {
     patch(entry, json!({"metadata": {"ownerReferences": rest}}))
 }
 
-fn orphan_dependents(observed: &Observed) -> Plan {
-    let item = &*observed.item;
-    let mut actions: Vec<Action> =
-        observed.dependents.iter().map(|dependent| without_owners(dependent, &[&item.uid])).collect();
-    actions.push(without_finalizer(item, ORPHAN));
-    Plan::of(actions)
+/// A dependent that still names its owner when the finalizer goes is deleted, which is what the user
+/// asked to prevent. So the API server confirms that there is none.
+fn orphan_dependents(observed: &Observed) -> ActionGraph {
+    let (item, discovery) = (&*observed.item, &observed.discovery);
+    let is_owned: Arc<dyn Predicate> = Arc::new(OwnedBy(item.uid.clone()));
+    let kinds = discovery.kinds.iter().filter(|kind| {
+        kind.is_watched() && !discovery.is_unavailable(kind) && (kind.namespaced || item.namespace.is_empty())
+    });
+    let has_none = |kind: &Arc<Kind>| {
+        let (target, search) = (kind.target(&item.namespace, ""), Arc::clone(&is_owned));
+        Action::Require(Precondition::NoneOf { target, search })
+    };
+    let mut graph = ActionGraph::default();
+    graph.wake(ORPHAN_RETRY);
+    graph.push(Step::sequence([
+        Step::parallel(observed.dependents.iter().map(|dependent| without_owners(dependent, &[&item.uid]))),
+        Step::parallel(kinds.map(has_none)),
+        without_finalizer(item, ORPHAN).into(),
+    ]));
+    graph
+}
+
+/// Matches the dependents of the object with this UID.
+#[derive(Debug)]
+struct OwnedBy(String);
+
+impl Predicate for OwnedBy {
+    fn finds(&self, object: &Object) -> bool {
+        object.owner_references().any(|owner| owner.uid == self.0)
+    }
+}
+
+/// Matches the object with this UID if it is not being deleted in the foreground.
+#[derive(Debug)]
+struct NotWaiting(String);
+
+impl Predicate for NotWaiting {
+    fn finds(&self, owner: &Object) -> bool {
+        owner.uid() == self.0 && !(owner.is_terminating() && owner.finalizers().any(|one| one == FOREGROUND))
+    }
 }
 
 fn release_when_alone(observed: &Observed) -> Plan {
@@ -90,23 +131,26 @@ fn release_when_alone(observed: &Observed) -> Plan {
     Plan::of(vec![without_finalizer(item, FOREGROUND)])
 }
 
-fn bond(item: &Entry, owner: &Owner) -> Bond {
-    let Some(kind) = &owner.kind else { return Bond::Unclear };
+fn classify(item: &Entry, owner: &Owner) -> OwnerState {
+    let OwnerReference { name, uid, .. } = &owner.reference;
+    let is_named = |entry: &&Arc<Entry>| entry.name == *name && !is_elsewhere(item, entry);
+    let Some(kind) = &owner.kind else {
+        // The objects of a deleted CRD cannot be read any more, but their deletion was watched.
+        let deleted =
+            owner.deleted.iter().filter(is_named).any(|entry| entry.kind.kind == owner.reference.kind);
+        return if deleted { OwnerState::Dangling(None) } else { OwnerState::Unknown };
+    };
     if kind.namespaced && item.namespace.is_empty() {
         // A cluster-scoped object cannot say which namespace it means.
-        return Bond::Unclear;
+        return OwnerState::Unknown;
     }
-    let is_named = |entry: &&Arc<Entry>| {
-        entry.kind == *kind && entry.name == owner.reference.name && !is_elsewhere(item, entry)
-    };
-    let known = owner.entry.as_ref().filter(is_named);
-    match known {
-        Some(entry) if entry.awaits_dependents() => Bond::Waiting,
-        Some(_) => Bond::Solid,
-        None => Bond::Dangling(Guard::Absent {
-            target: kind.target(&item.namespace, &owner.reference.name),
-            uid: owner.reference.uid.clone(),
-        }),
+    let target = kind.target(&item.namespace, name);
+    match owner.entry.iter().filter(is_named).find(|entry| entry.kind.is_same_resource(kind)) {
+        Some(entry) if entry.awaits_dependents() => {
+            OwnerState::Waiting(Precondition::NoneOf { target, search: Arc::new(NotWaiting(uid.clone())) })
+        }
+        Some(_) => OwnerState::Solid,
+        None => OwnerState::Dangling(Some(Precondition::Absent { target, uid: uid.clone() })),
     }
 }
 
@@ -149,15 +193,16 @@ fn judge_owners(observed: &Observed) -> Plan {
         if owner.kind.is_none() {
             plan.wake(UNKNOWN_KIND);
         }
-        match bond(item, owner) {
-            Bond::Unclear => is_unclear = true,
-            Bond::Solid => is_kept = true,
-            Bond::Waiting => {
+        match classify(item, owner) {
+            OwnerState::Unknown => is_unclear = true,
+            OwnerState::Solid => is_kept = true,
+            OwnerState::Waiting(guard) => {
                 is_awaited = true;
+                guards.push(Action::Require(guard));
                 going.push(owner.reference.uid.as_str());
             }
-            Bond::Dangling(guard) => {
-                guards.push(Action::Require(guard));
+            OwnerState::Dangling(guard) => {
+                guards.extend(guard.map(Action::Require));
                 going.push(owner.reference.uid.as_str());
             }
         }

@@ -1,6 +1,7 @@
 //! The Namespace controller: deletes a terminating Namespace's content, then its finalizer (upstream:
 //! `pkg/controller/namespace`).
 
+mod conditions;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -10,10 +11,10 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::Namespace;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
-use crate::informers::metadata::{Entry, Kind, MetadataInformer};
+use crate::informers::metadata::{Discovery, Entry, MetadataInformer};
 use crate::objects::namespaces::is_active;
 
 /// The loop's caches.
@@ -28,7 +29,7 @@ pub struct Observed {
     /// What is known to be in it.
     content: Vec<Arc<Entry>>,
     /// What could be in it.
-    kinds: Vec<Arc<Kind>>,
+    discovery: Discovery,
 }
 
 /// The loop, wired.
@@ -54,10 +55,14 @@ impl Reconciler for Namespaces {
         let namespace = self.namespaces.get_key(key)?;
         namespace.metadata.deletion_timestamp.as_ref()?;
         let content = self.inventory.in_namespace(&key.name);
-        Some(Observed { namespace, content, kinds: self.inventory.kinds() })
+        Some(Observed { namespace, content, discovery: self.inventory.discovery() })
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment)
     }
 }

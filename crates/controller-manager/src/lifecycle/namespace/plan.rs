@@ -1,157 +1,113 @@
-//! What a namespace that is being deleted needs: its content deleted, pods
-//! first; its conditions told; its finalizer taken off when it is empty.
+//! The plan for a terminating Namespace: delete its Pods, then its other content, then its finalizer.
+//!
+//! Informers only decide what to try and what to report. Each step that cannot be undone depends on
+//! a consistent read.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::types::core::v1::{Namespace, NamespaceCondition, NamespaceStatus};
-use client::Target;
-use jiff::Timestamp;
-use reconcile::{Action, Guard, Moment, Plan};
+use api::Object;
+use api::types::core::v1::{Namespace, Pod};
+use client::DeleteOptions;
+use client::verbs::target;
+use reconcile::action::Predicate;
+use reconcile::{Action, ActionGraph, Precondition, Step, SyncContext};
 
-use super::Observed;
-use crate::informers::metadata::Kind;
-use crate::objects::status;
+use super::{Observed, conditions};
+use crate::informers::metadata::{Discovery, Kind};
+use crate::objects::{owners, status};
 
 const FINALIZER: &str = "kubernetes";
-/// Time until a namespace is looked at again although nothing went from it.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The delay before a Namespace is checked again although none of its objects went away.
+const RESYNC: Duration = Duration::from_secs(5);
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
     let namespace = &*observed.namespace;
-    let name = namespace.metadata.name.as_deref().unwrap_or_default();
-    let finalizers = namespace.spec.as_ref().and_then(|spec| spec.finalizers.clone()).unwrap_or_default();
-    if !finalizers.iter().any(|one| one == FINALIZER) {
-        return Plan::default();
+    let mut graph = ActionGraph::default();
+    if !namespace.spec.iter().flat_map(|spec| spec.finalizers.iter().flatten()).any(|one| one == FINALIZER) {
+        return graph;
     }
-    let mut plan = Plan::default();
-    plan.wake(AGAIN);
-    if observed.kinds.is_empty() {
-        return plan;
+    graph.wake(RESYNC);
+    if observed.discovery.kinds.is_empty() {
+        return graph;
     }
-    let told = told(observed, moment);
-    plan.actions.extend(status::write(namespace, namespace.status.as_ref(), &told));
+    graph.extend(status::write(namespace, namespace.status.as_ref(), &conditions::status(observed, context)));
 
-    // Pods go first, so that they do not run without what they mount and need.
-    let pods_remain = observed.content.iter().any(|entry| is_pod(&entry.kind.group, &entry.kind.resource));
-    let mut places: Vec<Target> = Vec::new();
-    let emptied = |kind: &&Arc<Kind>| kind.namespaced && kind.can("delete") && kind.can("list");
-    let mut kinds: Vec<&Arc<Kind>> = observed.kinds.iter().filter(emptied).collect();
-    if moment.failure.is_some() && !kinds.is_empty() {
-        // What fails ends the plan. Each attempt begins elsewhere, so that it keeps nothing else.
-        let turn = usize::try_from(moment.now.as_millisecond()).unwrap_or_default();
-        let turn = turn % kinds.len();
-        kinds.rotate_left(turn);
+    let name = owners::name(namespace);
+    let replaced = Arc::new(Replaced(owners::uid(namespace).to_owned()));
+    let is_same = Precondition::NoneOf { target: target::<Namespace>("", name), search: replaced };
+    // Pods go first, so that none runs without its volumes or NetworkPolicies.
+    let pods = target::<Pod>(name, "");
+    let mut steps: Vec<Step> =
+        vec![Action::Require(is_same).into(), Action::DeleteCollection { target: pods.clone() }.into()];
+    if !observed.content.iter().any(|entry| is_pods(&entry.kind)) {
+        steps.push(Action::Require(Precondition::Empty(vec![pods])).into());
+        steps.extend(delete_other_content(observed));
     }
-    for kind in kinds {
-        let place = kind.target(name, "");
-        if kind.can("deletecollection") && (!pods_remain || is_pod(&kind.group, &kind.resource)) {
-            plan.actions.push(Action::DeleteCollection { target: place.clone() });
-        }
-        places.push(place);
-    }
-    let singly = observed.content.iter().filter(|entry| !pods_remain && !entry.kind.can("deletecollection"));
-    for entry in singly.filter(|entry| !entry.deleting) {
-        let options = client::DeleteOptions::of_uid(entry.uid.clone());
-        plan.actions.push(Action::Delete { target: entry.target(), options, announce: None });
-    }
-    if observed.content.is_empty() {
-        plan.actions.push(Action::Require(Guard::Empty(places)));
-        plan.actions.push(finalized(namespace));
-        plan.wake_after = None;
-    }
-    plan
+    graph.push(Step::sequence(steps));
+    graph
 }
 
-fn is_pod(group: &str, resource: &str) -> bool {
-    group.is_empty() && resource == "pods"
+/// The steps after the last Pod, each depending on those before it.
+fn delete_other_content(observed: &Observed) -> Vec<Step> {
+    let (namespace, discovery) = (&*observed.namespace, &observed.discovery);
+    let kinds: Vec<Arc<Kind>> = deletable(discovery).cloned().collect();
+    let collection = |kind: &Arc<Kind>| kind.target(owners::name(namespace), "");
+    let collections = kinds.iter().filter(|kind| kind.can("deletecollection") && !is_pods(kind));
+    let singles =
+        observed.content.iter().filter(|entry| !entry.kind.can("deletecollection") && !entry.deleting);
+    let deletes = collections.map(|kind| Action::DeleteCollection { target: collection(kind) }).chain(
+        singles.map(|entry| {
+            let propagation_policy = Some("Background".to_owned());
+            let options = DeleteOptions { propagation_policy, ..DeleteOptions::of_uid(entry.uid.clone()) };
+            Action::Delete { target: entry.target(), options, announce: None }
+        }),
+    );
+    let mut steps = vec![Step::parallel(deletes)];
+    if observed.content.is_empty() && discovery.unavailable.is_empty() {
+        steps.push(Action::Require(Precondition::Empty(kinds.iter().map(collection).collect())).into());
+        steps.push(Step::require_discovery(Arc::new(HasOtherKinds(kinds))));
+        steps.push(finalize(namespace).into());
+    }
+    steps
 }
 
-fn finalized(namespace: &Namespace) -> Action {
+fn deletable(discovery: &Discovery) -> impl Iterator<Item = &Arc<Kind>> {
+    let kinds = discovery.kinds.iter().filter(|kind| !discovery.is_unavailable(kind));
+    kinds.filter(|kind| kind.namespaced && kind.can("delete") && kind.can("list"))
+}
+
+fn is_pods(kind: &Kind) -> bool {
+    kind.group.is_empty() && kind.resource == "pods"
+}
+
+fn finalize(namespace: &Namespace) -> Action {
     let mut namespace = namespace.clone();
-    // The status that this plan writes first changes the version; the uid is precondition enough.
-    namespace.metadata.resource_version = None;
     if let Some(finalizers) = namespace.spec.as_mut().and_then(|spec| spec.finalizers.as_mut()) {
         finalizers.retain(|one| one != FINALIZER);
     }
+    // The resourceVersion stays, or this could bring back a finalizer that was just removed.
     Action::update_part("finalize", &namespace)
 }
 
-fn told(observed: &Observed, moment: &Moment) -> NamespaceStatus {
-    let now = moment.now;
-    let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
-    let mut finalizers: BTreeMap<&str, usize> = BTreeMap::new();
-    for entry in &observed.content {
-        *kinds.entry(format!("{}.{}", entry.kind.resource, entry.kind.group)).or_default() += 1;
-        for finalizer in &entry.finalizers {
-            *finalizers.entry(finalizer).or_default() += 1;
-        }
+/// Matches a Namespace that is not the terminating one with this UID.
+#[derive(Debug)]
+struct Replaced(String);
+
+impl Predicate for Replaced {
+    fn finds(&self, namespace: &Object) -> bool {
+        namespace.uid() != self.0 || !namespace.is_terminating()
     }
-    // The texts are upstream's: people and scripts look for them.
-    let listed = |counts: Vec<String>| counts.join(", ");
-    let kinds = kinds.iter().map(|(kind, count)| format!("{kind} has {count} resource instances")).collect();
-    let finalizers = finalizers
-        .iter()
-        .map(|(one, count)| format!("{one} in {count} resource instances"))
-        .collect::<Vec<_>>();
-    let remaining = if observed.content.is_empty() {
-        ("False", "ContentRemoved", "All content successfully removed".to_owned())
-    } else {
-        ("True", "SomeResourcesRemain", format!("Some resources are remaining: {}", listed(kinds)))
-    };
-    let finalizing = if finalizers.is_empty() {
-        ("False", "ContentHasNoFinalizers", "All content-preserving finalizers finished".to_owned())
-    } else {
-        let text = format!("Some content in the namespace has finalizers remaining: {}", listed(finalizers));
-        ("True", "SomeFinalizersRemain", text)
-    };
-    let mut status = observed.namespace.status.clone().unwrap_or_default();
-    status.phase = Some("Terminating".to_owned());
-    let conditions = status.conditions.get_or_insert_default();
-    let fine = |reason, text: &str| ("False", reason, text.to_owned());
-    let discovered = fine("ResourcesDiscovered", "All resources successfully discovered");
-    let parsed = fine("ParsedGroupVersions", "All legacy kube types successfully parsed");
-    let failure = moment.failure.as_ref().filter(|failure| failure.verb.starts_with("delete"));
-    let deleted = match failure {
-        None => fine("ContentDeleted", "All content successfully deleted, may be waiting on finalization"),
-        Some(failure) => {
-            let text = format!("Failed to delete all resource types, 1 remaining: {}", failure.message);
-            ("True", "ContentDeletionFailed", text)
-        }
-    };
-    for (kind, (value, reason, message)) in [
-        ("NamespaceDeletionDiscoveryFailure", discovered),
-        ("NamespaceDeletionGroupVersionParsingFailure", parsed),
-        ("NamespaceDeletionContentFailure", deleted),
-        ("NamespaceContentRemaining", remaining),
-        ("NamespaceFinalizersRemaining", finalizing),
-    ] {
-        say(conditions, now, kind, value, reason, message);
-    }
-    status
 }
 
-fn say(
-    conditions: &mut Vec<NamespaceCondition>,
-    now: Timestamp,
-    kind: &str,
-    value: &str,
-    reason: &str,
-    message: String,
-) {
-    let before = conditions.iter().position(|condition| condition.type_ == kind);
-    let same = before.is_some_and(|index| conditions[index].status == value);
-    let since = before.filter(|_| same).and_then(|index| conditions[index].last_transition_time.clone());
-    let said = NamespaceCondition {
-        type_: kind.to_owned(),
-        status: value.to_owned(),
-        reason: Some(reason.to_owned()),
-        message: Some(message),
-        last_transition_time: Some(since.unwrap_or_else(|| status::time(now))),
-    };
-    match before {
-        Some(index) => conditions[index] = said,
-        None => conditions.push(said),
+/// Matches a discovery document that has, or may hide, a resource besides these.
+#[derive(Debug)]
+struct HasOtherKinds(Vec<Arc<Kind>>);
+
+impl Predicate for HasOtherKinds {
+    fn finds(&self, document: &Object) -> bool {
+        !Discovery::parse(document).is_ok_and(|live| {
+            live.unavailable.is_empty() && deletable(&live).all(|kind| self.0.contains(kind))
+        })
     }
 }

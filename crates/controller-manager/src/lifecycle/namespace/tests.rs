@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use api::types::core::v1::{ConfigMap, Namespace};
+use reconcile::simulation::World;
 use reconcile::{Action, Failure, Guard, Moment, Plan};
 use serde_json::{Value, json};
 
-use super::{Observed, plan};
+use super::Observed;
 use crate::fault_simulation::{Trial, delete, end_of, merge, put};
-use crate::informers::metadata::{Entry, Kind};
-use crate::testing::{gone_pods, now, object, of_core, pod, told_status};
+use crate::informers::metadata::{Discovery, Entry, Kind};
+use crate::testing::{discovery_document, gone_pods, now, object, of_core, pod, told_status};
 
 fn kind(resource: &str) -> Arc<Kind> {
     kind_with(resource, true, &["delete", "deletecollection", "list"])
@@ -46,7 +47,15 @@ fn observed(changes: Value, content: Vec<Arc<Entry>>, kinds: Vec<Arc<Kind>>) -> 
         "status": {"phase": "Terminating"},
     });
     api::patch::merge_patch(&mut namespace, changes);
-    Observed { namespace: Arc::new(object(namespace)), content, kinds }
+    Observed {
+        namespace: Arc::new(object(namespace)),
+        content,
+        discovery: Discovery { kinds, unavailable: Vec::new() },
+    }
+}
+
+fn flat(observed: &Observed, moment: &Moment) -> Plan {
+    super::plan::plan(observed, moment).into()
 }
 
 fn plan_of(content: &[(&str, &[&str])]) -> Plan {
@@ -56,7 +65,7 @@ fn plan_of(content: &[(&str, &[&str])]) -> Plan {
 fn plan_at(content: &[(&str, &[&str])], moment: &Moment) -> Plan {
     let content = content.iter().map(|(resource, finalizers)| entry(kind(resource), finalizers, false));
     let kinds = vec![kind("pods"), kind("configmaps")];
-    plan::plan(&observed(json!({}), content.collect(), kinds), moment)
+    flat(&observed(json!({}), content.collect(), kinds), moment)
 }
 
 fn emptied(plan: &Plan) -> Vec<&str> {
@@ -69,25 +78,79 @@ fn emptied(plan: &Plan) -> Vec<&str> {
         .collect()
 }
 
-#[test]
-fn what_cannot_be_deleted_is_told_and_keeps_nothing_else() {
-    let failure =
-        || Some(Failure { verb: "deletecollection", message: "no answer".to_owned(), is_final: false });
-    let plans = [0, 1].map(|late| {
-        let now = now() + std::time::Duration::from_millis(late);
-        plan_at(&[("configmaps", &[])], &Moment { now, failure: failure() })
-    });
-    let conditions = &told_status(&plans[0])["conditions"];
-    assert_eq!(
-        (&conditions[2]["reason"], &conditions[2]["message"]),
-        (
-            &json!("ContentDeletionFailed"),
-            &json!("Failed to delete all resource types, 1 remaining: no answer")
-        )
+/// A server with a terminating Namespace `web`, and what a controller that knows `kinds` observes.
+fn terminating(kinds: &[&str]) -> (World, Observed) {
+    let kinds: Vec<_> = kinds.iter().map(|resource| kind(resource)).collect();
+    let mut world = World::at(now());
+    world.discovery = discovery_document(&kinds);
+    put::<Namespace>(
+        &mut world,
+        json!({"metadata": {"name": "web"}, "spec": {"finalizers": ["kubernetes"]}}),
     );
-    let mut first = plans.iter().map(|plan| emptied(plan)[0]).collect::<Vec<_>>();
-    first.sort_unstable();
-    assert_eq!(first, ["configmaps", "pods"], "each attempt begins with another");
+    put::<ConfigMap>(&mut world, json!({"metadata": {"name": "a", "namespace": "web"}}));
+    delete::<Namespace>(&mut world, "", "web");
+    let mut observed = observed(json!({}), Vec::new(), kinds);
+    for _ in 0..2 {
+        observed.namespace = Arc::new(world.list::<Namespace>().remove(0));
+        world.execute(&super::plan::plan(&observed, &Moment::at(now())), |action| {
+            (action.verb() != "patch").then(|| api::Status::unavailable("only the status is written"))
+        });
+    }
+    (world, observed)
+}
+
+/// Executes a plan, and returns how many Namespaces and ConfigMaps are left.
+fn left_after(world: &mut World, observed: &Observed, rejected: &str) -> (usize, usize) {
+    world.execute(&super::plan::plan(observed, &Moment::at(now())), |action| {
+        action.target().filter(|target| target.resource == rejected).map(|_| api::Status::unavailable("down"))
+    });
+    (world.list::<Namespace>().len(), world.list::<ConfigMap>().len())
+}
+
+#[test]
+fn a_namespace_stays_while_it_may_have_content() {
+    let all = ["pods", "widgets", "configmaps"];
+    let (mut world, observed) = terminating(&all);
+    assert_eq!(left_after(&mut world, &observed, "widgets"), (1, 0), "one resource fails, the others go");
+    assert_eq!(left_after(&mut world, &observed, ""), (0, 0));
+
+    let (mut world, observed) = terminating(&["pods"]);
+    world.discovery = discovery_document(&all.map(kind));
+    assert_eq!(left_after(&mut world, &observed, ""), (1, 1), "discovery has a new resource");
+
+    let (mut world, observed) = terminating(&all);
+    world.discovery["items"][0]["versions"][0]["freshness"] = "Stale".into();
+    assert_eq!(left_after(&mut world, &observed, ""), (1, 0), "an API went down");
+}
+
+#[test]
+fn a_stale_informer_deletes_nothing_too_early() {
+    let (mut world, observed) = terminating(&["pods", "configmaps"]);
+    world.take::<Namespace>(&api::ObjectKey::new("", "web"));
+    put::<Namespace>(&mut world, json!({"metadata": {"name": "web"}}));
+    assert_eq!(left_after(&mut world, &observed, ""), (1, 1), "the name belongs to a new Namespace");
+
+    world.put(&pod("p", json!({"metadata": {"namespace": "web", "finalizers": ["x/y"]}})));
+    merge::<Namespace>(&mut world, "", "web", json!({"spec": {"finalizers": ["kubernetes"]}}));
+    delete::<Namespace>(&mut world, "", "web");
+    let observed = Observed { namespace: Arc::new(world.list::<Namespace>().remove(0)), ..observed };
+    assert_eq!(left_after(&mut world, &observed, ""), (1, 1), "a Pod is not in the informer yet");
+}
+
+#[test]
+fn failures_are_reported_in_conditions() {
+    let failure =
+        Some(Failure { verb: "deletecollection", message: "no answer".to_owned(), is_final: false });
+    let mut observed = observed(json!({}), Vec::new(), vec![kind("pods")]);
+    observed.discovery.unavailable.push(("metrics.k8s.io".into(), "v1beta1".into()));
+    let plan = flat(&observed, &Moment { now: now(), failure });
+    let conditions = &told_status(&plan)["conditions"];
+    assert_eq!(
+        [&conditions[0]["reason"], &conditions[2]["reason"]],
+        ["DiscoveryFailed", "ContentDeletionFailed"]
+    );
+    assert_eq!(conditions[2]["message"], "Failed to delete all resource types, 1 remaining: no answer");
+    assert!(plan.actions.iter().all(|action| action.verb() != "update"), "the finalizer stays");
 }
 
 #[test]
@@ -105,7 +168,10 @@ fn pods_go_first_then_all_else_then_the_namespace() {
     assert!(second.wake_after.is_some());
     let last = plan_of(&[]);
     let verbs: Vec<&str> = last.actions.iter().map(Action::verb).collect();
-    assert_eq!(verbs, ["patch", "deletecollection", "deletecollection", "require", "update"]);
+    assert_eq!(
+        verbs,
+        ["patch", "require", "deletecollection", "require", "deletecollection", "require", "update"]
+    );
     let target = last.actions.last().and_then(Action::target).expect("a write");
     assert_eq!(target.subresource, "finalize");
 }
@@ -120,12 +186,12 @@ fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
         kind_with("bindings", true, &["create"]),
     ];
     let content = vec![entry(Arc::clone(&singly), &[], false), entry(singly, &["x/y"], true)];
-    let full = plan::plan(&observed(json!({}), content, kinds.clone()), &Moment::at(now()));
-    assert_eq!(emptied(&full), ["configmaps"]);
+    let full = flat(&observed(json!({}), content, kinds.clone()), &Moment::at(now()));
+    assert_eq!(emptied(&full), ["pods", "configmaps"]);
     let deletes = full.actions.iter().filter(|action| action.verb() == "delete");
     assert_eq!(deletes.count(), 1, "one of two is going already");
-    let empty = plan::plan(&observed(json!({}), vec![], kinds), &Moment::at(now()));
-    let places = empty.actions.iter().find_map(|action| match action {
+    let empty = flat(&observed(json!({}), vec![], kinds), &Moment::at(now()));
+    let places = empty.actions.iter().rev().find_map(|action| match action {
         Action::Require(Guard::Empty(places)) => Some(places),
         _ => None,
     });
@@ -136,7 +202,7 @@ fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
 #[test]
 fn a_namespace_is_left_alone_where_others_keep_it_or_nobody_knows_what_could_be_in_it() {
     let by_others = json!({"spec": {"finalizers": ["x/y"]}});
-    let plan_of = |changes, kinds| plan::plan(&observed(changes, vec![], kinds), &Moment::at(now()));
+    let plan_of = |changes, kinds| flat(&observed(changes, vec![], kinds), &Moment::at(now()));
     assert_eq!(plan_of(by_others, vec![kind("pods")]), Plan::default());
     let unknown = plan_of(json!({}), vec![]);
     assert!(unknown.actions.is_empty() && unknown.wake_after.is_some(), "{unknown:?}");
@@ -149,8 +215,7 @@ fn a_condition_is_as_old_as_what_it_says() {
         let said = json!({"type": kind_of, "status": before, "lastTransitionTime": old});
         let status = json!({"status": {"conditions": [{"type": "Other", "status": "True"}, said]}});
         let content = vec![entry(kind("configmaps"), &[], false)];
-        let told =
-            told_status(&plan::plan(&observed(status, content, vec![kind("pods")]), &Moment::at(now())));
+        let told = told_status(&flat(&observed(status, content, vec![kind("pods")]), &Moment::at(now())));
         let conditions = told["conditions"].as_array().expect("conditions");
         assert_eq!(conditions[0]["type"], "Other", "others' stay");
         let told = conditions.iter().find(|one| one["type"] == kind_of).expect("it is said");

@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::metav1::OwnerReference;
+use api::types::core::v1::ConfigMap;
 use client::Patch;
+use reconcile::simulation::World;
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
 use super::{Observed, Owner, plan};
-use crate::informers::metadata::Entry;
+use crate::fault_simulation::put;
+use crate::informers::metadata::{Discovery, Entry};
 use crate::testing::{now, of_core};
 
 fn entry(uid: &str, owners: &[&str], finalizers: &[&str], deleting: bool) -> Arc<Entry> {
@@ -49,11 +52,16 @@ fn plan_of(item: &Arc<Entry>, known: &[&Arc<Entry>], dependents: &[&Arc<Entry>])
         let by_name = || of_core("configmaps", "ConfigMap");
         let kind = entry.as_ref().map_or_else(by_name, |entry| Arc::clone(&entry.kind));
         let kind = Some(kind).filter(|_| reference.kind != "Widget");
-        Owner { reference: reference.clone(), kind, entry }
+        Owner { reference: reference.clone(), kind, entry, deleted: None }
     };
     let owners = item.owners.iter().map(owner).collect();
     let dependents = dependents.iter().map(|entry| Arc::clone(entry)).collect();
-    plan::plan(&Observed { item: Arc::clone(item), owners, dependents, complete: true, began: now() }, now())
+    plan::plan(&Observed { owners, dependents, ..observed(item) }, now()).into()
+}
+
+fn observed(item: &Arc<Entry>) -> Observed {
+    let (item, discovery) = (Arc::clone(item), Discovery::default());
+    Observed { item, owners: vec![], dependents: vec![], discovery, complete: true, began: now() }
 }
 
 fn shape(plan: &Plan) -> Vec<String> {
@@ -89,15 +97,23 @@ fn owners_decide_over_their_dependents() {
             plan_of(&child, &[&but(&there, |one| one.name = "p".into())], &[]),
             lost,
         ),
-        ("an owner that waits", plan_of(&child, &[&waits], &[]), vec!["Background"]),
-        ("and it has dependents itself", plan_of(&child, &[&waits], &[&grandchild]), vec!["Foreground"]),
+        ("an owner that waits", plan_of(&child, &[&waits], &[]), vec!["require", "Background"]),
+        (
+            "and it has dependents itself",
+            plan_of(&child, &[&waits], &[&grandchild]),
+            vec!["require", "Foreground"],
+        ),
         ("one of two is gone", plan_of(&of_two, &[&there], &[]), vec!["require", "patch"]),
         ("both are gone", plan_of(&of_two, &[], &[]), vec!["require", "require", "Background"]),
-        ("one waits, one is gone", plan_of(&of_two, &[&waits], &[]), vec!["require", "Background"]),
+        (
+            "one waits, one is gone",
+            plan_of(&of_two, &[&waits], &[]),
+            vec!["require", "require", "Background"],
+        ),
         (
             "one waits, one is there",
             plan_of(&of_two, &[&waits, &entry("p", &[], &[], false)], &[&grandchild]),
-            vec!["patch"],
+            vec!["require", "patch"],
         ),
         (
             "its own are to be left alone",
@@ -177,7 +193,7 @@ fn a_patch_takes_away_one_thing_and_only_from_what_was_seen() {
     }
     let unblocked =
         but(&entry("c", &["o"], &[], false), |one| one.owners[0].block_owner_deletion = Some(false));
-    assert_eq!(shape(&plan_of(&unblocked, &[&waits], &[&circle])), ["Foreground"]);
+    assert_eq!(shape(&plan_of(&unblocked, &[&waits], &[&circle])), ["require", "Foreground"]);
 }
 
 #[test]
@@ -213,12 +229,46 @@ fn an_owner_of_unknown_kind_is_believed_and_looked_for_again() {
 fn nothing_is_judged_before_all_is_known_but_for_kinds_that_cannot_be() {
     for (seconds, is_judged) in [(0, false), (29, false), (30, true)] {
         let item = entry("c", &[], &["orphan"], true);
-        let observed = Observed { item, owners: vec![], dependents: vec![], complete: false, began: now() };
-        let plan = plan::plan(&observed, now() + Duration::from_secs(seconds));
+        let observed = Observed { complete: false, ..observed(&item) };
+        let plan = Plan::from(plan::plan(&observed, now() + Duration::from_secs(seconds)));
         assert_eq!(
-            (!plan.actions.is_empty(), plan.wake_after.is_none()),
+            (!plan.actions.is_empty(), plan.wake_after != Some(Duration::from_secs(1))),
             (is_judged, is_judged),
             "{seconds}"
         );
     }
+}
+
+#[test]
+fn the_dependents_of_a_deleted_crd_go_only_if_their_owners_deletion_was_watched() {
+    let item = but(&entry("c", &["o"], &[], false), |one| one.owners[0].kind = "Widget".into());
+    let deleted = Some(but(&entry("o", &[], &[], true), |one| one.kind = of_core("widgets", "Widget")));
+    let owners = vec![Owner { reference: item.owners[0].clone(), kind: None, entry: None, deleted }];
+    assert_eq!(shape(&plan::plan(&Observed { owners, ..observed(&item) }, now()).into()), ["Background"]);
+}
+
+#[test]
+fn an_owner_in_a_replaced_version_still_exists() {
+    let old = but(&entry("o", &[], &[], false), |one| Arc::make_mut(&mut one.kind).version = "v0".into());
+    let item = entry("c", &["o"], &[], false);
+    let kind = Some(of_core("configmaps", "ConfigMap"));
+    let owners = vec![Owner { reference: item.owners[0].clone(), kind, entry: Some(old), deleted: None }];
+    assert!(plan::plan(&Observed { owners, ..observed(&item) }, now()).actions().is_empty());
+}
+
+#[test]
+fn an_orphan_deletion_waits_for_a_dependent_that_no_informer_has_yet() {
+    let owner = entry("o", &[], &["orphan"], true);
+    let discovery = Discovery { kinds: vec![Arc::clone(&owner.kind)], unavailable: Vec::new() };
+    let graph = plan::plan(&Observed { discovery, ..observed(&owner) }, now());
+    let mut world = World::at(now());
+    let is_released =
+        |world: &mut World| world.execute(&graph, |_| None).iter().any(|one| one.verb() == "patch");
+    assert!(is_released(&mut world));
+    let owners = &entry("c", &["o"], &[], false).owners;
+    put::<ConfigMap>(
+        &mut world,
+        json!({"metadata": {"name": "c", "namespace": "ns", "ownerReferences": owners}}),
+    );
+    assert!(!is_released(&mut world));
 }

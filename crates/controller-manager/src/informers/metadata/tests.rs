@@ -1,0 +1,65 @@
+//! Changes of API discovery.
+
+use api::Object;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn discovery(versions: &[(&str, &str)]) -> Discovery {
+    let widgets = json!({"resource": "widgets", "responseKind": {"kind": "Widget"}, "verbs": ["list", "watch", "delete"]});
+    let versions: Vec<Value> = versions
+        .iter()
+        .map(|(version, freshness)| json!({"version": version, "freshness": freshness, "resources": [widgets]}))
+        .collect();
+    let document = json!({"items": [{"metadata": {"name": "example.com"}, "versions": versions}]});
+    Discovery::parse(&Object::from_value(document).unwrap()).unwrap()
+}
+
+fn widget(uid: &str, owner: Option<&str>) -> bytes::Bytes {
+    let owners =
+        owner.map(|uid| json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": uid, "uid": uid}));
+    json!({"metadata": {"name": uid, "uid": uid, "ownerReferences": Vec::from_iter(owners)}})
+        .to_string()
+        .into()
+}
+
+/// An informer with a Widget `owner` and its `dependent`, in `v1alpha1`.
+fn filled() -> (MetadataInformer, Arc<Kind>) {
+    let informer = MetadataInformer::default();
+    let kind = informer.set_discovery(discovery(&[("v1alpha1", "Current")])).remove(0);
+    let items = vec![widget("owner", None), widget("dependent", Some("owner"))];
+    informer.take(&kind, Step::Listed { items, revision: 1 });
+    (informer, kind)
+}
+
+#[test]
+fn objects_stay_until_the_new_version_of_their_resource_is_listed() {
+    let (informer, old) = filled();
+    let new = informer.set_discovery(discovery(&[("v1", "Current")])).remove(0);
+    assert!(informer.get("owner").is_some() && informer.get("dependent").is_some());
+    informer.take(&new, Step::Listed { items: vec![widget("owner", None)], revision: 2 });
+    assert_eq!(
+        (informer.get("owner").unwrap().kind.version.as_str(), informer.get("dependent")),
+        ("v1", None)
+    );
+    assert!(!informer.take(&old, Step::Listed { items: Vec::new(), revision: 3 }), "the old watch ends");
+    assert!(informer.get("owner").is_some());
+}
+
+#[test]
+fn an_unavailable_api_keeps_its_resources_and_objects() {
+    let (informer, kind) = filled();
+    assert_eq!(informer.set_discovery(discovery(&[("v1alpha1", "Stale")])), [kind]);
+    assert!(informer.get("owner").is_some());
+    informer.set_discovery(discovery(&[]));
+    assert!(informer.get("owner").is_none() && informer.deleted_owner("owner").is_none());
+}
+
+#[test]
+fn a_deleted_owner_is_remembered_while_it_has_dependents() {
+    let (informer, kind) = filled();
+    informer.take(&kind, Step::Deleted { json: widget("owner", None), revision: 2 });
+    assert!(informer.deleted_owner("owner").is_some());
+    informer.take(&kind, Step::Deleted { json: widget("dependent", Some("owner")), revision: 3 });
+    assert!(informer.state.read().deleted_owners.is_empty());
+}
