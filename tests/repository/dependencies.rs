@@ -40,6 +40,7 @@ const TABLE: &[(&str, &str)] = &[
     ("kubectl", "client api wire change-history component-rules diagnosis kustomize streaming web-console"),
     ("kubeadm", "client api daemon upstream-config"),
     ("bench", "store wire daemon client api kubeadm"),
+    ("invariants", "api client"),
     ("testkit", "api apiserver client daemon kubeadm resources wire"),
     ("system-tests", ""),
     ("released-api", ""),
