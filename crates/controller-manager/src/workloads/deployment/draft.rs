@@ -22,8 +22,15 @@ impl Draft {
         Self { set: Arc::clone(set), replicas: replicas(set), annotations: BTreeMap::new() }
     }
 
+    /// The available Pods that will stay. After a scale-down, the status still counts the others.
     pub(super) fn available(&self) -> i32 {
-        self.set.status.as_ref().and_then(|status| status.available_replicas).unwrap_or_default()
+        let status = self.set.status.as_ref();
+        status.and_then(|status| status.available_replicas).unwrap_or_default().min(self.replicas)
+    }
+
+    /// The Pods that it has or will have, not counting terminating ones.
+    pub(super) fn max_pods(&self) -> i32 {
+        self.set.status.as_ref().map_or(0, |status| status.replicas).max(self.replicas)
     }
 
     pub(super) fn scale(&mut self, replicas: i32, limits: Limits) {

@@ -179,7 +179,11 @@ impl<'a> Rollout<'a> {
         if !is_rolling(self.deployment) {
             return self.limits.replicas;
         }
-        let room = self.limits.most() - self.total();
+        // A ReplicaSet that has not observed its scale-down may still be creating Pods.
+        if !self.old.iter().all(Draft::is_observed) {
+            return now;
+        }
+        let room = self.limits.most() - self.old.iter().map(Draft::max_pods).fold(now, i32::saturating_add);
         if room <= 0 { now } else { now + room.min(self.limits.replicas - now) }
     }
 
@@ -212,6 +216,10 @@ impl<'a> Rollout<'a> {
     fn scale_down_old(&mut self) -> bool {
         let limits = self.limits;
         if self.old.iter().all(|old| old.replicas == 0) {
+            return false;
+        }
+        // A status of an earlier generation may count Pods that have been deleted since.
+        if self.all().any(|draft| draft.replicas > 0 && !draft.is_observed()) {
             return false;
         }
         let new_unavailable = self.new.as_ref().map_or(0, |new| new.replicas - new.available());

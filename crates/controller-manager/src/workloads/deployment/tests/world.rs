@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
 use api::ObjectKey;
@@ -61,12 +60,21 @@ fn roll_out(seed: u64, deployment: &Deployment, watch: impl Fn(&World) + 'static
 #[test]
 fn in_any_order_and_with_faults_a_rollout_ends_at_the_new_template() {
     for seed in 0..25 {
-        let most = Rc::new(Cell::new(0_i32));
-        let seen = Rc::clone(&most);
+        let was_available = Cell::new(false);
         roll_out(seed, &deployment(4), move |world| {
-            seen.set(seen.get().max(world.list::<ReplicaSet>().iter().map(draft::replicas).sum()));
+            let desired: i32 = world.list::<ReplicaSet>().iter().map(draft::replicas).sum();
+            let mut active = world.list::<Pod>();
+            active.retain(pods::is_active);
+            assert!(desired <= 5 && active.len() <= 5, "seed {seed}: {desired}, {} Pods", active.len());
+            let ready = active.iter().filter(|pod| pods::is_ready(pod)).count();
+            assert!(ready >= 3 || !was_available.get(), "seed {seed}: {ready} Ready Pods");
+            // The floor holds once the first ReplicaSet has reported its Pods.
+            let mut statuses = world.list::<ReplicaSet>().into_iter().filter_map(|set| set.status);
+            let is_alone = world.list::<ReplicaSet>().len() == 1;
+            if is_alone && statuses.any(|status| status.available_replicas == Some(4)) {
+                was_available.set(true);
+            }
         });
-        assert!(most.get() <= 5, "seed {seed}: {} pods asked for at once", most.get());
     }
 }
 
