@@ -6,7 +6,7 @@ use api::metav1::{ObjectMeta, OwnerReference};
 use api::{LabelSelector, Metadata, Resource};
 use reconcile::action::Search;
 use reconcile::wiring::controller_of;
-use reconcile::{Action, Guard};
+use reconcile::{Action, Guard, Step};
 use serde_json::json;
 
 /// The reference by which `owner` controls an object.
@@ -92,6 +92,14 @@ where
     K: Resource + Metadata<Ty = ObjectMeta>,
 {
     sort_out(owner, selects, None, candidates)
+}
+
+/// The step for [`Claimed::actions`]: one recheck of the owner, then every adoption and release.
+/// Whatever counts the claimed objects must depend on it.
+pub(crate) fn claim_step(actions: Vec<Action>) -> Step {
+    let (rechecks, patches): (Vec<Action>, Vec<Action>) =
+        actions.into_iter().partition(|action| matches!(action, Action::Require(_)));
+    Step::sequence(rechecks.into_iter().take(1).map(Step::from).chain([Step::parallel(patches)]))
 }
 
 fn sort_out<O, K>(

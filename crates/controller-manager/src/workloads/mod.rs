@@ -10,4 +10,6 @@ pub mod job;
 pub mod replicaset;
 pub mod revisions;
 pub mod statefulset;
+#[cfg(test)]
+mod testing;
 pub mod ttl_after_finished;

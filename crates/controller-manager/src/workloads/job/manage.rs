@@ -9,7 +9,7 @@ use api::types::batch::v1::Job;
 use jiff::Timestamp;
 
 use super::counting::Count;
-use super::fate::{is_indexed, replaces_only_ended};
+use super::fate::{is_indexed, is_tracked, replaces_only_ended};
 use super::{backoff, indexes, per_index};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
@@ -22,6 +22,8 @@ const BATCH: usize = 500;
 pub(super) struct Changes {
     /// Pods too many.
     pub(super) delete: Vec<Arc<Pod>>,
+    /// Pods that stay but lack the tracking finalizer, because their deletion was interrupted.
+    pub(super) track: Vec<Arc<Pod>>,
     /// Pods to start, each with its index if it has one.
     pub(super) create: Vec<Option<i32>>,
     /// Time until the next pod may start.
@@ -43,10 +45,16 @@ pub(super) fn changes(job: &Job, all: &[Arc<Pod>], count: &Count, now: Timestamp
         }
         return Changes { delete, ..Changes::default() };
     }
+    let track = active.iter().filter(|pod| !is_tracked(pod)).map(|pod| Arc::clone(pod)).collect();
     let terminating = all.iter().filter(|pod| pods::is_terminating(pod)).count();
     let leaving = if replaces_only_ended(job) { terminating } else { 0 };
     let missing =
         crate::workloads::batch::limit(wanted.saturating_sub(active.len() + leaving).min(BATCH), &job.spec);
+    Changes { track, ..start(job, all, count, missing, now) }
+}
+
+/// Starts the missing Pods, or waits for their backoff.
+fn start(job: &Job, all: &[Arc<Pod>], count: &Count, missing: usize, now: Timestamp) -> Changes {
     if missing == 0 {
         return Changes::default();
     }
@@ -82,8 +90,8 @@ fn wanted(job: &Job, active: usize, count: &Count) -> usize {
 /// The pods that must go so that no more than `wanted` are left, and no index has two.
 fn surplus(job: &Job, active: &[&Arc<Pod>], wanted: usize) -> Vec<Arc<Pod>> {
     let mut left = active.to_vec();
-    // What has come least far goes first.
-    left.sort_by_key(|pod| progress(pod));
+    // Interrupted deletions are finished first, then what has come least far goes.
+    left.sort_by_key(|pod| (is_tracked(pod), progress(pod)));
     let mut delete = Vec::new();
     if is_indexed(job) {
         let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();

@@ -24,7 +24,7 @@ use api::ObjectKey;
 use api::types::batch::v1::Job;
 use client::Informer;
 use reconcile::wiring::controller_of;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::shared::{NAMESPACE, TRACKED, adopters, claimable};
@@ -97,6 +97,10 @@ impl Reconciler for Jobs {
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment)
     }
 }

@@ -9,7 +9,7 @@ use api::types::batch::v1::{Job, JobCondition, JobStatus};
 use api::types::core::v1;
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, Announcement, Moment, Plan};
+use reconcile::{Action, ActionGraph, Announcement, Failure, Moment, Step};
 use serde_json::json;
 
 use super::counting::{Books, Count, End};
@@ -38,7 +38,8 @@ fn is_managed_elsewhere(job: &Job) -> bool {
 
 /// Whether a pod that nobody controls may become one of the job's.
 pub(super) fn may_adopt(job: &Job, pod: &Pod) -> bool {
-    !is_managed_elsewhere(job) && selector(job).matches(&pod.metadata.labels)
+    let is_deleted = job.metadata.deletion_timestamp.is_some() || pods::is_being_deleted(pod);
+    !is_deleted && !is_managed_elsewhere(job) && selector(job).matches(&pod.metadata.labels)
 }
 
 /// Says it where it is news; whether it was. What was never true is not said to be false.
@@ -69,34 +70,47 @@ fn say(status: &mut JobStatus, now: Timestamp, kind: &str, value: &str, why: (&s
     }
 }
 
-/// Lets a pod go uncounted.
+/// Removes the tracking finalizer. The resourceVersion keeps the result of a Pod that has finished
+/// meanwhile from being lost.
 fn release(pod: &Pod) -> Action {
     let rest: Vec<&String> =
         pod.metadata.finalizers.iter().flatten().filter(|one| *one != TRACKING).collect();
     Action::patch_unchanged(pod, json!({"metadata": {"finalizers": rest}}))
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
-    let mut plan = Plan::of(observed.abandoned.iter().map(|pod| release(pod)).collect());
-    let Some(job) = &observed.job else { return plan };
+/// Restores the tracking finalizer.
+fn track(pod: &Pod) -> Action {
+    let present = pod.metadata.finalizers.iter().flatten().map(String::as_str);
+    let finalizers: Vec<&str> = present.chain([TRACKING]).collect();
+    Action::patch_unchanged(pod, json!({"metadata": {"finalizers": finalizers}}))
+}
+
+pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+    let mut graph = ActionGraph::default();
+    graph.push(Step::parallel(observed.abandoned.iter().map(|pod| release(pod))));
+    let Some(job) = &observed.job else { return graph };
     if is_managed_elsewhere(job) {
-        return plan;
+        return graph;
     }
     if finished(job).is_some() {
         // Nothing is counted any more, whether its labels still fit or not.
         let is_left = |pod: &&Arc<Pod>| owners::is_controlled_by(&***pod, &**job) || may_adopt(job, pod);
         let left = observed.pods.iter().filter(|pod| is_tracked(pod) && is_left(pod));
-        plan.actions.extend(left.map(|pod| release(pod)));
-        return plan;
+        graph.push(Step::parallel(left.map(|pod| release(pod))));
+        return graph;
     }
     let mode = job.spec.as_ref().and_then(|spec| spec.completion_mode.as_deref());
     if !matches!(mode, None | Some("NonIndexed" | "Indexed")) {
         let text = "Skipped Job sync because completion mode is unknown";
-        plan.actions.push(Action::warning(reference(&**job), "UnknownCompletionMode", text));
-        return plan;
+        graph.push(Action::warning(reference(&**job), "UnknownCompletionMode", text));
+        return graph;
     }
     let claimed = owners::claim_tracked(&**job, &selector(job), TRACKING, &observed.pods);
-    plan.actions.extend(claimed.actions);
+    if !claimed.actions.is_empty() {
+        // An adopted Pod only counts once it has the finalizer; its update requeues the Job.
+        graph.push(owners::claim_step(claimed.actions));
+        return graph;
+    }
     let mut sync = Sync {
         job,
         status: job.status.clone().unwrap_or_default(),
@@ -104,10 +118,11 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
         pods: claimed.objects,
         now: moment.now,
         news: Vec::new(),
-        plan,
+        failure: moment.failure.as_ref(),
+        graph,
     };
     sync.run();
-    sync.plan
+    sync.graph
 }
 
 struct Sync<'a> {
@@ -118,7 +133,9 @@ struct Sync<'a> {
     now: Timestamp,
     /// Events, sent after the status is written.
     news: Vec<Action>,
-    plan: Plan,
+    /// Why the previous sync failed.
+    failure: Option<&'a Failure>,
+    graph: ActionGraph,
 }
 
 impl Sync<'_> {
@@ -149,7 +166,7 @@ impl Sync<'_> {
         if let Some(sentence) = &sentence {
             self.declare(sentence, &books);
         }
-        self.write(&changes, &books, sentence.is_some());
+        self.write(&changes, &books, sentence.map(|one| one.end));
     }
 
     fn watch_deadline(&mut self, suspended: bool) {
@@ -157,7 +174,7 @@ impl Sync<'_> {
         let started = self.status.start_time.as_ref().map(|time| time.0);
         if let (Some(deadline), Some(started), false) = (deadline, started, suspended) {
             let left = deadline as f64 - self.now.duration_since(started).as_secs_f64();
-            self.plan.wake(Duration::from_secs_f64(left.max(0.0)));
+            self.graph.wake(Duration::from_secs_f64(left.max(0.0)));
         }
     }
 
@@ -176,13 +193,15 @@ impl Sync<'_> {
     }
 
     fn tell(&mut self, changes: &Changes, books: &Books) {
-        let is_doomed = |pod: &Pod| changes.delete.iter().any(|one| one.metadata.uid == pod.metadata.uid);
+        // After a rejected write, the deletes may be rejected again.
+        let deleted: &[Arc<Pod>] = if self.failure.is_some() { &[] } else { &changes.delete };
+        let is_doomed = |pod: &Pod| deleted.iter().any(|one| one.metadata.uid == pod.metadata.uid);
         let active = self.pods.iter().filter(|pod| pods::is_active(pod) && !is_doomed(pod));
         let ready = active.clone().filter(|pod| pods::is_ready(pod)).count();
         let terminating = self.pods.iter().filter(|pod| pods::is_terminating(pod)).count();
         self.status.active = status::count(active.count());
         self.status.ready = Some(status::whole(ready));
-        self.status.terminating = Some(status::whole(terminating + changes.delete.len()));
+        self.status.terminating = Some(status::whole(terminating + deleted.len()));
         books.write(self.job, &self.count, &mut self.status);
     }
 
@@ -215,25 +234,38 @@ impl Sync<'_> {
         self.news.push(Action::normal(about, "Completed", "Job completed"));
     }
 
-    fn write(&mut self, changes: &Changes, books: &Books, ends: bool) {
+    fn write(&mut self, changes: &Changes, books: &Books, end: Option<End>) {
         // The count must be stored before a finalizer goes, and from the status that was seen.
-        let telling = status::write_unchanged(self.job, self.job.status.as_ref(), &self.status);
-        self.plan.actions.extend(telling);
-        self.plan.actions.append(&mut self.news);
-        self.plan.actions.extend(books.counted.iter().map(|pod| release(pod)));
-        if !ends {
-            // Pods that we take away ourselves did not fail.
-            let uncounted = changes.delete.iter().filter(|pod| is_tracked(pod));
-            self.plan.actions.extend(uncounted.map(|pod| release(pod)));
-        }
-        let job = self.job;
-        self.plan.actions.extend(changes.delete.iter().map(|pod| delete_pod(job, pod)));
-        let awaiting = &self.count.awaiting;
-        let replaced = |index: Option<i32>| index.and_then(|index| awaiting.get(&index));
-        let pod = |index: &Option<i32>| template::pod(job, *index, replaced(*index).map(|pod| &**pod));
-        self.plan.actions.extend(changes.create.iter().map(|index| create_pod(job, &pod(index))));
+        let update = status::write_unchanged(self.job, self.job.status.as_ref(), &self.status);
+        let update = Step::sequence(update.into_iter().chain(std::mem::take(&mut self.news)));
+        // The Pods that we delete did not fail, unless the Job does.
+        let uncounted: &[Arc<Pod>] = if end == Some(End::Failure) { &[] } else { &changes.delete };
+        let is_uncounted = |pod: &Arc<Pod>| uncounted.iter().any(|one| Arc::ptr_eq(one, pod));
+        let counted = books.counted.iter().filter(|pod| !is_uncounted(pod));
+        let finalizers = Step::parallel(counted.map(|pod| release(pod)));
+        let delete = |pod: &Arc<Pod>| {
+            let finalizer = (is_tracked(pod) && is_uncounted(pod)).then(|| release(pod));
+            Step::sequence(finalizer.into_iter().chain([delete_pod(self.job, pod)]))
+        };
+        let create = |index: &Option<i32>| {
+            let replaced = index.and_then(|index| self.count.awaiting.get(&index));
+            create_pod(self.job, &template::pod(self.job, *index, replaced.map(|pod| &**pod)))
+        };
+        let pods = Step::independent([
+            Step::parallel(changes.delete.iter().map(delete)),
+            Step::parallel(changes.track.iter().map(|pod| track(pod))),
+            Step::slow_start(changes.create.iter().map(create)),
+        ]);
+        // A conflict shows that the cached Job is stale, so Pods wait for the status. They do not
+        // wait for a status that the server has rejected before.
+        let step = if self.failure.is_some_and(|failure| failure.verb == "patch") {
+            Step::independent([Step::sequence([update, finalizers]), pods])
+        } else {
+            Step::sequence([update, Step::independent([finalizers, pods])])
+        };
+        self.graph.push(step);
         if let Some(wait) = changes.wait {
-            self.plan.wake(wait);
+            self.graph.wake(wait);
         }
     }
 }

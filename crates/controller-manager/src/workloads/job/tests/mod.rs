@@ -3,6 +3,7 @@
 mod ends;
 mod failures;
 mod faults;
+mod rejections;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +52,7 @@ fn owned(name: &str, phase: &str, tracked: bool) -> Pod {
 fn plan_of(job: &Job, pods: Vec<Pod>) -> Plan {
     let pods = pods.into_iter().map(Arc::new).collect();
     let observed = Observed { job: Some(Arc::new(job.clone())), pods, abandoned: vec![] };
-    plan::plan(&observed, &Moment::at(now()))
+    plan::plan(&observed, &Moment::at(now())).into()
 }
 
 fn verbs(plan: &Plan) -> Vec<&'static str> {
@@ -197,6 +198,29 @@ fn orphans_are_taken_with_the_finalizer_and_strangers_let_go_of_it() {
 }
 
 #[test]
+fn an_adopted_success_is_not_run_again() {
+    let mut orphan = owned("a", "Succeeded", false);
+    orphan.metadata.owner_references = None;
+    let plan = plan_of(&job(json!({"spec": {"completions": 1}})), vec![orphan]);
+    assert_eq!(verbs(&plan), ["require", "patch"]);
+}
+
+#[test]
+fn a_terminating_orphan_does_not_wait_for_adoption() {
+    let orphan = pod("a", json!({"metadata": {"deletionTimestamp": "2026-11-23T12:00:00Z"}}));
+    assert!(!plan::may_adopt(&job(json!({})), &orphan));
+}
+
+#[test]
+fn an_interrupted_deletion_is_finished_or_undone() {
+    let pods = || vec![owned("a", "Pending", true), owned("b", "Running", false)];
+    let finished = plan_of(&job(json!({"spec": {"parallelism": 1}})), pods());
+    assert_eq!(verbs(&finished), ["patch", "delete"]);
+    assert_eq!(finished.actions[1].target().map(|target| target.name.as_str()), Some("b"));
+    assert_eq!(kept_by(&plan_of(&job(json!({})), pods())), [("b", &json!([TRACKING]))]);
+}
+
+#[test]
 fn jobs_of_other_managers_are_left_alone() {
     let orphan = || {
         let mut pod = owned("a", "Running", false);
@@ -215,5 +239,5 @@ fn jobs_of_other_managers_are_left_alone() {
 fn what_a_vanished_job_left_is_let_go() {
     let abandoned = vec![Arc::new(owned("a", "Running", true))];
     let plan = plan::plan(&Observed { job: None, pods: vec![], abandoned }, &Moment::at(now()));
-    assert_eq!(verbs(&plan), ["patch"]);
+    assert_eq!(verbs(&plan.into()), ["patch"]);
 }
