@@ -35,7 +35,14 @@ pub(super) fn is_suspended(job: &Job) -> bool {
     job.spec.as_ref().and_then(|spec| spec.suspend) == Some(true)
 }
 
-pub(super) fn changes(job: &Job, all: &[Arc<Pod>], count: &Count, now: Timestamp) -> Changes {
+/// `delay` is what is left of the backoff of the Job as a whole.
+pub(super) fn changes(
+    job: &Job,
+    all: &[Arc<Pod>],
+    count: &Count,
+    delay: Option<Duration>,
+    now: Timestamp,
+) -> Changes {
     let active: Vec<&Arc<Pod>> = all.iter().filter(|pod| pods::is_active(pod)).collect();
     let wanted = wanted(job, active.len(), count);
     let mut delete = surplus(job, &active, wanted);
@@ -50,16 +57,23 @@ pub(super) fn changes(job: &Job, all: &[Arc<Pod>], count: &Count, now: Timestamp
     let leaving = if replaces_only_ended(job) { terminating } else { 0 };
     let missing =
         crate::workloads::batch::limit(wanted.saturating_sub(active.len() + leaving).min(BATCH), &job.spec);
-    Changes { track, ..start(job, all, count, missing, now) }
+    Changes { track, ..start(job, all, count, missing, delay, now) }
 }
 
 /// Starts the missing Pods, or waits for their backoff.
-fn start(job: &Job, all: &[Arc<Pod>], count: &Count, missing: usize, now: Timestamp) -> Changes {
+fn start(
+    job: &Job,
+    all: &[Arc<Pod>],
+    count: &Count,
+    missing: usize,
+    delay: Option<Duration>,
+    now: Timestamp,
+) -> Changes {
     if missing == 0 {
         return Changes::default();
     }
     let waits_as_one = per_index::limit(job).is_none();
-    if let Some(wait) = backoff::of_job(all, now).filter(|_| waits_as_one) {
+    if let Some(wait) = delay.filter(|_| waits_as_one) {
         return Changes { wait: Some(wait), ..Changes::default() };
     }
     if !is_indexed(job) {

@@ -18,11 +18,13 @@ mod template;
 mod tests;
 mod verdict;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::batch::v1::Job;
 use client::Informer;
+use parking_lot::Mutex;
 use reconcile::wiring::controller_of;
 use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
@@ -45,6 +47,8 @@ pub fn finished(job: &Job) -> Option<&'static str> {
 pub struct Jobs {
     jobs: Arc<Informer<Job>>,
     pods: Arc<Informer<Pod>>,
+    /// Of the Jobs that have not finished.
+    backoffs: Mutex<HashMap<ObjectKey, backoff::Record>>,
 }
 
 /// What a plan is made of.
@@ -54,6 +58,7 @@ pub struct Observed {
     pods: Vec<Arc<Pod>>,
     /// Pods that wait to be counted by a job that is no more.
     abandoned: Vec<Arc<Pod>>,
+    backoff: backoff::Record,
 }
 
 /// The loop, wired.
@@ -61,7 +66,7 @@ pub fn start(context: &Context) -> Loop {
     let (jobs, pods) = (context.caches.jobs(), context.caches.pods());
     let known = Arc::clone(&jobs);
     let control = Loop::new(
-        Jobs { jobs: Arc::clone(&jobs), pods: Arc::clone(&pods) },
+        Jobs { jobs: Arc::clone(&jobs), pods: Arc::clone(&pods), backoffs: Mutex::default() },
         context.flags.concurrent_job_syncs,
     );
     control
@@ -93,7 +98,12 @@ impl Reconciler for Jobs {
         if let Some(job) = &job {
             pods = claimable(&self.pods, &**job, &key.namespace);
         }
-        Some(Observed { job, pods, abandoned })
+        let mut backoff = self.backoffs.lock().remove(key).unwrap_or_default();
+        if let Some(job) = job.as_deref().filter(|job| finished(job).is_none()) {
+            backoff.update(job, &pods);
+            self.backoffs.lock().insert(key.clone(), backoff.clone());
+        }
+        Some(Observed { job, pods, abandoned, backoff })
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {

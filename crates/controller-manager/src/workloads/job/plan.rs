@@ -116,6 +116,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
         status: job.status.clone().unwrap_or_default(),
         count: Count::of(job, &claimed.objects),
         pods: claimed.objects,
+        backoff: observed.backoff.remaining(moment.now),
         now: moment.now,
         news: Vec::new(),
         failure: moment.failure.as_ref(),
@@ -130,6 +131,8 @@ struct Sync<'a> {
     status: JobStatus,
     pods: Vec<Arc<Pod>>,
     count: Count,
+    /// What is left of the delay after Pod failures.
+    backoff: Option<Duration>,
     now: Timestamp,
     /// Events, sent after the status is written.
     news: Vec<Action>,
@@ -150,7 +153,7 @@ impl Sync<'_> {
             self.watch_deadline(suspended);
             let stays = self.job.metadata.deletion_timestamp.is_none();
             if stays {
-                changes = manage::changes(self.job, &self.pods, &self.count, self.now);
+                changes = manage::changes(self.job, &self.pods, &self.count, self.backoff, self.now);
             }
             let active = self.pods.iter().filter(|pod| pods::is_active(pod)).count();
             let left = active - changes.delete.len() + changes.create.len();

@@ -24,7 +24,7 @@ pub(super) fn actor(name: &str, text: &str) -> Pod {
     let number = |sign: char| mark(sign).map_or(0, |text| text.parse::<i32>().expect("a number"));
     let (phase, ready, leaving) = match text.split(MARKS).next() {
         Some("Ready") => ("Running", "True", None),
-        Some("Leaving") => ("Running", "False", Some("2026-11-23T12:00:00Z")),
+        Some("Leaving") => ("Running", "False", Some("2026-11-23T11:00:00Z")),
         phase => (phase.unwrap_or_default(), "False", None),
     };
     let has_ended = matches!(phase, "Succeeded" | "Failed") || mark('!').is_some();

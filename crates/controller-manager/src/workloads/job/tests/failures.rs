@@ -1,10 +1,12 @@
 //! What failures do: policies, limits of an index, delays.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 
+use super::super::backoff::Record;
 use super::super::failure_policy::{Verdict, judge};
 use super::super::success_policy;
 use super::ends::{actor, check, spec};
@@ -251,13 +253,27 @@ fn failures_delay_the_next_pod_more_and_more() {
         ("one since a success", vec![failed(8), ended("Succeeded", 7), failed(5)], Some(5)),
         // It was too many, or the job was suspended.
         ("nobody who is sent away", vec![leaves(owned("a", "Running", false))], None),
-        ("nor who failed then", vec![leaves(failed(5))], None),
+        ("nor who failed then", vec![leaves(owned("a", "Failed", false))], None),
+        ("an evicted Pod", vec![leaves(owned("a", "Running", true))], Some(10)),
+        ("which has stopped", vec![leaves(failed(5))], Some(5)),
     ];
     for (name, pods, expected) in table {
         let plan = plan_of(&job(spec(json!({"backoffLimit": 99}))), pods);
         assert_eq!(plan.wake_after, expected.map(Duration::from_secs), "{name}");
         assert_eq!(started(&plan).is_empty(), expected.is_some(), "{name}");
     }
+}
+
+#[test]
+fn the_backoff_outlives_the_pod_but_not_the_job() {
+    let mut record = Record::default();
+    let failed = [Arc::new(ended("Failed", 4))];
+    for pods in [&failed[..], &failed[..], &[]] {
+        record.update(&job(json!({})), pods);
+        assert_eq!(record.remaining(now()), Some(Duration::from_secs(6)));
+    }
+    record.update(&job(json!({"metadata": {"uid": "uid-recreated"}})), &[]);
+    assert_eq!(record.remaining(now()), None);
 }
 
 #[test]

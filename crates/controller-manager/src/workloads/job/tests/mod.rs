@@ -13,6 +13,7 @@ use reconcile::simulation::{Feed, Replica};
 use reconcile::{Action, Moment, Plan};
 use serde_json::{Value, json};
 
+use super::backoff::Record;
 use super::{Observed, TRACKING, indexes, plan};
 use crate::informers::trimmed_pod::Pod;
 use crate::testing::{context, now, object, pod, told_status};
@@ -50,8 +51,10 @@ fn owned(name: &str, phase: &str, tracked: bool) -> Pod {
 }
 
 fn plan_of(job: &Job, pods: Vec<Pod>) -> Plan {
-    let pods = pods.into_iter().map(Arc::new).collect();
-    let observed = Observed { job: Some(Arc::new(job.clone())), pods, abandoned: vec![] };
+    let pods: Vec<Arc<Pod>> = pods.into_iter().map(Arc::new).collect();
+    let mut backoff = Record::default();
+    backoff.update(job, &pods);
+    let observed = Observed { job: Some(Arc::new(job.clone())), pods, abandoned: vec![], backoff };
     plan::plan(&observed, &Moment::at(now())).into()
 }
 
@@ -238,6 +241,7 @@ fn jobs_of_other_managers_are_left_alone() {
 #[test]
 fn what_a_vanished_job_left_is_let_go() {
     let abandoned = vec![Arc::new(owned("a", "Running", true))];
-    let plan = plan::plan(&Observed { job: None, pods: vec![], abandoned }, &Moment::at(now()));
+    let observed = Observed { job: None, pods: vec![], abandoned, backoff: Record::default() };
+    let plan = plan::plan(&observed, &Moment::at(now()));
     assert_eq!(verbs(&plan.into()), ["patch"]);
 }

@@ -6,6 +6,7 @@ use reconcile::simulation::World;
 use reconcile::{Failure, Moment};
 use serde_json::{Value, json};
 
+use super::super::backoff::Record;
 use super::super::{Observed, plan};
 use super::ends::{actor, spec};
 use super::job;
@@ -20,7 +21,7 @@ fn sync(changes: Value, pods: &str, failed: Option<&'static str>, rejected: &[&s
     let job = Arc::new(stored(&mut world, &job(spec(changes))));
     let pods = pods.split_whitespace().enumerate().map(|(number, text)| actor(&format!("p{number}"), text));
     let pods = pods.map(|pod| Arc::new(stored(&mut world, &pod))).collect();
-    let observed = Observed { job: Some(job), pods, abandoned: vec![] };
+    let observed = Observed { job: Some(job), pods, abandoned: vec![], backoff: Record::default() };
     let failure = failed.map(|verb| Failure { verb, message: String::new(), is_final: true });
     attempted(&mut world, &plan::plan(&observed, &Moment { now: now(), failure }), rejected)
 }
