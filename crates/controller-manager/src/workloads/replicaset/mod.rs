@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use client::Informer;
 use reconcile::wiring::controller_of;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::shared::{CONTROLLER, adopters, claimable};
@@ -64,6 +64,8 @@ impl<K: Replicated> Reconciler for ReplicaSets<K> {
         let keeper = self.keepers.get_key(key)?;
         let candidates = claimable(&self.pods, &*keeper, &key.namespace);
         let siblings = match controller_of(keeper.metadata()) {
+            // Only a scale-down ranks Pods.
+            _ if candidates.len() <= keeper.wanted() => Vec::new(),
             Some(owner) => self.keepers.indexed(CONTROLLER, &owner.uid),
             None => vec![Arc::clone(&keeper)],
         };
@@ -77,6 +79,10 @@ impl<K: Replicated> Reconciler for ReplicaSets<K> {
     }
 
     fn plan(&self, observed: &Observed<K>, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed<K>, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment)
     }
 }

@@ -8,7 +8,7 @@ use api::LabelSelector;
 use api::types::apps::v1::{ReplicaSetCondition, ReplicaSetStatus};
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, Announcement, Failure, Moment, Plan};
+use reconcile::{Action, ActionGraph, Announcement, Failure, Moment, Step};
 
 use super::{Observed, Replicated};
 use crate::informers::trimmed_pod::Pod;
@@ -17,7 +17,7 @@ use crate::objects::{owners, pods, status};
 /// Pods created or deleted in one plan.
 const BATCH: usize = 500;
 
-pub(super) fn plan<K: Replicated>(observed: &Observed<K>, moment: &Moment) -> Plan {
+pub(super) fn plan<K: Replicated>(observed: &Observed<K>, moment: &Moment) -> ActionGraph {
     let set = &*observed.keeper;
     // What has ended, or is about to, is neither adopted nor released.
     let (alive, ending): (Vec<_>, Vec<_>) =
@@ -33,33 +33,28 @@ pub(super) fn plan<K: Replicated>(observed: &Observed<K>, moment: &Moment) -> Pl
     let terminating = ending.iter().filter(is_own).count();
     let wanted = set.wanted();
 
-    let mut plan = Plan::of(claimed.actions);
-    let told = status_of(set, &active, terminating, moment);
-    let telling = status::write(set, set.status(), &told);
-    if moment.failure.is_some() {
-        // What failed may fail again; people must learn of it first.
-        plan.actions.extend(telling.clone());
-    }
+    let mut steps = Vec::new();
     if set.metadata().deletion_timestamp.is_none() {
         if active.len() < wanted {
             let missing = crate::workloads::batch::limit((wanted - active.len()).min(BATCH), &set.template());
-            plan.actions.extend((0..missing).map(|_| create_pod(set)));
+            steps.push(Step::slow_start((0..missing).map(|_| create_pod(set))));
         } else if active.len() > wanted {
             let surplus = (active.len() - wanted).min(BATCH);
             let doomed = ranked(&active, &observed.neighbours, moment.now).into_iter().take(surplus);
-            plan.actions.extend(doomed.map(|pod| delete_pod(set, pod)));
+            steps.push(Step::parallel(doomed.map(|pod| delete_pod(set, pod))));
         }
     }
-    if moment.failure.is_none() {
-        plan.actions.extend(telling);
-    }
+    let told = status_of(set, &active, terminating, moment);
+    steps.extend(status::write(set, set.status(), &told).map(Step::from));
+    let mut graph = ActionGraph::default();
+    graph.push(Step::sequence([owners::claim_step(claimed.actions), Step::independent(steps)]));
     let min_ready = set.min_ready_seconds();
     for left in active.iter().filter_map(|pod| pods::until_available(pod, min_ready, moment.now)) {
         if !left.is_zero() {
-            plan.wake(left);
+            graph.wake(left);
         }
     }
-    plan
+    graph
 }
 
 fn create_pod<K: Replicated>(set: &K) -> Action {
@@ -154,13 +149,10 @@ fn conditions<K: Replicated>(set: &K, active: usize, moment: &Moment) -> Option<
     const FAILURE: &str = "ReplicaFailure";
     let mut conditions = set.conditions();
     match &moment.failure {
+        _ if active == set.wanted() => conditions.retain(|condition| condition.type_ != FAILURE),
         Some(Failure { verb: "create" | "delete", message, .. }) => {
             if !conditions.iter().any(|condition| condition.type_ == FAILURE) {
-                let reason = match active.cmp(&set.wanted()) {
-                    Ordering::Less => "FailedCreate",
-                    Ordering::Greater => "FailedDelete",
-                    Ordering::Equal => "",
-                };
+                let reason = if active < set.wanted() { "FailedCreate" } else { "FailedDelete" };
                 conditions.push(ReplicaSetCondition {
                     type_: FAILURE.to_owned(),
                     status: "True".to_owned(),

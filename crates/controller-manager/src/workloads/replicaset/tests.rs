@@ -13,6 +13,7 @@ use super::{Observed, plan};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
 use crate::testing::{context, kubelet, now, object, pod, replica_set, running, told_status};
+use crate::workloads::testing::attempted;
 
 fn owned(name: &str, changes: Value) -> Arc<Pod> {
     let owner = json!([{
@@ -31,7 +32,7 @@ fn set(replicas: i32, changes: Value) -> Arc<ReplicaSet> {
 
 fn plan_of(keeper: Arc<ReplicaSet>, pods: Vec<Arc<Pod>>, failure: Option<Failure>) -> Plan {
     let observed = Observed { keeper, pods, neighbours: HashMap::new() };
-    plan::plan(&observed, &Moment { now: now(), failure })
+    plan::plan(&observed, &Moment { now: now(), failure }).into()
 }
 
 fn verbs(plan: &Plan) -> Vec<&'static str> {
@@ -89,7 +90,7 @@ fn pods_are_created_deleted_adopted_and_released() {
 }
 
 #[test]
-fn a_failure_is_told_before_it_is_tried_again() {
+fn a_failure_becomes_a_condition_until_the_count_is_right() {
     let pods =
         |number: usize| (0..number).map(|index| owned(&format!("p{index}"), json!({}))).collect::<Vec<_>>();
     let before = json!({"type": "ReplicaFailure", "status": "True", "reason": "Before"});
@@ -99,6 +100,7 @@ fn a_failure_is_told_before_it_is_tried_again() {
         ("too many", vec![], 3, Some("delete"), vec!["FailedDelete"]),
         ("said before", vec![&before], 1, Some("create"), vec!["Before"]),
         ("over", vec![&before, &other], 2, None, vec!["Stays"]),
+        ("only the response was lost", vec![&before], 2, Some("create"), vec![]),
         ("not about the number", vec![&other], 1, Some("patch"), vec!["Stays"]),
     ];
     for (name, conditions, number, verb, expected) in table {
@@ -113,9 +115,23 @@ fn a_failure_is_told_before_it_is_tried_again() {
             .filter_map(|one| one["reason"].as_str())
             .collect();
         assert_eq!(reasons, expected, "{name}");
-        if verb.is_some() {
-            assert_eq!(plan.actions[0].verb(), "patch", "{name}");
-        }
+    }
+}
+
+#[test]
+fn a_rejected_write_blocks_only_what_depends_on_it() {
+    const STATUS: &str = "patch replicasets/status web";
+    let two = || vec![owned("a", json!({})), owned("b", json!({}))];
+    let stranger = owned("a", json!({"metadata": {"labels": {"app": "other"}}}));
+    let table = [
+        (100, vec![], "create", vec!["create pods", STATUS]),
+        (0, two(), "delete pods a", vec!["delete pods a", "delete pods b", STATUS]),
+        (1, vec![stranger], "patch pods", vec!["patch pods a"]),
+    ];
+    for (replicas, pods, rejected, expected) in table {
+        let observed = Observed { keeper: set(replicas, json!({})), pods, neighbours: HashMap::new() };
+        let graph = plan::plan(&observed, &Moment::at(now()));
+        assert_eq!(attempted(&mut World::at(now()), &graph, &[rejected]), expected, "{rejected}");
     }
 }
 
@@ -264,7 +280,10 @@ fn replication_controllers_keep_pods_too() {
     let moment = Moment { now: now(), failure: None };
     let plan_for = |labels: Value| {
         let pods = vec![Arc::new(pod("a", json!({})))];
-        plan::plan(&Observed { keeper: keeper(labels), pods, neighbours: HashMap::new() }, &moment)
+        Plan::from(plan::plan(
+            &Observed { keeper: keeper(labels), pods, neighbours: HashMap::new() },
+            &moment,
+        ))
     };
     let plan = plan_for(json!({"app": "web"}));
     assert_eq!(
