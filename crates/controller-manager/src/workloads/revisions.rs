@@ -83,6 +83,17 @@ fn keeps_present<O: Versioned>(revision: &ControllerRevision, owner: &O, data: &
         || template_in(revision).is_some_and(|template| owner.template() == Some(&template))
 }
 
+/// The revisions other than `current` that also keep the present template.
+pub(crate) fn duplicates<'a, O: Versioned>(
+    owner: &O,
+    revisions: &'a [Arc<ControllerRevision>],
+    current: &ControllerRevision,
+) -> Vec<&'a ControllerRevision> {
+    let others = revisions.iter().map(|one| &**one).filter(|one| one.metadata.name != current.metadata.name);
+    let Some(data) = &current.data else { return Vec::new() };
+    others.filter(|one| keeps_present(one, owner, &data.0)).collect()
+}
+
 /// Finds the present template's revision among the owner's, or plans it;
 /// `namesake` is whatever has the name that it would get.
 pub fn current<O: Versioned>(

@@ -18,7 +18,7 @@ use api::types::core::v1::Node;
 use client::Informer;
 use daemon::Clock;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::shared::{adopters, claimable};
@@ -56,7 +56,7 @@ pub struct Observed {
 pub fn start(context: &Context) -> Loop {
     let (sets, pods) = (context.caches.daemon_sets(), context.caches.pods());
     let (nodes, revisions) = (context.caches.nodes(), context.caches.controller_revisions());
-    let (by_pod, by_node) = (Arc::clone(&sets), Arc::clone(&sets));
+    let (by_pod, by_revision, by_node) = (Arc::clone(&sets), Arc::clone(&sets), Arc::clone(&sets));
     let reconciler = DaemonSets {
         sets: Arc::clone(&sets),
         pods: Arc::clone(&pods),
@@ -70,6 +70,7 @@ pub fn start(context: &Context) -> Loop {
         .owned(&pods, "DaemonSet")
         .mapped(&pods, move |change| adopters(&by_pod, change, plan::selector))
         .owned(&revisions, "DaemonSet")
+        .mapped(&revisions, move |change| adopters(&by_revision, change, plan::selector))
         .mapped(&nodes, move |change| {
             let matters =
                 change.old.map(|node| plan::concern(node)) != change.new.map(|node| plan::concern(node));
@@ -114,6 +115,10 @@ impl Reconciler for DaemonSets {
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment)
     }
 }

@@ -10,10 +10,10 @@ use api::types::apps::v1::{DaemonSet, DaemonSetStatus};
 use api::types::core::v1::{Node, Taint};
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, Announcement, Moment, Plan};
+use reconcile::{Action, ActionGraph, Announcement, Moment, Step};
 
 use super::template::Present;
-use super::update::{self, Limits, Step};
+use super::update::{self, Changes, Limits};
 use super::{Observed, revisions, template};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, owners, pods, status};
@@ -61,18 +61,21 @@ struct Sync<'a> {
     present: Present,
     by_node: ByNode,
     moment: &'a Moment,
-    plan: Plan,
+    graph: ActionGraph,
+    events: Vec<Action>,
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     let set = &*observed.set;
+    let mut graph = ActionGraph::default();
     let selector = selector(set);
     if selector.is_everything() {
         let text = "This daemon set is selecting all pods. A non-empty selector is required.";
-        return Plan::of(vec![Action::warning(reference(set), "SelectingAll", text)]);
+        graph.push(Action::warning(reference(set), "SelectingAll", text));
+        return graph;
     }
     if set.metadata.deletion_timestamp.is_some() {
-        return Plan::default();
+        return graph;
     }
     let claimed = owners::claim(set, &selector, &observed.pods);
     let history = owners::claim(set, &selector, &observed.revisions);
@@ -86,21 +89,24 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
         by_node.entry(node).or_default().push(Arc::clone(pod));
     }
     by_node.values_mut().for_each(|pods| pods.sort_by_key(age_order));
-    let mut plan = Plan::of(claimed.actions);
-    plan.actions.extend(history.actions);
-    let writes_revision = !current.actions.is_empty() || current.collision.is_some();
-    plan.actions.extend(current.actions);
+    let claims = owners::claim_step(claimed.actions.into_iter().chain(history.actions).collect());
     let present = Present::of(set, current.hash);
-    let mut sync = Sync { set, left: &observed.left, present, by_node, moment, plan };
-    if !writes_revision {
+    let mut sync = Sync { set, left: &observed.left, present, by_node, moment, graph, events: Vec::new() };
+    let work = match current.revision.filter(|_| current.actions.is_empty()) {
         // Pods carry the revision's hash: it must be there before them.
-        sync.place(&observed.nodes);
-        let cleaning = revisions::clean_up(set, &history.objects, &sync.present.hash, &claimed.objects);
-        sync.plan.actions.extend(cleaning);
-    }
+        None => Step::sequence(current.actions),
+        Some(revision) => match revisions::repair(set, &history.objects, &revision, &claimed.objects) {
+            Some(repair) => repair,
+            None => {
+                let unused = revisions::clean_up(set, &history.objects, &sync.present.hash, &claimed.objects);
+                Step::sequence([sync.place(&observed.nodes), Step::independent(unused)])
+            }
+        },
+    };
     let told = sync.told(&observed.nodes, current.collision);
-    sync.plan.actions.extend(status::write(set, set.status.as_ref(), &told));
-    sync.plan
+    let update = Step::sequence(status::write(set, set.status.as_ref(), &told));
+    sync.graph.push(Step::sequence([claims, Step::independent([work, update])]));
+    sync.graph
 }
 
 fn age_order(pod: &Arc<Pod>) -> (bool, Option<Timestamp>, String) {
@@ -109,68 +115,71 @@ fn age_order(pod: &Arc<Pod>) -> (bool, Option<Timestamp>, String) {
 }
 
 impl Sync<'_> {
-    fn place(&mut self, all: &[Arc<Node>]) {
-        let mut step = Step::default();
+    /// Creates and deletes do not wait for each other: under a quota, the deletes make room.
+    fn place(&mut self, all: &[Arc<Node>]) -> Step {
+        let mut changes = Changes::default();
         for node in all {
-            self.judge(node, &mut step);
+            self.judge(node, &mut changes);
         }
         // Pods meant for nodes that are gone will never be bound.
         let known = |name: &String| all.iter().any(|node| node.metadata.name.as_ref() == Some(name));
         let lost = self.by_node.iter().filter(|(node, _)| !known(node)).flat_map(|(_, pods)| pods);
-        step.delete
+        changes
+            .delete
             .extend(lost.filter(|pod| pods::node_name(pod).is_empty() && pods::is_active(pod)).cloned());
-        if step == Step::default() {
-            step = self.roll(all);
+        if changes == Changes::default() {
+            changes = self.roll(all);
         }
         let (set, hash) = (self.set, &self.present.hash);
-        let batch = crate::workloads::batch::limit(step.create_on.len().min(BATCH), &set.spec);
-        let creates = step.create_on.iter().take(batch).map(|node| create_pod(set, hash, node));
-        self.plan.actions.extend(creates);
-        self.plan.actions.extend(step.delete.iter().take(BATCH).map(|pod| delete_pod(set, pod)));
+        let batch = crate::workloads::batch::limit(changes.create_on.len().min(BATCH), &set.spec);
+        let creates = changes.create_on.iter().take(batch).map(|node| create_pod(set, hash, node));
+        let deletes = changes.delete.iter().take(BATCH).map(|pod| delete_pod(set, pod));
+        let events = Step::independent(std::mem::take(&mut self.events));
+        Step::independent([events, Step::slow_start(creates), Step::parallel(deletes)])
     }
 
     /// Whether a node lacks a pod, or has some that must go.
-    fn judge(&mut self, node: &Node, step: &mut Step) {
+    fn judge(&mut self, node: &Node, changes: &mut Changes) {
         let name = owners::name(node);
         let (start, stay) = fits(self.set, node);
         let pods = self.by_node.get(name).cloned().unwrap_or_default();
         if start && pods.is_empty() {
-            step.create_on.push(name.to_owned());
+            changes.create_on.push(name.to_owned());
             return;
         }
         if !stay {
-            step.delete.extend(pods.into_iter().filter(|pod| !pods::is_being_deleted(pod)));
+            changes.delete.extend(pods.into_iter().filter(|pod| !pods::is_being_deleted(pod)));
             return;
         }
         let mut running = Vec::new();
         for pod in pods.into_iter().filter(|pod| !pods::is_being_deleted(pod)) {
             match pods::phase(&pod) {
-                "Failed" => self.replace_failed(&pod, name, step),
+                "Failed" => self.replace_failed(&pod, name, changes),
                 "Succeeded" => {
                     let text = format!(
                         "Found succeeded daemon pod {}/{} on node {name}, will try to delete it",
                         owners::namespace(&*pod),
                         pods::name(&pod)
                     );
-                    self.plan.actions.push(Action::normal(reference(self.set), "SucceededDaemonPod", text));
-                    step.delete.push(pod);
+                    self.events.push(Action::normal(reference(self.set), "SucceededDaemonPod", text));
+                    changes.delete.push(pod);
                 }
                 _ => running.push(pod),
             }
         }
         if self.surge() == 0 {
-            step.delete.extend(running.into_iter().skip(1));
+            changes.delete.extend(running.into_iter().skip(1));
         } else if running.is_empty() && start {
-            step.create_on.push(name.to_owned());
+            changes.create_on.push(name.to_owned());
         } else {
-            step.delete.extend(self.surplus(&running));
+            changes.delete.extend(self.surplus(&running));
         }
     }
 
-    fn replace_failed(&mut self, pod: &Arc<Pod>, node: &str, step: &mut Step) {
+    fn replace_failed(&mut self, pod: &Arc<Pod>, node: &str, changes: &mut Changes) {
         let left = self.left.get(owners::uid(&**pod)).copied().unwrap_or_default();
         if !left.is_zero() {
-            self.plan.wake(left);
+            self.graph.wake(left);
             return;
         }
         let text = format!(
@@ -178,8 +187,8 @@ impl Sync<'_> {
             owners::namespace(&**pod),
             pods::name(pod)
         );
-        self.plan.actions.push(Action::warning(reference(self.set), "FailedDaemonPod", text));
-        step.delete.push(Arc::clone(pod));
+        self.events.push(Action::warning(reference(self.set), "FailedDaemonPod", text));
+        changes.delete.push(Arc::clone(pod));
     }
 
     /// With surge, an old pod may stay beside a new one that does not serve yet.
@@ -217,9 +226,9 @@ impl Sync<'_> {
         self.limit(1, true)
     }
 
-    fn roll(&self, all: &[Arc<Node>]) -> Step {
+    fn roll(&self, all: &[Arc<Node>]) -> Changes {
         if !self.rolls() {
-            return Step::default();
+            return Changes::default();
         }
         let desired = all.iter().filter(|node| fits(self.set, node).0).count();
         let mut limits = Limits {
@@ -256,7 +265,7 @@ impl Sync<'_> {
             updated += usize::from(self.present.made(first));
             match pods::until_available(first, min_ready, self.moment.now) {
                 Some(Duration::ZERO) => available += 1,
-                Some(left) => self.plan.wake(left),
+                Some(left) => self.graph.wake(left),
                 None => {}
             }
         }

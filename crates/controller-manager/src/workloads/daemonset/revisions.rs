@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use api::types::apps::v1::{ControllerRevision, DaemonSet};
 use api::types::core::v1::PodTemplateSpec;
-use reconcile::Action;
+use reconcile::{Action, Step};
+use serde_json::json;
 
 use super::template::HASH;
 use crate::informers::trimmed_pod::Pod;
+use crate::objects::owners;
 use crate::workloads::revisions::{self, Versioned};
 
 impl Versioned for DaemonSet {
@@ -25,6 +27,34 @@ impl Versioned for DaemonSet {
     fn history_limit(&self) -> Option<i32> {
         self.spec.as_ref()?.revision_history_limit
     }
+}
+
+/// Labels a current revision that has no hash, or merges its duplicates into it (upstream:
+/// `dedupCurHistories`). Their Pods are relabelled first, so that they are not replaced.
+pub(super) fn repair(
+    set: &DaemonSet,
+    all: &[Arc<ControllerRevision>],
+    current: &ControllerRevision,
+    pods: &[Arc<Pod>],
+) -> Option<Step> {
+    let label = |hash: &str| json!({"metadata": {"labels": {HASH: hash}}});
+    let hash = revisions::hash_of::<DaemonSet>(current);
+    if hash.is_empty() && owners::is_controlled_by(current, set) {
+        return Some(Action::patch(current, label(owners::name(current))).into());
+    }
+    let mut duplicates = revisions::duplicates(set, all, current);
+    duplicates.retain(|one| one.metadata.deletion_timestamp.is_none());
+    if duplicates.is_empty() {
+        return None;
+    }
+    let is_of_duplicate = |pod: &&Arc<Pod>| {
+        let carried = pod.metadata.labels.as_ref().and_then(|labels| labels.get(HASH)).map(String::as_str);
+        carried != Some(hash)
+            && duplicates.iter().any(|one| carried == Some(revisions::hash_of::<DaemonSet>(one)))
+    };
+    let relabel = pods.iter().filter(is_of_duplicate).map(|pod| Action::patch(&**pod, label(hash)));
+    let delete = duplicates.iter().map(|one| Action::delete(*one));
+    Some(Step::sequence([Step::parallel(relabel), Step::independent(delete)]))
 }
 
 /// Deletes the oldest of the former revisions beyond the limit, but none that a pod still has.

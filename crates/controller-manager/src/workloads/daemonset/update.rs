@@ -20,7 +20,7 @@ pub(super) struct Limits {
 
 /// What an update does next.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Step {
+pub(super) struct Changes {
     pub(super) delete: Vec<Arc<Pod>>,
     pub(super) create_on: Vec<String>,
 }
@@ -47,7 +47,7 @@ pub(super) fn replace(
     present: &Present,
     limits: Limits,
     now: Timestamp,
-) -> Step {
+) -> Changes {
     let available = |pod: &Pod| is_available(pod, limits.min_ready_seconds, now);
     let mut unavailable = 0;
     let (mut broken, mut candidates) = (Vec::new(), Vec::new());
@@ -64,7 +64,7 @@ pub(super) fn replace(
     }
     candidates.truncate(limits.unavailable.saturating_sub(unavailable));
     broken.extend(candidates);
-    Step { delete: broken, create_on: Vec::new() }
+    Changes { delete: broken, create_on: Vec::new() }
 }
 
 /// The next step with surge: new pods start beside old ones, which go when the
@@ -75,9 +75,9 @@ pub(super) fn surge(
     limits: Limits,
     now: Timestamp,
     may_run: impl Fn(&str) -> bool,
-) -> Step {
+) -> Changes {
     let available = |pod: &Pod| is_available(pod, limits.min_ready_seconds, now);
-    let mut step = Step::default();
+    let mut changes = Changes::default();
     let (mut surging, mut serving) = (0, 0);
     let (mut candidates, mut misplaced) = (Vec::new(), Vec::new());
     for (node, pods) in by_node {
@@ -89,19 +89,19 @@ pub(super) fn surge(
         match (new, old) {
             (_, None) => {}
             (None, Some(old)) => match (available(old), may_run(node)) {
-                (false, false) => step.delete.push(Arc::clone(old)),
-                (false, true) => step.create_on.push(node.clone()),
+                (false, false) => changes.delete.push(Arc::clone(old)),
+                (false, true) => changes.create_on.push(node.clone()),
                 (true, false) => misplaced.push(Arc::clone(old)),
                 (true, true) => candidates.push(node.clone()),
             },
             (Some(new), Some(_)) if !available(new) => surging += 1,
-            (Some(_), Some(old)) => step.delete.push(Arc::clone(old)),
+            (Some(_), Some(old)) => changes.delete.push(Arc::clone(old)),
         }
     }
     // Who asked for surge wants no gap: a misplaced pod goes when others serve.
     misplaced.truncate(serving.saturating_sub(limits.desired));
-    step.delete.extend(misplaced);
+    changes.delete.extend(misplaced);
     candidates.truncate(limits.surge.saturating_sub(surging));
-    step.create_on.extend(candidates);
-    step
+    changes.create_on.extend(candidates);
+    changes
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::types::apps::v1::{ControllerRevision, DaemonSet};
 use api::types::core::v1::{Node, Toleration};
+use reconcile::simulation::World;
 use reconcile::{Action, Moment, Plan};
 use serde_json::{Value, json};
 
@@ -15,6 +16,7 @@ use super::{Observed, plan, template};
 use crate::informers::trimmed_pod::Pod;
 use crate::testing::{cached, node, now, object, told_status};
 use crate::workloads::revisions::current;
+use crate::workloads::testing::attempted;
 
 fn set(changes: Value) -> DaemonSet {
     let mut set = json!({
@@ -83,16 +85,19 @@ fn cast(set: &DaemonSet, text: &str) -> Vec<Pod> {
     text.split_whitespace().enumerate().map(one).collect()
 }
 
-fn plan_of(set: &DaemonSet, pods: Vec<Pod>, nodes: Vec<Node>) -> Plan {
-    let observed = Observed {
+fn observed(set: &DaemonSet, pods: Vec<Pod>, nodes: Vec<Node>) -> Observed {
+    Observed {
         set: Arc::new(set.clone()),
         pods: pods.into_iter().map(Arc::new).collect(),
         nodes: nodes.into_iter().map(Arc::new).collect(),
         left: [("later".to_owned(), Duration::from_secs(4))].into(),
         revisions: vec![Arc::new(revision(set))],
         namesake: None,
-    };
-    plan::plan(&observed, &Moment::at(now()))
+    }
+}
+
+fn plan_of(set: &DaemonSet, pods: Vec<Pod>, nodes: Vec<Node>) -> Plan {
+    plan::plan(&observed(set, pods, nodes), &Moment::at(now())).into()
 }
 
 /// What a plan does: `+` a node that gets a pod, `-` a pod that goes, `!` news.
@@ -241,4 +246,31 @@ fn the_status_counts_nodes() {
     });
     assert_eq!(told_status(&plan), expected);
     assert_eq!(plan.wake_after, Some(Duration::from_secs(20)), "until the next one serves");
+}
+
+#[test]
+fn rejected_creates_block_neither_deletes_nor_the_status() {
+    let set = set(json!({}));
+    let observed = observed(&set, cast(&set, "a:new a:new a:new"), nodes("a b c d"));
+    let graph = plan::plan(&observed, &Moment::at(now()));
+    let sent = attempted(&mut World::at(now()), &graph, &["create", "delete pods p1"]);
+    assert_eq!(sent, ["create pods", "delete pods p1", "delete pods p2", "patch daemonsets/status web"]);
+}
+
+#[test]
+fn pods_of_a_duplicate_revision_are_relabelled_and_keep_running() {
+    let set = set(json!({}));
+    let mut duplicate = revision(&set);
+    duplicate.metadata.name = Some("web-old".to_owned());
+    duplicate.metadata.labels.get_or_insert_default().insert(template::HASH.to_owned(), "old".to_owned());
+    duplicate.revision = 0;
+    let mut observed = observed(&set, cast(&set, "a:old b:new"), nodes("a b"));
+    observed.revisions.push(Arc::new(duplicate));
+    let plan = Plan::from(plan::plan(&observed, &Moment::at(now())));
+    assert_eq!(in_words(&plan), "-web-old");
+    let Action::Patch { target, patch: client::Patch::Merge(patch) } = &plan.actions[0] else {
+        panic!("{plan:?}")
+    };
+    assert_eq!(target.name, "p0");
+    assert_eq!(patch["metadata"]["labels"][template::HASH], current(&set, &[], None).hash);
 }
