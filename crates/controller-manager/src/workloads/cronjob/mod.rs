@@ -1,7 +1,7 @@
 //! The CronJob controller (upstream: `pkg/controller/cronjob`).
 //!
-//! A job's name holds the minute that it was started for, so that no time is
-//! served twice; the status learns of a job when the cache shows it.
+//! A Job's name holds the minute that it was started for, and `lastScheduleTime` is written after
+//! the create, so that no time is served twice. A Job joins `status.active` when the cache shows it.
 
 mod due;
 mod plan;
@@ -18,7 +18,7 @@ use daemon::Clock;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::shared::CONTROLLER;
@@ -103,6 +103,10 @@ impl Reconciler for CronJobs {
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment.now)
     }
 }

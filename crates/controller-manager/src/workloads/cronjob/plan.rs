@@ -9,7 +9,7 @@ use api::types::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use client::events::reference;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use reconcile::{Action, Announcement, Plan};
+use reconcile::{Action, ActionGraph, Announcement, Step};
 
 use super::{Observed, due};
 use crate::objects::{owners, status};
@@ -18,22 +18,26 @@ use crate::workloads::job::finished;
 /// The annotation of a job that holds the time it was started for.
 const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
-pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
+pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     let cron_job = &*observed.cron_job;
-    let status = cron_job.status.clone().unwrap_or_default();
-    let plan = Plan::default();
-    let mut sync = Sync { cron_job, spec: &cron_job.spec, jobs: &observed.jobs, status, now, plan };
+    let mut sync = Sync {
+        cron_job,
+        spec: &cron_job.spec,
+        jobs: &observed.jobs,
+        status: cron_job.status.clone().unwrap_or_default(),
+        now,
+        events: Vec::new(),
+        graph: ActionGraph::default(),
+    };
     sync.look();
-    sync.clean_up();
-    let mut start = None;
-    if cron_job.metadata.deletion_timestamp.is_none() {
-        start = sync.schedule(observed);
-    }
-    let telling = status::write(cron_job, cron_job.status.as_ref(), &sync.status);
-    // What was seen is stored before it goes; what is started comes after.
-    sync.plan.actions.splice(0..0, telling);
-    sync.plan.actions.extend(start);
-    sync.plan
+    let update = Step::sequence(status::write(cron_job, cron_job.status.as_ref(), &sync.status));
+    let history = Step::parallel(sync.clean_up());
+    let start = if cron_job.metadata.deletion_timestamp.is_none() { sync.schedule(observed) } else { None };
+    // A finished Job may be the only record of its time until the status is stored.
+    sync.graph.push(Step::sequence([update, history]));
+    sync.graph.extend(sync.events);
+    sync.graph.extend(start);
+    sync.graph
 }
 
 struct Sync<'a> {
@@ -42,7 +46,8 @@ struct Sync<'a> {
     jobs: &'a [Arc<Job>],
     status: CronJobStatus,
     now: Timestamp,
-    plan: Plan,
+    events: Vec<Action>,
+    graph: ActionGraph,
 }
 
 /// The name of the job for a time.
@@ -59,11 +64,11 @@ fn started_for(cron_job: &CronJob, job: &Job) -> Option<Timestamp> {
 
 impl Sync<'_> {
     fn warn(&mut self, reason: &str, text: String) {
-        self.plan.actions.push(Action::warning(reference(self.cron_job), reason, text));
+        self.events.push(Action::warning(reference(self.cron_job), reason, text));
     }
 
     fn inform(&mut self, reason: &str, text: String) {
-        self.plan.actions.push(Action::normal(reference(self.cron_job), reason, text));
+        self.events.push(Action::normal(reference(self.cron_job), reason, text));
     }
 
     fn is_active(&self, job: &Job) -> bool {
@@ -82,16 +87,19 @@ impl Sync<'_> {
     fn look(&mut self) {
         let cron_job = self.cron_job;
         let controlled = self.jobs.iter().filter(|job| owners::is_controlled_by(&***job, cron_job));
+        let served = self.status.last_schedule_time.as_ref().map(|time| time.0);
         for job in controlled {
             let end = finished(job);
-            let served = self.status.last_schedule_time.as_ref().map(|time| time.0);
-            let news = started_for(cron_job, job).filter(|time| served.is_none_or(|served| *time > served));
+            let scheduled = started_for(cron_job, job);
+            let news = scheduled.filter(|time| Some(*time) > served);
             if let Some(time) = news {
-                self.status.last_schedule_time = Some(status::time(time));
-                if end.is_none() {
-                    self.status.active.get_or_insert_default().push(reference(&**job));
-                }
-            } else if end.is_none() && !self.is_active(job) {
+                let latest = self.status.last_schedule_time.as_ref().map_or(time, |last| last.0.max(time));
+                self.status.last_schedule_time = Some(status::time(latest));
+            }
+            let is_unlisted = end.is_none() && !self.is_active(job);
+            if is_unlisted && scheduled.is_some() && scheduled >= served {
+                self.status.active.get_or_insert_default().push(reference(&**job));
+            } else if is_unlisted {
                 let name = owners::name(&**job);
                 self.warn(
                     "UnexpectedJob",
@@ -122,7 +130,8 @@ impl Sync<'_> {
     }
 
     /// Deletes the oldest finished jobs beyond what the history may hold.
-    fn clean_up(&mut self) {
+    fn clean_up(&self) -> Vec<Action> {
+        let mut deletes = Vec::new();
         let limits = [
             ("Complete", self.spec.successful_jobs_history_limit),
             ("Failed", self.spec.failed_jobs_history_limit),
@@ -138,15 +147,14 @@ impl Sync<'_> {
             let started = |job: &Job| job.status.as_ref()?.start_time.as_ref().map(|time| time.0);
             ended.sort_by_key(|job| (started(job).is_none(), started(job), job.metadata.name.clone()));
             let surplus = ended.len().saturating_sub(limit);
-            for job in &ended[..surplus] {
-                self.delete(job);
-            }
+            deletes.extend(ended[..surplus].iter().filter_map(|job| self.delete(job)));
         }
+        deletes
     }
 
-    fn delete(&mut self, job: &Job) {
+    fn delete(&self, job: &Job) -> Option<Action> {
         if job.metadata.deletion_timestamp.is_some() {
-            return;
+            return None;
         }
         let mut delete = Action::delete(job).announced(Announcement {
             about: reference(self.cron_job),
@@ -156,12 +164,11 @@ impl Sync<'_> {
         if let Action::Delete { options, .. } = &mut delete {
             options.propagation_policy = Some("Background".to_owned());
         }
-        self.plan.actions.push(delete);
-        self.forget(job.metadata.uid.as_deref());
+        Some(delete)
     }
 
-    /// The job to start now, if its time has come; asks to be woken for the next.
-    fn schedule(&mut self, observed: &Observed) -> Option<Action> {
+    /// Starts a Job if its time has come; asks to be woken for the next.
+    fn schedule(&mut self, observed: &Observed) -> Option<Step> {
         let place = self.spec.time_zone.as_deref().map(zone).transpose();
         let place = match place {
             Ok(place) => place,
@@ -196,7 +203,7 @@ impl Sync<'_> {
             return None;
         };
         if let Some(wait) = due::wait(self.cron_job, &schedule, self.now) {
-            self.plan.wake(wait);
+            self.graph.wake(wait);
         }
         // What an earlier schedule missed, or this one before it was set, is not made up for.
         let latest = found.latest.filter(|time| observed.rescheduled.is_none_or(|since| *time > since));
@@ -208,7 +215,7 @@ impl Sync<'_> {
     }
 
     /// Starts the job for a time, unless something forbids it.
-    fn start(&mut self, time: Timestamp) -> Option<Action> {
+    fn start(&mut self, time: Timestamp) -> Option<Step> {
         let deadline = self.spec.starting_deadline_seconds;
         if deadline.is_some_and(|deadline| time.as_second().saturating_add(deadline) < self.now.as_second()) {
             let missed = time.strftime("%a, %d %b %Y %H:%M:%S +0000");
@@ -228,19 +235,21 @@ impl Sync<'_> {
             self.inform("JobAlreadyActive", text.to_owned());
             return None;
         }
+        let mut after = CronJobStatus { last_schedule_time: Some(status::time(time)), ..self.status.clone() };
+        let mut actions = Vec::new();
         if policy == Some("Replace") {
-            let running: Vec<Arc<Job>> =
-                self.jobs.iter().filter(|job| self.is_active(job)).map(Arc::clone).collect();
-            for job in running {
-                self.delete(&job);
-                self.forget(job.metadata.uid.as_deref());
-            }
+            let running = self.jobs.iter().filter(|job| self.is_active(job));
+            actions.extend(running.filter_map(|job| self.delete(job)));
+            after.active = None;
         }
-        Some(Action::create(&self.job(name, time)).announced(Announcement {
+        actions.push(Action::create(&self.job(name, time)).announced(Announcement {
             about: reference(self.cron_job),
             success: Some(("SuccessfulCreate", "Created job {name}".to_owned())),
             failure: Some(("FailedCreate", "Error creating job: {error}".to_owned())),
-        }))
+        }));
+        // The Job may be deleted before the next sync sees it.
+        actions.extend(status::write(self.cron_job, Some(&self.status), &after));
+        Some(Step::sequence(actions))
     }
 
     fn job(&self, name: String, time: Timestamp) -> Job {

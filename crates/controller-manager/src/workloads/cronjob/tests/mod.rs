@@ -8,11 +8,13 @@ use std::sync::Arc;
 use api::types::batch::v1::{CronJob, Job};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use reconcile::simulation::World;
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
 use crate::testing::{now, object, told_status};
+use crate::workloads::testing::{attempted, stored};
 
 fn cron_job(changes: Value) -> CronJob {
     let mut cron_job = json!({
@@ -67,10 +69,10 @@ fn observed(cron_job: &CronJob, jobs: Vec<Job>) -> Observed {
 }
 
 fn plan_at(cron_job: &CronJob, jobs: Vec<Job>, now: Timestamp) -> Plan {
-    plan::plan(&observed(cron_job, jobs), now)
+    plan::plan(&observed(cron_job, jobs), now).into()
 }
 
-/// What a plan does, and the reasons of its events.
+/// What a plan does up to its create, and the reasons of its events.
 fn shape(plan: &Plan) -> Vec<String> {
     let text = |action: &Action| match action {
         Action::Create { object, .. } => {
@@ -79,7 +81,8 @@ fn shape(plan: &Plan) -> Vec<String> {
         Action::Event(note) => note.reason.clone(),
         other => format!("{} {}", other.verb(), other.target().map_or("", |target| target.name.as_str())),
     };
-    plan.actions.iter().map(text).collect()
+    let create = plan.actions.iter().position(|action| action.verb() == "create");
+    plan.actions.iter().take(create.map_or(usize::MAX, |place| place + 1)).map(text).collect()
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn a_job_starts_when_its_time_has_come() {
             "instead of another",
             merged(replace, active(&["a"])),
             vec![job("a", json!({}))],
-            vec!["patch c", "delete a", &due],
+            vec!["delete a", &due],
         ),
         ("nonsense", json!({"spec": {"schedule": "x"}}), vec![], vec!["UnparseableSchedule"]),
         ("never", json!({"spec": {"schedule": "0 0 31 2 *"}}), vec![], vec!["InvalidSchedule"]),
@@ -248,4 +251,42 @@ fn the_history_is_kept_short() {
     unlimited.spec.successful_jobs_history_limit = None;
     unlimited.spec.failed_jobs_history_limit = None;
     assert_eq!(shape(&plan_at(&unlimited, jobs(), now())), [""; 0]);
+}
+
+#[test]
+fn a_rejected_write_blocks_only_what_depends_on_it() {
+    const STATUS: &str = "patch cronjobs/status c";
+    let create = format!("create jobs c-{}", minutes());
+    let create = create.as_str();
+    let table = [
+        ("Allow", "delete", vec![STATUS, "delete jobs old", create, STATUS]),
+        ("Allow", STATUS, vec![STATUS, create, STATUS]),
+        ("Allow", "create", vec![STATUS, "delete jobs old", create]),
+        ("Replace", "delete jobs a", vec![STATUS, "delete jobs old", "delete jobs a"]),
+    ];
+    for (policy, rejected, expected) in table {
+        let mut changes = active(&["a"]);
+        changes["spec"] = json!({"concurrencyPolicy": policy, "successfulJobsHistoryLimit": 0});
+        let cron_job = cron_job(changes);
+        let jobs = vec![job("a", json!({})), ended("old", "Complete", "2026-11-23T11:00:00Z")];
+        let graph = plan::plan(&observed(&cron_job, jobs), now());
+        let mut world = World::at(now());
+        world.put(&cron_job);
+        world.edit::<CronJob>(&api::ObjectKey::of(&cron_job), |object| {
+            object.set_at(&["metadata", "uid"], "uid-c");
+        });
+        assert_eq!(attempted(&mut world, &graph, &[rejected]), expected, "{policy}, {rejected}");
+        assert_eq!(world.list::<CronJob>()[0].status.iter().flat_map(|one| &one.active).count(), 1);
+    }
+}
+
+#[test]
+fn a_job_that_is_deleted_at_once_is_not_created_again() {
+    let mut world = World::at(now() - jiff::SignedDuration::from_mins(1));
+    let before = stored(&mut world, &cron_job(json!({})));
+    attempted(&mut world, &plan::plan(&observed(&before, vec![]), now()), &[]);
+    let after = world.list::<CronJob>().remove(0);
+    assert_eq!(shape(&plan_at(&after, vec![], now())), [""; 0]);
+    let seen = plan_at(&after, world.list::<Job>(), now());
+    assert_eq!(told_status(&seen)["active"][0]["name"], format!("c-{}", minutes()));
 }

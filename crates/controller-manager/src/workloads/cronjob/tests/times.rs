@@ -7,7 +7,7 @@ use api::ObjectKey;
 use api::schedule::Schedule;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use reconcile::Reconciler as _;
+use reconcile::{Plan, Reconciler as _};
 use serde_json::{Value, json};
 
 use super::super::due::due;
@@ -72,7 +72,7 @@ fn a_new_schedule_makes_up_for_nothing() {
     let planned = |rescheduled: &str| {
         let mut observed = observed(&cron_job(json!({})), vec![]);
         observed.rescheduled = Some(rescheduled.parse().expect("a time"));
-        let plan = plan::plan(&observed, now() + SignedDuration::from_secs(30));
+        let plan = Plan::from(plan::plan(&observed, now() + SignedDuration::from_secs(30)));
         (shape(&plan), plan.wake_after)
     };
     let next = Some(Duration::from_millis(3_570_100));
