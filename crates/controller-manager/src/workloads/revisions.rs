@@ -9,6 +9,7 @@ use api::openapi::apimachinery::pkg::runtime::RawExtension;
 use api::types::apps::v1::ControllerRevision;
 use api::types::core::v1::PodTemplateSpec;
 use reconcile::Action;
+use reconcile::wiring::controller_of;
 use serde_json::{Value, json};
 
 use crate::objects::owners;
@@ -104,7 +105,12 @@ pub fn current<O: Versioned>(
     let data = data(owner);
     let newest = revisions.iter().map(|one| one.revision).max().unwrap_or_default();
     let same = |one: &&Arc<ControllerRevision>| keeps_present(one, owner, &data);
-    if let Some(found) = revisions.iter().filter(same).max_by_key(|one| one.revision) {
+    // Ties must not depend on the cache's order: another choice would replace the Pods.
+    let rank = |one: &&Arc<ControllerRevision>| {
+        let is_namesake = namesake.is_some_and(|namesake| namesake.metadata.name == one.metadata.name);
+        (one.revision, is_namesake, one.metadata.name.clone())
+    };
+    if let Some(found) = revisions.iter().filter(same).max_by_key(rank) {
         let mut actions = Vec::new();
         if found.revision < newest {
             // Back to an old template: it is the newest again.
@@ -114,7 +120,14 @@ pub fn current<O: Versioned>(
         return Current { revision: Some(Arc::clone(found)), hash, actions, collision: None };
     }
     let hash = hash(owner);
-    if namesake.is_some() {
+    if let Some(namesake) = namesake {
+        // The same template is no collision: the revision was orphaned, or belongs to a deleted owner
+        // of the same name.
+        let is_foreign = controller_of(&namesake.metadata).is_some_and(|other| other.kind != O::KIND);
+        if !is_foreign && keeps_present(namesake, owner, &data) {
+            let revision = Some(Arc::new(namesake.clone()));
+            return Current { revision, hash, actions: Vec::new(), collision: None };
+        }
         let collision = Some(owner.collisions().unwrap_or_default().saturating_add(1));
         return Current { revision: None, hash, actions: Vec::new(), collision };
     }

@@ -20,7 +20,7 @@ use api::ObjectKey;
 use api::types::apps::v1::{ControllerRevision, StatefulSet};
 use api::types::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use client::{Change, Informer};
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::shared::{NAMESPACE, adopters, claimable};
@@ -53,6 +53,7 @@ pub fn start(context: &Context) -> Loop {
     let (sets, pods) = (context.caches.stateful_sets(), context.caches.pods());
     let (claims, revisions) = (context.caches.claims(), context.caches.controller_revisions());
     let (by_pod, by_claim) = (Arc::clone(&sets), Arc::clone(&sets));
+    let (by_name, by_revision) = (Arc::clone(&sets), Arc::clone(&sets));
     let reconciler = StatefulSets {
         sets: Arc::clone(&sets),
         pods: Arc::clone(&pods),
@@ -63,8 +64,19 @@ pub fn start(context: &Context) -> Loop {
         .own(&sets)
         .owned(&pods, "StatefulSet")
         .mapped(&pods, move |change| adopters(&by_pod, change, plan::selector))
+        .mapped(&pods, move |change| waiting_for_name(&by_name, change).into_iter().collect())
         .owned(&revisions, "StatefulSet")
+        .mapped(&revisions, move |change| adopters(&by_revision, change, plan::selector))
         .mapped(&claims, move |change| claimants(&by_claim, change))
+}
+
+/// The StatefulSet that could not create a Pod while a foreign one had its name.
+fn waiting_for_name(sets: &Informer<StatefulSet>, change: &Change<'_, Pod>) -> Option<ObjectKey> {
+    if change.new.is_some() {
+        return None;
+    }
+    let (parent, _) = identity::split(&change.key.name)?;
+    sets.get(&change.key.namespace, parent).map(|set| ObjectKey::of(&*set))
 }
 
 /// The stateful sets for whose pods a claim is.
@@ -117,6 +129,10 @@ impl Reconciler for StatefulSets {
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment)
     }
 }

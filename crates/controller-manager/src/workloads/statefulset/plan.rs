@@ -10,7 +10,7 @@ use api::LabelSelector;
 use api::types::apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
 use api::types::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use client::events::reference;
-use reconcile::{Action, Announcement, Moment, Plan};
+use reconcile::{Action, ActionGraph, Announcement, Moment, Step};
 use serde_json::json;
 
 use super::claims::{self, Parties};
@@ -28,7 +28,7 @@ pub(super) fn selector(set: &StatefulSet) -> LabelSelector {
     LabelSelector::from_api(selector).unwrap_or_else(|_| LabelSelector::nothing())
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     let set = &*observed.set;
     let selector = selector(set);
     let history = owners::claim(set, &selector, &observed.revisions);
@@ -37,15 +37,22 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
             && identity::split(pods::name(pod)).is_some_and(|(parent, _)| parent == owners::name(set))
     };
     let claimed = owners::claim_where(set, is_member, &observed.pods);
-    let mut plan = Plan::of(claimed.actions);
-    plan.actions.extend(history.actions);
+    let adoption = owners::claim_step(claimed.actions.into_iter().chain(history.actions).collect());
+    let mut graph = ActionGraph::default();
+    let is_deleted = set.metadata.deletion_timestamp.is_some();
     let update = revisions::current(set, &history.objects, observed.namesake.as_deref());
     let Some(update_revision) = update.revision.filter(|_| update.actions.is_empty()) else {
-        // Pods carry the revision's name: it must be there before them.
-        plan.actions.extend(update.actions);
-        let collision = update.collision.map(|count| json!({"status": {"collisionCount": count}}));
-        plan.actions.extend(collision.map(|patch| Action::patch_status(set, patch)));
-        return plan;
+        // Pods carry the revision's name: it must be there before them. A terminating set needs none,
+        // and the garbage collector would orphan or delete it again.
+        if !is_deleted {
+            let collision = update.collision.map(|count| json!({"status": {"collisionCount": count}}));
+            let collision = collision.map(|patch| Action::patch_status(set, patch));
+            graph.push(Step::sequence([
+                adoption,
+                Step::sequence(update.actions.into_iter().chain(collision)),
+            ]));
+        }
+        return graph;
     };
     let named = set.status.as_ref().and_then(|status| status.current_revision.as_deref());
     let current = history.objects.iter().find(|one| Some(owners::name(&***one)) == named);
@@ -57,16 +64,17 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
         pods: members(set, &claimed.objects),
         moment,
         replaced: 0,
-        plan,
+        actions: Vec::new(),
+        graph,
     };
-    let before = sync.plan.actions.len();
-    if set.metadata.deletion_timestamp.is_none() {
-        sync.work();
-        let forgotten = sync.forget(&history.objects);
-        sync.plan.actions.extend(forgotten);
+    let mut steps = Vec::new();
+    if !is_deleted {
+        steps.push(Step::sequence(sync.work()));
+        steps.push(Step::independent(sync.forget(&history.objects)));
     }
-    sync.tell(before);
-    sync.plan
+    steps.extend(sync.update_status().map(Step::from));
+    sync.graph.push(Step::sequence([adoption, Step::independent(steps)]));
+    sync.graph
 }
 
 fn members(set: &StatefulSet, pods: &[Arc<Pod>]) -> BTreeMap<i32, Arc<Pod>> {
@@ -75,7 +83,7 @@ fn members(set: &StatefulSet, pods: &[Arc<Pod>]) -> BTreeMap<i32, Arc<Pod>> {
 
 /// Whether the steps after one may be taken.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Step {
+enum Progress {
     /// They may.
     Done,
     /// Only where pods need not be in order.
@@ -92,9 +100,11 @@ struct Sync<'a> {
     /// By ordinal.
     pods: BTreeMap<i32, Arc<Pod>>,
     moment: &'a Moment,
-    /// Pods that this plan deletes so that new ones take their places.
+    /// Pods of the current revision that this plan deletes so that new ones take their places.
     replaced: i32,
-    plan: Plan,
+    /// The actions for the Pod at hand, each of which depends on those before it.
+    actions: Vec<Action>,
+    graph: ActionGraph,
 }
 
 impl Sync<'_> {
@@ -112,23 +122,41 @@ impl Sync<'_> {
         policy != Some("Parallel")
     }
 
-    fn work(&mut self) {
+    fn push(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
+    }
+
+    /// The phases of a sync, each of which depends on those before it: the desired Pods, the owners
+    /// of the condemned Pods' claims, the condemned Pods, the rolling update.
+    fn work(&mut self) -> Vec<Step> {
         let ordered = self.is_ordered();
         let wanted = ordinals::wanted(self.set);
         let batch = crate::workloads::batch::limit(BATCH, &self.set.spec);
-        let (mut created, mut failed) = (0, false);
+        let (mut created, mut stops) = (0, false);
+        let mut replicas = Vec::new();
         for ordinal in wanted.clone() {
-            let step = match self.pods.get(&ordinal).cloned() {
+            let progress = match self.pods.get(&ordinal).cloned() {
                 Some(pod) => self.tend(ordinal, &pod, ordered),
                 None => {
                     created += 1;
                     self.create(ordinal)
                 }
             };
-            if created > batch || (ordered && step != Step::Done) {
-                return;
+            // An empty step keeps its place, so that the slow start's batches are upstream's.
+            replicas.push(Step::sequence(self.take_actions()));
+            stops |= progress == Progress::Fails;
+            if created > batch || (ordered && progress != Progress::Done) {
+                stops = true;
+                break;
             }
-            failed |= step == Step::Fails;
+        }
+        let mut phases = vec![if ordered { Step::sequence(replicas) } else { Step::slow_start(replicas) }];
+        if stops {
+            return phases;
         }
         let condemned: Vec<(i32, Arc<Pod>)> = self
             .pods
@@ -136,53 +164,58 @@ impl Sync<'_> {
             .filter(|(ordinal, _)| !wanted.contains(ordinal))
             .map(|(ordinal, pod)| (*ordinal, Arc::clone(pod)))
             .collect();
-        if failed {
-            return;
-        }
         for (ordinal, pod) in &condemned {
             self.retain(*ordinal, pod);
         }
-        if self.remove(&condemned, ordered) && rollout::is_rolling(self.set) {
+        phases.push(Step::independent(self.take_actions()));
+        let are_removed = self.remove(&condemned, ordered);
+        phases.push(Step::parallel(self.take_actions()));
+        if are_removed && rollout::is_rolling(self.set) {
             self.roll();
+            phases.push(Step::sequence(self.take_actions()));
         }
+        phases
     }
 
     /// Looks after a pod that is to stay.
-    fn tend(&mut self, ordinal: i32, pod: &Arc<Pod>, ordered: bool) -> Step {
+    fn tend(&mut self, ordinal: i32, pod: &Arc<Pod>, ordered: bool) -> Progress {
         if pods::has_ended(pod) {
             // Whatever its exit code: the pod may have been evicted.
             if !pods::is_being_deleted(pod) {
                 self.delete(pod);
             }
-            return Step::Waits;
+            return Progress::Waits;
         }
         if pods::phase(pod) == "Pending" {
             if self.claim(ordinal, pods::name(pod)).is_err() {
-                return Step::Fails;
+                return Progress::Fails;
             }
-            self.retain(ordinal, pod);
+            // Otherwise `repair` does it.
+            if ordered {
+                self.retain(ordinal, pod);
+            }
         }
         let serves = pods::phase(pod) == "Running" && self.is_available(pod);
         if ordered && (pods::is_being_deleted(pod) || !serves) {
-            return Step::Waits;
+            return Progress::Waits;
         }
         self.repair(ordinal, pod);
-        Step::Done
+        Progress::Done
     }
 
     /// Creates a pod, after its claims.
-    fn create(&mut self, ordinal: i32) -> Step {
+    fn create(&mut self, ordinal: i32) -> Progress {
         let name = identity::name(self.set, ordinal);
         let own = claims::templates(self.set).iter();
         let mut own = own.filter_map(|one| self.claims.get(&claims::name(self.set, one, ordinal)));
         if own.any(|claim| claims::is_stale(self.set, claim, &name)) {
-            return Step::Waits;
+            return Progress::Waits;
         }
         let text = format!("Pod {name} in StatefulSet {}", owners::name(self.set));
         if let Err(why) = self.claim(ordinal, &name) {
             let text = format!("Create {text} failed error: {why}");
-            self.plan.actions.push(Action::warning(reference(self.set), "FailedCreate", text));
-            return Step::Fails;
+            self.push(Action::warning(reference(self.set), "FailedCreate", text));
+            return Progress::Fails;
         }
         let revision = match rollout::starts_at_current(self.set, ordinal) {
             true => self.current,
@@ -190,12 +223,12 @@ impl Sync<'_> {
         };
         let template: PodTemplateSpec = revisions::template_in(revision).unwrap_or_default();
         let pod = identity::pod(self.set, &template, owners::name(&**revision), ordinal);
-        self.plan.actions.push(Action::create(&pod).announced(Announcement {
+        self.push(Action::create(&pod).announced(Announcement {
             about: reference(self.set),
             success: Some(("SuccessfulCreate", format!("Create {text} successful"))),
             failure: Some(("FailedCreate", format!("Create {text} failed error: {{error}}"))),
         }));
-        if self.is_ordered() { Step::Waits } else { Step::Done }
+        if self.is_ordered() { Progress::Waits } else { Progress::Done }
     }
 
     /// Creates the claims that a pod lacks. Fails, in words, where one must go before it can be had.
@@ -216,7 +249,7 @@ impl Sync<'_> {
                         "Create Claim {name} for Pod {pod} in StatefulSet {set_name} failed error: {{error}}"
                     );
                     let claim = claims::claim(set, template, ordinal);
-                    self.plan.actions.push(Action::create(&claim).announced(Announcement {
+                    self.push(Action::create(&claim).announced(Announcement {
                         about: about.clone(),
                         success: Some(("SuccessfulCreate", done)),
                         failure: Some(("FailedCreate", failed)),
@@ -239,10 +272,10 @@ impl Sync<'_> {
                 let text = format!(
                     "PersistentVolumeClaim {name} has another controller among its owners; the retention policy is ignored for it"
                 );
-                self.plan.actions.push(Action::warning(reference(self.set), "ConflictingController", text));
+                self.push(Action::warning(reference(self.set), "ConflictingController", text));
             }
             let patch = json!({"metadata": {"ownerReferences": wanted}});
-            self.plan.actions.push(Action::patch_unchanged(&**claim, patch));
+            self.push(Action::patch_unchanged(&**claim, patch));
             changes = true;
         }
         changes
@@ -256,13 +289,13 @@ impl Sync<'_> {
         let failure = self.moment.failure.as_ref().filter(|failure| failure.verb == "patch");
         if let (Some(failure), true) = (failure, changes) {
             let text = format!("{text} failed error: {}", failure.message);
-            self.plan.actions.push(Action::warning(reference(self.set), "FailedUpdate", text));
+            self.push(Action::warning(reference(self.set), "FailedUpdate", text));
         }
         changes |= self.retain(ordinal, pod);
-        self.plan.actions.extend(patch.map(|patch| Action::patch_unchanged(pod, patch)));
+        self.actions.extend(patch.map(|patch| Action::patch_unchanged(pod, patch)));
         if changes {
             let text = format!("{text} successful");
-            self.plan.actions.push(Action::normal(reference(self.set), "SuccessfulUpdate", text));
+            self.push(Action::normal(reference(self.set), "SuccessfulUpdate", text));
         }
     }
 
@@ -297,13 +330,15 @@ impl Sync<'_> {
             rollout::next(self.set, &row, revision, self.moment.now).into_iter().cloned().collect();
         for pod in next {
             self.delete(&pod);
-            self.replaced += 1;
+            // After a rejected write, the delete may be rejected again.
+            let is_current = identity::revision(&pod) == owners::name(&**self.current);
+            self.replaced += i32::from(is_current && self.moment.failure.is_none());
         }
     }
 
     fn delete(&mut self, pod: &Pod) {
         let text = format!("Pod {} in StatefulSet {}", pods::name(pod), owners::name(self.set));
-        self.plan.actions.push(Action::delete(pod).announced(Announcement {
+        self.push(Action::delete(pod).announced(Announcement {
             about: reference(self.set),
             success: Some(("SuccessfulDelete", format!("Delete {text} successful"))),
             failure: Some(("FailedDelete", format!("Delete {text} failed error: {{error}}"))),
@@ -320,21 +355,16 @@ impl Sync<'_> {
         })
     }
 
-    /// Tells the status: after the work, or before it if the last work failed.
-    fn tell(&mut self, before: usize) {
-        let told = self.counted();
-        let telling = status::write(self.set, self.set.status.as_ref(), &told);
-        match self.moment.failure {
-            Some(_) => drop(self.plan.actions.splice(before..before, telling)),
-            None => self.plan.actions.extend(telling),
-        }
+    /// The write of the status, if it changed; asks to be woken when the next Pod is available.
+    fn update_status(&mut self) -> Option<Action> {
         let min_ready = self.min_ready_seconds();
         for pod in self.pods.values() {
             let left = pods::until_available(pod, min_ready, self.moment.now);
             if let Some(left) = left.filter(|left| *left > Duration::ZERO) {
-                self.plan.wake(left);
+                self.graph.wake(left);
             }
         }
+        status::write(self.set, self.set.status.as_ref(), &self.counted())
     }
 
     fn counted(&self) -> StatefulSetStatus {

@@ -1,11 +1,10 @@
 //! The claims of a set's pods: when they are made, and whose they are.
 
 use api::types::core::v1::PersistentVolumeClaim;
-use reconcile::{Action, Moment};
+use reconcile::Action;
 use serde_json::json;
 
-use super::super::plan;
-use super::{NEW, claim, member, observed, shape, up, with_claims};
+use super::{NEW, claim, flat, member, observed, shape, up, with_claims};
 use crate::testing::{now, object};
 
 #[test]
@@ -13,13 +12,13 @@ fn a_claim_on_its_way_out_keeps_the_pod_waiting() {
     let mut going = claim("data-web-0", &[]);
     going.metadata.deletion_timestamp = Some(crate::objects::status::time(now()));
     let set = with_claims(json!({}));
-    let plan = plan::plan(&observed(&set, vec![], vec![going]), &Moment::at(now()));
+    let plan = flat(&observed(&set, vec![], vec![going]));
     assert_eq!(shape(&plan), [""; 0]);
     let text = "Create Pod web-0 in StatefulSet web failed error: pvc data-web-0 is being deleted";
     assert!(format!("{plan:?}").contains(text), "{plan:?}");
     let scales_away = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}});
     let stale = claim("data-web-0", &[("Pod", "web-0", "an earlier one")]);
-    let plan = plan::plan(&observed(&with_claims(scales_away), vec![], vec![stale]), &Moment::at(now()));
+    let plan = flat(&observed(&with_claims(scales_away), vec![], vec![stale]));
     assert_eq!(shape(&plan), [""; 0]);
 }
 
@@ -32,8 +31,7 @@ fn claims_belong_to_whom_the_retention_policy_says() {
         let volumes: Vec<_> = super::super::claims::claimed(&set, 0).collect();
         let mut pod = up(0, NEW);
         pod.spec.get_or_insert_default().volumes = Some(object(json!(volumes)));
-        let plan =
-            plan::plan(&observed(&set, vec![pod], vec![claim("data-web-0", owners)]), &Moment::at(now()));
+        let plan = flat(&observed(&set, vec![pod], vec![claim("data-web-0", owners)]));
         let patched = plan.actions.iter().find_map(|action| match action {
             Action::Patch { target, patch: client::Patch::Merge(patch) } if target.name == "data-web-0" => {
                 let owners = patch["metadata"]["ownerReferences"].as_array().cloned().unwrap_or_default();
@@ -63,7 +61,7 @@ fn a_pod_that_waits_for_its_claims_gets_them() {
     let waits = member(0, NEW, json!({"status": {"phase": "Pending"}}));
     let of = |claims: Vec<PersistentVolumeClaim>| {
         let observed = observed(&with_claims(json!({})), vec![waits.clone()], claims);
-        plan::plan(&observed, &Moment::at(now()))
+        flat(&observed)
     };
     assert_eq!(shape(&of(vec![])), ["create data-web-0"]);
     assert_eq!(shape(&of(vec![claim("data-web-0", &[])])), [""; 0]);

@@ -1,6 +1,7 @@
 //! Tables of plans, and whole sets in a faulty world.
 
 mod claims;
+mod rejections;
 mod world;
 
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use api::types::apps::v1::{ControllerRevision, StatefulSet};
 use api::types::core::v1::PersistentVolumeClaim;
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, Moment, Plan};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -108,8 +109,12 @@ fn observed(set: &StatefulSet, pods: Vec<Pod>, claims: Vec<PersistentVolumeClaim
     }
 }
 
+fn flat(observed: &Observed) -> Plan {
+    plan::plan(observed, &Moment::at(now())).into()
+}
+
 fn plan_of(set: &StatefulSet, pods: Vec<Pod>) -> Plan {
-    plan::plan(&observed(set, pods, vec![]), &Moment::at(now()))
+    flat(&observed(set, pods, vec![]))
 }
 
 /// What a plan does to which objects, but for the status and the news.
@@ -318,12 +323,8 @@ fn the_status_counts_and_a_finished_update_becomes_current() {
         plan_of(&set(json!({"spec": {"minReadySeconds": 3600}})), vec![up(0, NEW), up(1, NEW), up(2, NEW)]);
     assert_eq!(told_status(&waits)["availableReplicas"], 0);
     assert_eq!(waits.wake_after, Some(Duration::from_secs(1800)));
-    let failed = Moment {
-        failure: Some(Failure { verb: "create", message: "no".into(), is_final: false }),
-        ..Moment::at(now())
-    };
-    let first = plan::plan(&observed(&set(json!({})), vec![], vec![]), &failed);
-    assert_eq!(first.actions.first().map(Action::verb), Some("patch"), "people learn of it first");
+    let third = plan_of(&set(json!({})), vec![up(0, "web-other"), up(1, NEW), up(2, NEW)]);
+    assert_eq!(told_status(&third).get("currentReplicas"), None, "never below zero");
 }
 
 #[test]
@@ -331,11 +332,11 @@ fn the_history_is_written_first_and_kept_short() {
     let set = set(json!({"spec": {"revisionHistoryLimit": 0}}));
     let mut fresh = observed(&set, vec![], vec![]);
     fresh.revisions.truncate(1);
-    let plan = plan::plan(&fresh, &Moment::at(now()));
+    let plan = flat(&fresh);
     assert_eq!(shape(&plan).len(), 1, "{plan:?}");
     assert_eq!(created(&plan)[0]["kind"], "ControllerRevision");
     fresh.namesake = Some(Arc::clone(&fresh.revisions[0]));
-    let collides = plan::plan(&fresh, &Moment::at(now()));
+    let collides = flat(&fresh);
     assert_eq!(told_status(&collides), json!({"collisionCount": 1}));
     let unused = |pods: Vec<Pod>| {
         let mut observed = observed(&set, pods, vec![]);
@@ -343,9 +344,36 @@ fn the_history_is_written_first_and_kept_short() {
         third.metadata.name = Some("web-older".to_owned());
         third.revision = 0;
         observed.revisions.push(Arc::new(third));
-        shape(&plan::plan(&observed, &Moment::at(now())))
+        shape(&flat(&observed))
     };
     let all = |revision: &str| vec![up(0, revision), up(1, NEW), up(2, NEW)];
     assert_eq!(unused(all(NEW)), ["delete web-older"]);
     assert_eq!(unused(all("web-older")), ["delete web-0"]);
+}
+
+#[test]
+fn a_revision_of_the_same_template_is_no_collision() {
+    let terminating = set(json!({"metadata": {"deletionTimestamp": "2026-11-23T11:00:00Z"}}));
+    let recreated = set(json!({"metadata": {"uid": "uid-recreated"}}));
+    for (set, is_orphaned, expected) in
+        [(terminating, true, vec![]), (recreated, false, vec!["create web-0"])]
+    {
+        let mut revision = (*history(&self::set(json!({})))[1]).clone();
+        revision.metadata.owner_references.take_if(|_| is_orphaned);
+        let mut observed = observed(&set, vec![], vec![]);
+        observed.revisions = vec![Arc::new(revision)];
+        observed.namesake = observed.revisions.first().cloned();
+        let plan = flat(&observed);
+        assert_eq!(shape(&plan), expected);
+        assert_eq!(told_status(&plan)["collisionCount"], 0);
+        assert_eq!(told_status(&plan)["updateRevision"], NEW);
+    }
+}
+
+#[test]
+fn a_terminating_set_creates_no_revision() {
+    let set = set(json!({"metadata": {"deletionTimestamp": "2026-11-23T11:00:00Z"}}));
+    let mut observed = observed(&set, vec![], vec![]);
+    observed.revisions.clear();
+    assert_eq!(flat(&observed), Plan::default());
 }

@@ -1,0 +1,53 @@
+//! Which writes are still sent when the server rejects one.
+
+use reconcile::Moment;
+use reconcile::simulation::World;
+use serde_json::json;
+
+use super::super::{Observed, plan};
+use super::{NEW, OLD, claim, member, observed, set, up, with_claims};
+use crate::testing::now;
+use crate::workloads::testing::attempted;
+
+const STATUS: &str = "patch statefulsets/status web";
+
+fn sync(world: &mut World, observed: &Observed, rejected: &[&str]) -> Vec<String> {
+    attempted(world, &plan::plan(observed, &Moment::at(now())), rejected)
+}
+
+#[test]
+fn a_pod_waits_for_its_claim_and_parallel_pods_start_slowly() {
+    let set = with_claims(json!({"spec": {"replicas": 5, "podManagementPolicy": "Parallel"}}));
+    let rejected = "create persistentvolumeclaims data-web-1";
+    let mut sent = sync(&mut World::at(now()), &observed(&set, vec![], vec![]), &[rejected]);
+    sent.retain(|request| !request.contains("persistentvolumeclaims"));
+    assert_eq!(sent, ["create pods web-0", "create pods web-2", STATUS]);
+}
+
+#[test]
+fn a_name_that_is_taken_stops_the_set_but_not_its_status() {
+    let set = set(json!({"spec": {"replicas": 2, "podManagementPolicy": "Parallel"}}));
+    let mut world = World::at(now());
+    world.put(&up(0, NEW));
+    let sent = sync(&mut world, &observed(&set, vec![up(1, OLD), up(2, OLD)], vec![]), &[]);
+    assert_eq!(sent, ["create pods web-0", STATUS]);
+}
+
+#[test]
+fn a_condemned_pod_stays_until_it_owns_its_claim() {
+    let policy = json!({"whenScaled": "Delete"});
+    let set = with_claims(json!({"spec": {"replicas": 0, "persistentVolumeClaimRetentionPolicy": policy}}));
+    let observed = observed(&set, vec![up(0, NEW)], vec![claim("data-web-0", &[])]);
+    let patch = "patch persistentvolumeclaims data-web-0";
+    assert_eq!(sync(&mut World::at(now()), &observed, &[patch]), [patch, STATUS]);
+}
+
+#[test]
+fn the_claim_of_a_pending_pod_is_patched_once() {
+    let set = with_claims(json!({"spec": {
+        "replicas": 1, "podManagementPolicy": "Parallel",
+        "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}}));
+    let observed = observed(&set, vec![member(0, NEW, json!({}))], vec![claim("data-web-0", &[])]);
+    let writes = super::shape(&super::flat(&observed));
+    assert_eq!(writes.iter().filter(|write| *write == "patch data-web-0").count(), 1);
+}
