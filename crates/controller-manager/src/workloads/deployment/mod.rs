@@ -19,7 +19,7 @@ use api::ObjectKey;
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use client::{Change, Informer};
 use reconcile::wiring::controller_of;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::shared::{CONTROLLER, adopters, claimable};
@@ -91,6 +91,10 @@ impl Reconciler for Deployments {
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::LabelSelector;
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use client::events::reference;
-use reconcile::{Action, Moment, Plan};
+use reconcile::{Action, ActionGraph, Moment, Step};
 use serde_json::json;
 
 use super::Observed;
@@ -32,24 +32,31 @@ struct Rollout<'a> {
     conditions: Conditions,
     collisions: Option<i32>,
     actions: Vec<Action>,
+    /// Deletes of old revisions, on which nothing depends.
+    history: Vec<Action>,
     /// Whether it goes on: the deadline is for that, not for pauses and changes of size.
     proceeds: bool,
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     let deployment = &*observed.deployment;
+    let mut graph = ActionGraph::default();
     let selector = selector(deployment);
     if selector.is_everything() {
         let text = "This deployment is selecting all pods. A non-empty selector is required.";
-        let mut actions = vec![Action::warning(reference(deployment), "SelectingAll", text)];
+        graph.push(Action::warning(reference(deployment), "SelectingAll", text));
         let mut told = deployment.status.clone().unwrap_or_default();
         told.observed_generation = deployment.metadata.generation;
-        actions.extend(crate::objects::status::write(deployment, deployment.status.as_ref(), &told));
-        return Plan::of(actions);
+        graph.extend(crate::objects::status::write(deployment, deployment.status.as_ref(), &told));
+        return graph;
     }
     let claimed = owners::claim(deployment, &selector, &observed.replica_sets);
+    if !claimed.actions.is_empty() {
+        // Scaling needs the resourceVersion after the adoption, which requeues the Deployment.
+        graph.push(owners::claim_step(claimed.actions));
+        return graph;
+    }
     let mut rollout = Rollout::new(deployment, &claimed.objects, moment);
-    rollout.actions = claimed.actions;
     let paused = deployment.spec.as_ref().and_then(|spec| spec.paused).unwrap_or_default();
     if deployment.metadata.deletion_timestamp.is_none() {
         if status::deadline(deployment).is_some() {
@@ -94,6 +101,7 @@ impl<'a> Rollout<'a> {
             conditions: Conditions::of(deployment, moment.now),
             collisions: deployment.status.as_ref().and_then(|status| status.collision_count),
             actions: Vec::new(),
+            history: Vec::new(),
             proceeds: false,
         }
     }
@@ -154,9 +162,15 @@ impl<'a> Rollout<'a> {
             return false;
         }
         let progresses = status::deadline(self.deployment).is_some();
-        if observed.namesake.is_some() {
-            // Another template, or another owner, has the name: a new hash gives another.
-            self.collisions = Some(self.collisions.unwrap_or_default().saturating_add(1));
+        if let Some(namesake) = observed.namesake.as_deref() {
+            // Ours may have reached the cache between its two reads.
+            let is_ours = owners::is_controlled_by(namesake, self.deployment)
+                && selector(self.deployment).matches(&namesake.metadata.labels)
+                && revisions::carries(namesake, self.deployment);
+            if !is_ours {
+                // Another template, or another owner, has the name: a new hash gives another.
+                self.collisions = Some(self.collisions.unwrap_or_default().saturating_add(1));
+            }
             return true;
         }
         let replicas = self.size_of_new(0);
@@ -165,7 +179,7 @@ impl<'a> Rollout<'a> {
         let name = owners::name(&set).to_owned();
         self.actions.push(Action::create(&set));
         if replicas > 0 {
-            self.announce_scaling(&name, 0, replicas);
+            self.actions.push(self.scaling_event(&name, 0, replicas));
         }
         self.number_deployment(&revision.to_string());
         if progresses {
@@ -187,10 +201,10 @@ impl<'a> Rollout<'a> {
         if room <= 0 { now } else { now + room.min(self.limits.replicas - now) }
     }
 
-    fn announce_scaling(&mut self, name: &str, from: i32, to: i32) {
+    fn scaling_event(&self, name: &str, from: i32, to: i32) -> Action {
         let direction = if to > from { "up" } else { "down" };
         let text = format!("Scaled {direction} replica set {name} from {from} to {to}");
-        self.actions.push(Action::normal(reference(self.deployment), "ScalingReplicaSet", text));
+        Action::normal(reference(self.deployment), "ScalingReplicaSet", text)
     }
 
     /// A step of a rolling update.
@@ -338,7 +352,7 @@ impl<'a> Rollout<'a> {
         let idle = |old: &&&Draft| !old.has_pods() && replicas(&old.set) == 0 && old.is_observed();
         let doomed: Vec<Action> =
             alive.iter().take(surplus).filter(idle).map(|old| Action::delete(&*old.set)).collect();
-        self.actions.extend(doomed);
+        self.history = doomed;
     }
 
     fn sets(&self) -> Sets<'_> {
@@ -348,10 +362,10 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    fn finish(mut self, moment: &Moment) -> Plan {
+    /// The patches of the ReplicaSets, each followed by its event.
+    fn patches(&self) -> Vec<Action> {
         let mut writes = Vec::new();
         let min_ready = self.deployment.spec.as_ref().and_then(|spec| spec.min_ready_seconds);
-        let mut scaled = Vec::new();
         for draft in self.all() {
             let is_new = self.new.as_ref().is_some_and(|new| Arc::ptr_eq(&new.set, &draft.set));
             let mut patch = json!({});
@@ -360,7 +374,6 @@ impl<'a> Rollout<'a> {
             }
             if draft.is_scaled() {
                 patch["spec"]["replicas"] = draft.replicas.into();
-                scaled.push((owners::name(&*draft.set).to_owned(), replicas(&draft.set), draft.replicas));
             }
             let their_min_ready = draft.set.spec.as_ref().and_then(|spec| spec.min_ready_seconds);
             if is_new && their_min_ready.unwrap_or_default() != min_ready.unwrap_or_default() {
@@ -369,39 +382,59 @@ impl<'a> Rollout<'a> {
             if patch != json!({}) {
                 writes.push(Action::patch_unchanged(&*draft.set, patch));
             }
-        }
-        self.actions.splice(0..0, writes);
-        for (name, from, to) in scaled {
-            self.announce_scaling(&name, from, to);
-        }
-        if let Some(failure) = moment.failure.as_ref().filter(|failure| failure.verb == "create") {
-            let name = revisions::new_name(self.deployment);
-            let text = format!("Failed to create new replica set {name:?}: {}", failure.message);
-            let about = reference(self.deployment);
-            self.actions.push(Action::warning(about, "ReplicaSetCreateError", text.clone()));
-            if status::deadline(self.deployment).is_some() {
-                self.conditions.progressing("False", "ReplicaSetCreateError", text);
+            if draft.is_scaled() {
+                writes.push(self.scaling_event(
+                    owners::name(&*draft.set),
+                    replicas(&draft.set),
+                    draft.replicas,
+                ));
             }
+        }
+        writes
+    }
+
+    fn finish(self, moment: &Moment) -> ActionGraph {
+        let mut graph = ActionGraph::default();
+        let deployment = self.deployment;
+        let creates = self.actions.iter().any(|action| matches!(action, Action::Create { .. }));
+        let patches = self.patches();
+        let has_writes = !patches.is_empty() || !self.actions.is_empty();
+        if let Some(failure) = moment.failure.as_ref().filter(|_| has_writes) {
+            // The status below waits for writes that may be rejected again.
+            graph.extend(self.report_failure(creates && failure.verb == "create", &failure.message, moment));
         }
         let mut conditions = self.conditions.clone();
         let sets = self.sets();
-        let mut told = status::counted(self.deployment, &sets, &mut conditions, self.collisions);
-        let failed = moment.failure.is_some();
-        let mut wake = None;
-        if self.proceeds && !failed {
-            wake = status::judge_progress(self.deployment, &sets, &told, &mut conditions);
+        let mut told = status::counted(deployment, &sets, &mut conditions, self.collisions);
+        if self.proceeds
+            && let Some(after) = status::judge_progress(deployment, &sets, &told, &mut conditions)
+        {
+            graph.wake(after);
         }
         told.conditions = conditions.into();
-        let telling = crate::objects::status::write(self.deployment, self.deployment.status.as_ref(), &told);
-        if failed {
-            self.actions.splice(0..0, telling);
-        } else {
-            self.actions.extend(telling);
+        let update = crate::objects::status::write(deployment, deployment.status.as_ref(), &told);
+        // `observedGeneration` promises clients that the ReplicaSets follow the spec.
+        let writes = Step::sequence(patches.into_iter().chain(self.actions));
+        graph.push(Step::sequence([writes, Step::independent(self.history.into_iter().chain(update))]));
+        graph
+    }
+
+    /// The status after a rejected write. Only a ReplicaSet that could not be created is a condition.
+    fn report_failure(&self, is_create: bool, message: &str, moment: &Moment) -> Vec<Action> {
+        let deployment = self.deployment;
+        let mut conditions = Conditions::of(deployment, moment.now);
+        let mut event = None;
+        if is_create {
+            let name = revisions::new_name(deployment);
+            let text = format!("Failed to create new replica set {name:?}: {message}");
+            event = Some(Action::warning(reference(deployment), "ReplicaSetCreateError", text.clone()));
+            if status::deadline(deployment).is_some() {
+                conditions.progressing("False", "ReplicaSetCreateError", text);
+            }
         }
-        let mut plan = Plan::of(self.actions);
-        if let Some(after) = wake {
-            plan.wake(after);
-        }
-        plan
+        let mut told = status::counted(deployment, &self.sets(), &mut conditions, self.collisions);
+        told.conditions = conditions.into();
+        let update = crate::objects::status::write(deployment, deployment.status.as_ref(), &told);
+        update.into_iter().chain(event).collect()
     }
 }

@@ -1,6 +1,7 @@
 //! Which replica set is the new one, how revisions are numbered, kept and gone back to.
 
 use api::types::apps::v1::{Deployment, ReplicaSet};
+use reconcile::simulation::World;
 use reconcile::{Action, Failure, Moment, Plan};
 use serde_json::{Value, json};
 
@@ -9,6 +10,7 @@ use super::super::revisions::{self, DESIRED, HISTORY, MOST, REVISION, ROLLBACK_T
 use super::{cast, events, in_words, now, object, observed, plan_of, set, web, with_image};
 use crate::objects::owners;
 use crate::testing::{deployment, told_status};
+use crate::workloads::testing::{attempted, stored};
 
 fn changed(set: &ReplicaSet, changes: Value) -> ReplicaSet {
     let mut all = json!(set);
@@ -131,7 +133,7 @@ fn a_name_that_is_taken_counts_as_a_collision() {
         let taken = changed(&set(&deployment, 1, 1, 1), json!({"metadata": {"labels": null}}));
         let mut observed = observed(&deployment, &[taken]);
         observed.replica_sets.clear();
-        let plan = plan::plan(&observed, &Moment::at(now()));
+        let plan = Plan::from(plan::plan(&observed, &Moment::at(now())));
         assert_eq!(plan.actions.len(), 1);
         assert_eq!(told_status(&plan)["collisionCount"], expected);
     }
@@ -143,15 +145,56 @@ fn a_creation_that_fails_is_told_before_it_is_tried_again() {
     for (deadline, expected) in [(json!(600), Some("ReplicaSetCreateError")), (Value::Null, None)] {
         let deployment = web(1, json!({"spec": {"progressDeadlineSeconds": deadline}}));
         let moment = Moment { now: now(), failure: failure.clone() };
-        let plan = plan::plan(&observed(&deployment, &[]), &moment);
+        let plan = Plan::from(plan::plan(&observed(&deployment, &[]), &moment));
         let name = revisions::new_name(&deployment);
         let text = format!("ReplicaSetCreateError: Failed to create new replica set {name:?}: no quota");
-        assert_eq!(events(&plan).last(), Some(&text));
+        assert_eq!(events(&plan).first(), Some(&text));
         assert_eq!(plan.actions[0].verb(), "patch");
         let conditions = told_status(&plan)["conditions"].clone();
         let progress = conditions.as_array().into_iter().flatten().find(|one| one["type"] == "Progressing");
         assert_eq!(progress.and_then(|one| one["reason"].as_str()), expected);
     }
+}
+
+#[test]
+fn a_create_error_lasts_only_as_long_as_the_create_is_rejected() {
+    for (rejected, expected) in [("create", "ReplicaSetCreateError"), ("delete", "NewReplicaSetCreated")] {
+        let mut world = World::at(now());
+        let deployment = stored(&mut world, &web(1, json!({})));
+        let failure = Some(Failure { verb: "create", message: "no quota".to_owned(), is_final: true });
+        let graph = plan::plan(&observed(&deployment, &[]), &Moment { now: now(), failure });
+        attempted(&mut world, &graph, &[rejected]);
+        let conditions = world.list::<Deployment>().remove(0).status.and_then(|status| status.conditions);
+        let progress = conditions.into_iter().flatten().find(|one| one.type_ == "Progressing");
+        assert_eq!(progress.and_then(|one| one.reason).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn a_revision_that_cannot_be_deleted_blocks_nothing() {
+    let changes = json!({"metadata": {"annotations": {REVISION: "9"}}, "spec": {"revisionHistoryLimit": 0}});
+    let deployment = web(1, changes);
+    let graph = plan::plan(&observed(&deployment, &cast(&deployment, "new=1 v1=0 v2=0")), &Moment::at(now()));
+    let sent = attempted(&mut World::at(now()), &graph, &["delete"]);
+    let verbs: Vec<&str> = sent.iter().filter_map(|request| request.split(' ').next()).collect();
+    assert_eq!(verbs, ["delete", "delete", "patch"]);
+}
+
+#[test]
+fn a_replica_set_is_adopted_before_it_is_scaled() {
+    let deployment = web(3, json!({}));
+    let orphan = changed(&set(&deployment, 1, 1, 1), json!({"metadata": {"ownerReferences": null}}));
+    let verbs: Vec<&str> = plan_of(&deployment, &[orphan]).actions.iter().map(Action::verb).collect();
+    assert_eq!(verbs, ["require", "patch"]);
+}
+
+#[test]
+fn our_own_replica_set_is_no_collision() {
+    let deployment = web(1, json!({}));
+    let mut observed = observed(&deployment, &[set(&deployment, 1, 1, 1)]);
+    observed.replica_sets.clear();
+    let plan = Plan::from(plan::plan(&observed, &Moment::at(now())));
+    assert_eq!(told_status(&plan).get("collisionCount"), None);
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn observed(deployment: &Deployment, sets: &[ReplicaSet]) -> Observed {
 }
 
 fn plan_of(deployment: &Deployment, sets: &[ReplicaSet]) -> Plan {
-    plan::plan(&observed(deployment, sets), &Moment::at(now()))
+    plan::plan(&observed(deployment, sets), &Moment::at(now())).into()
 }
 
 /// What becomes of the replica sets: their sizes, `+` before a new one, `-` before one that goes.
