@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use api::types::policy::v1::PodDisruptionBudget;
 use api::{LabelSelector, ObjectKey};
+use client::informer::Cached;
 use client::{Change, Informer};
 use reconcile::wiring::controller_of;
 use reconcile::{Loop, Moment, Plan, Reconciler};
@@ -57,10 +58,26 @@ pub fn start(context: &Context) -> Loop {
     control
         .own(&budgets)
         .mapped(&pods, move |change| covering(&by_pod, change))
-        .reads(&context.caches.replica_sets())
-        .reads(&context.caches.deployments())
-        .reads(&context.caches.replication_controllers())
-        .reads(&context.caches.stateful_sets())
+        .mapped_updates(&context.caches.replica_sets(), on_scale(&budgets))
+        .mapped_updates(&context.caches.deployments(), on_scale(&budgets))
+        .mapped_updates(&context.caches.replication_controllers(), on_scale(&budgets))
+        .mapped_updates(&context.caches.stateful_sets(), on_scale(&budgets))
+}
+
+/// Requeues the budgets that may depend on a controller's replicas when it appears or its spec changes.
+/// Its Pods can reach their cache first, and no later Pod event is certain.
+fn on_scale<K: Cached>(
+    budgets: &Arc<Informer<PodDisruptionBudget>>,
+) -> impl Fn(&Change<'_, K>) -> Vec<ObjectKey> + Send + Sync + use<K> {
+    let budgets = Arc::clone(budgets);
+    move |change: &Change<'_, K>| {
+        let generation = |object: Option<&Arc<K>>| object.map(|object| object.metadata().generation);
+        if generation(change.old) == generation(change.new) {
+            return Vec::new();
+        }
+        let all = budgets.indexed(NAMESPACE, &change.key.namespace);
+        all.iter().filter(|one| plan::needs_sizes(one)).map(|one| ObjectKey::of(&**one)).collect()
+    }
 }
 
 /// The budgets that a pod counts for, or did.

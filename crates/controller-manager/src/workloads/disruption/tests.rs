@@ -271,6 +271,25 @@ fn in_any_order_and_with_faults_the_budget_is_what_the_pods_are() {
 }
 
 #[test]
+fn a_budget_follows_its_controller_without_a_pod_event() {
+    let mut world = World::at(now());
+    world.put(&replica_set(1));
+    world.put(&budget(json!({"metadata": {"resourceVersion": null}, "spec": {"maxUnavailable": 1}})));
+    let mut pod = owned("p", true);
+    pod.metadata.owner_references.as_mut().expect("an owner")[0].uid = "uid-1".to_owned();
+    world.put(&pod);
+    let mut simulation = Simulation::new(0, world, replica, Box::new(|_, _| false));
+    for (replicas, allowed) in [(1, 1), (2, 0)] {
+        simulation.world.edit::<ReplicaSet>(&ObjectKey::new("ns", "web"), |set| {
+            set.set_at(&["spec", "replicas"], replicas);
+        });
+        simulation.settle(Duration::from_secs(1));
+        let status = simulation.world.list::<PodDisruptionBudget>().remove(0).status.unwrap_or_default();
+        assert_eq!((status.expected_pods, status.disruptions_allowed), (Some(replicas), Some(allowed)));
+    }
+}
+
+#[test]
 fn in_any_order_and_with_faults_only_announcements_that_come_to_nothing_are_taken_back() {
     let end = Trial {
         loops: vec![super::start_taking_back],
