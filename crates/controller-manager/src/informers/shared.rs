@@ -35,8 +35,8 @@ use crate::objects::{owners, pods};
 /// Index of objects by the uid of their controller; those without one are found
 /// with the owner's own by [`claimable`].
 pub const CONTROLLER: &str = "controller";
-/// Index of pods by node, of endpoint slices by service, of claims by the volume that they name,
-/// and of volumes by the claim that they refer to.
+/// Index of Pods and VolumeAttachments by Node, of EndpointSlices by Service, of claims by the volume
+/// that they name, and of volumes by the claim that they refer to.
 pub const TIED_TO: &str = "tied to";
 /// Index of pods that wait to be counted, by the job that is to let them go.
 pub const TRACKED: &str = "tracked";
@@ -148,6 +148,10 @@ fn namespace<K: Metadata<Ty = ObjectMeta>>(object: &K) -> Vec<String> {
 
 fn node(pod: &Pod) -> Vec<String> {
     pod.spec.iter().filter_map(|spec| spec.node_name.clone()).collect()
+}
+
+fn attached_node(attachment: &VolumeAttachment) -> Vec<String> {
+    vec![attachment.spec.node_name.clone()]
 }
 
 fn named_volume(claim: &PersistentVolumeClaim) -> Option<&String> {
@@ -323,7 +327,7 @@ impl SharedInformers {
     /// Attachments of volumes to nodes.
     #[must_use]
     pub fn volume_attachments(&self) -> Arc<Informer<VolumeAttachment>> {
-        self.of(&self.volume_attachments, Scope::default(), vec![])
+        self.of(&self.volume_attachments, Scope::default(), vec![(TIED_TO, attached_node)])
     }
 
     /// Daemon sets.

@@ -4,8 +4,9 @@
 mod plan;
 #[cfg(test)]
 mod tests;
+mod volume_id;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api::ObjectKey;
@@ -15,13 +16,15 @@ use client::{Change, Informer};
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::pod_indexes::{WITH_CLAIMS, WITH_CLAIMS_ON_NODE};
-use crate::informers::trimmed_pod::Pod;
+use crate::informers::shared::TIED_TO;
+use crate::informers::trimmed_pod::{Pod, Volume};
 use crate::objects::{owners, pods};
 use crate::storage::pvc_protection::claims_of;
+use volume_id::VolumeId;
 
 /// The loop's caches.
 pub struct AttachDetach {
@@ -32,55 +35,52 @@ pub struct AttachDetach {
     attachments: Arc<Informer<VolumeAttachment>>,
     drivers: Arc<Informer<CSIDriver>>,
     clock: Arc<dyn Clock>,
-    /// Since when attachments are seen to have no users, by name.
-    idle: Mutex<HashMap<String, Timestamp>>,
-    /// Whether a node that is down may lose volumes that it has in use.
+    /// By the name of each Node that has VolumeAttachments.
+    history: Mutex<HashMap<String, NodeHistory>>,
+    /// Whether a mounted volume is detached from a Node that is not Ready, after a timeout.
     may_force: bool,
 }
 
-/// A volume that pods of a node use.
+/// What the caches do not remember of a Node.
+#[derive(Clone, Default)]
+struct NodeHistory {
+    last_seen: Option<Arc<Node>>,
+    /// Since when no Pod needs a VolumeAttachment, by its name.
+    unused_since: HashMap<String, Timestamp>,
+}
+
+/// A volume that Pods of a Node use.
 pub struct Use {
     volume: Arc<PersistentVolume>,
     pods: Vec<Arc<Pod>>,
-    /// Its attachments to other nodes.
-    elsewhere: Vec<Arc<VolumeAttachment>>,
-    /// The pods that use it there, by name.
-    rivals: Vec<String>,
+    /// Whether another Node's VolumeAttachment keeps it from being attached to this one.
+    is_attached_elsewhere: bool,
+    /// The Pods that use it on that Node.
+    pods_elsewhere: Vec<Arc<Pod>>,
 }
 
-/// What a node's plan is made of.
+/// What a Node's plan is made of.
 pub struct Observed {
     name: String,
-    /// `None`: it is gone.
     node: Option<Arc<Node>>,
-    /// The attachable volumes that its pods use, by name.
+    /// The last known state of a Node that is gone.
+    deleted_node: Option<Arc<Node>>,
+    /// The attachable volumes that its Pods use, by the name of the VolumeAttachment they need.
     uses: BTreeMap<String, Use>,
-    /// Its attachments, each with its volume if that is still there.
+    /// Its VolumeAttachments, each with its PersistentVolume if that exists.
     attachments: Vec<(Arc<VolumeAttachment>, Option<Arc<PersistentVolume>>)>,
-    /// Since when nobody needs those that nobody does, by name; empty where none may be forced
-    /// from a node.
-    idle: HashMap<String, Timestamp>,
+    /// Since when no Pod needs a VolumeAttachment, by its name; empty if detaching is never forced.
+    unused_since: HashMap<String, Timestamp>,
 }
 
-/// The loop, wired. Its keys are nodes.
+/// The loop, wired. Its keys are Nodes.
 pub fn start(context: &Context) -> Loop {
     let caches = &context.caches;
-    let reconciler = Arc::new(AttachDetach {
-        nodes: caches.nodes(),
-        pods: caches.pods(),
-        claims: caches.claims(),
-        volumes: caches.volumes(),
-        attachments: caches.volume_attachments(),
-        drivers: caches.csi_drivers(),
-        clock: Arc::clone(&context.clock),
-        idle: Mutex::default(),
-        may_force: !context.flags.disable_force_detach_on_timeout,
-    });
-    let (by_claim, by_volume, by_attachment) =
-        (Arc::clone(&reconciler), Arc::clone(&reconciler), Arc::clone(&reconciler));
+    let reconciler = Arc::new(AttachDetach::new(context));
+    let [by_driver, by_claim, by_volume, by_attachment] = [(); 4].map(|()| Arc::clone(&reconciler));
     Loop::new(Shared(reconciler), 10)
         .own(&caches.nodes())
-        .reads(&caches.csi_drivers())
+        .mapped_updates(&caches.csi_drivers(), move |change| by_driver.nodes_for_driver(change))
         .mapped(&caches.pods(), |change| {
             let both = [change.old, change.new].into_iter().flatten();
             let users = both.filter(|pod| !claims_of(pod).is_empty() && !pods::node_name(pod).is_empty());
@@ -88,29 +88,48 @@ pub fn start(context: &Context) -> Loop {
         })
         .mapped(&caches.claims(), move |change| by_claim.users(&change.key.namespace, &change.key.name))
         .mapped(&caches.volumes(), move |change| {
-            change.new.map(|volume| by_volume.users_of(volume)).unwrap_or_default()
+            let both = [change.old, change.new].into_iter().flatten();
+            both.flat_map(|volume| by_volume.users_of(volume)).collect()
         })
-        .mapped(&caches.volume_attachments(), move |change| by_attachment.concerned(change))
+        .mapped(&caches.volume_attachments(), move |change| by_attachment.nodes_for_attachment(change))
 }
 
-/// Whether a pod has no use for its volumes any more, though its node may still hold them: it has
-/// ended, or is being deleted and nothing of it runs.
+/// Whether a Pod needs its volumes no longer, though they may still be mounted: it has terminated, or
+/// is being deleted and none of its containers runs.
 fn is_over(pod: &Pod) -> bool {
-    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let mut all_rest = || {
+    let mut containers = pod
+        .status
+        .iter()
+        .flat_map(|status| status.init_container_statuses.iter().chain(&status.container_statuses).flatten());
+    let mut none_runs = || {
         containers.all(|one| {
             let state = one.state.as_ref();
             state.is_some_and(|state| state.terminated.is_some() || state.waiting.is_some())
         })
     };
-    pods::has_ended(pod) || pods::is_being_deleted(pod) && all_rest()
+    pods::has_ended(pod) || pods::is_being_deleted(pod) && none_runs()
 }
 
 /// The loop and its triggers look at the same caches.
 struct Shared(Arc<AttachDetach>);
 
 impl AttachDetach {
-    /// The nodes of the pods that use a claim.
+    fn new(context: &Context) -> Self {
+        let caches = &context.caches;
+        Self {
+            nodes: caches.nodes(),
+            pods: caches.pods(),
+            claims: caches.claims(),
+            volumes: caches.volumes(),
+            attachments: caches.volume_attachments(),
+            drivers: caches.csi_drivers(),
+            clock: Arc::clone(&context.clock),
+            history: Mutex::default(),
+            may_force: !context.flags.disable_force_detach_on_timeout,
+        }
+    }
+
+    /// The Nodes of the Pods that use a claim.
     fn users(&self, namespace: &str, claim: &str) -> Vec<ObjectKey> {
         let all = self.pods.indexed(WITH_CLAIMS, namespace);
         let users = all.iter().filter(|pod| claims_of(pod).iter().any(|one| one == claim));
@@ -124,86 +143,97 @@ impl AttachDetach {
         reference.map(|one| self.users(&text(&one.namespace), &text(&one.name))).unwrap_or_default()
     }
 
-    /// The node of an attachment; when it ends, all that may wait for the volume.
-    fn concerned(&self, change: &Change<'_, VolumeAttachment>) -> Vec<ObjectKey> {
+    /// Every Node, if a driver starts or stops requiring attachments.
+    fn nodes_for_driver(&self, change: &Change<'_, CSIDriver>) -> Vec<ObjectKey> {
+        let [old, new] = [change.old, change.new].map(|driver| requires_attach(driver.map(|one| &**one)));
+        let nodes = if old == new { Vec::new() } else { self.nodes.list() };
+        nodes.iter().map(|node| ObjectKey::of(&**node)).collect()
+    }
+
+    /// The Node of a VolumeAttachment; after its deletion also those that may wait for the volume.
+    fn nodes_for_attachment(&self, change: &Change<'_, VolumeAttachment>) -> Vec<ObjectKey> {
         let Some(attachment) = change.new.or(change.old) else { return Vec::new() };
         let mut all = vec![ObjectKey::new("", attachment.spec.node_name.clone())];
         if change.new.is_none() {
-            let name = attachment.spec.source.persistent_volume_name.as_deref().unwrap_or_default();
-            all.extend(self.volumes.get("", name).map(|volume| self.users_of(&volume)).unwrap_or_default());
+            let volumes = self.volumes.list();
+            let freed = volumes.iter().filter(|volume| volume_id::attaches(attachment, volume));
+            all.extend(freed.flat_map(|volume| self.users_of(volume)));
         }
         all
     }
 
-    /// The volume behind a claim, if a driver has to attach it.
-    fn attachable(&self, namespace: &str, claim: &str) -> Option<Arc<PersistentVolume>> {
-        let claim = self.claims.get(namespace, claim)?;
+    /// The PersistentVolume behind a Pod's volume, if a driver has to attach it.
+    fn attachable(&self, pod: &Pod, source: &Volume) -> Option<Arc<PersistentVolume>> {
+        let namespace = owners::namespace(pod);
+        let claim = if let Some(named) = &source.persistent_volume_claim {
+            self.claims.get(namespace, &named.claim_name)?
+        } else {
+            let name = source.ephemeral.as_ref().map(|_| format!("{}-{}", pods::name(pod), source.name))?;
+            self.claims.get(namespace, &name).filter(|claim| owners::is_controlled_by(&**claim, pod))?
+        };
         let volume = self.volumes.get("", claim.spec.as_ref()?.volume_name.as_deref()?)?;
         let reference = volume.spec.as_ref()?.claim_ref.as_ref()?;
-        let driver = self.drivers.get("", &volume.spec.as_ref()?.csi.as_ref()?.driver);
-        let required = driver.and_then(|driver| driver.spec.attach_required).unwrap_or(true);
         let is_bound = reference.uid.as_deref() == Some(owners::uid(&*claim));
-        (required && is_bound).then_some(volume)
+        let driver = self.drivers.get("", VolumeId::of(&volume)?.driver);
+        (is_bound && requires_attach(driver.as_deref())).then_some(volume)
     }
 
     fn uses(&self, node: &str) -> BTreeMap<String, Use> {
         let mut uses: BTreeMap<String, Use> = BTreeMap::new();
         for pod in self.pods.indexed(WITH_CLAIMS_ON_NODE, node).into_iter().filter(|pod| !is_over(pod)) {
-            for claim in claims_of(&pod) {
-                let Some(volume) = self.attachable(owners::namespace(&*pod), &claim) else { continue };
-                let name = owners::name(&*volume).to_owned();
-                let new = |volume: Arc<PersistentVolume>| {
-                    let elsewhere = self.elsewhere(&volume, node);
-                    let rivals = self.rivals(owners::namespace(&*pod), &claim, &elsewhere);
-                    Use { elsewhere, rivals, volume, pods: Vec::new() }
-                };
-                uses.entry(name).or_insert_with(|| new(volume)).pods.push(Arc::clone(&pod));
+            for source in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+                let Some(volume) = self.attachable(&pod, source) else { continue };
+                let Some(name) = VolumeId::of(&volume).map(|id| id.attachment_name(node)) else { continue };
+                let entry = uses.entry(name).or_insert_with(|| Use {
+                    volume,
+                    pods: Vec::new(),
+                    is_attached_elsewhere: false,
+                    pods_elsewhere: Vec::new(),
+                });
+                if entry.pods.last().is_none_or(|last| !Arc::ptr_eq(last, &pod)) {
+                    entry.pods.push(Arc::clone(&pod));
+                }
             }
         }
         uses
     }
 
-    /// Since when a node's attachments have no users; takes note of it.
-    fn idle(
+    /// Looks for other Nodes that have a volume. One that is being detached still counts.
+    fn find_other_users(&self, node: &str, wanted: &mut Use) {
+        let Some(id) = VolumeId::of(&wanted.volume) else { return };
+        let attachments = self.attachments.list();
+        let of_volume = attachments.iter().filter(|one| volume_id::attaches(one, &wanted.volume));
+        let others: BTreeSet<&str> =
+            of_volume.map(|one| one.spec.node_name.as_str()).filter(|other| *other != node).collect();
+        wanted.is_attached_elsewhere = !others.is_empty();
+        let uses = others.into_iter().filter_map(|other| self.uses(other).remove(&id.attachment_name(other)));
+        wanted.pods_elsewhere = uses.flat_map(|other| other.pods).collect();
+    }
+
+    /// Updates a Node's history, and returns it.
+    fn record(
         &self,
+        name: &str,
+        node: Option<&Arc<Node>>,
         attachments: &[Arc<VolumeAttachment>],
         uses: &BTreeMap<String, Use>,
-    ) -> HashMap<String, Timestamp> {
-        let mut idle = self.idle.lock();
-        idle.retain(|name, _| self.attachments.get("", name).is_some());
-        for one in attachments {
-            let volume = one.spec.source.persistent_volume_name.as_deref().unwrap_or_default();
-            let name = owners::name(&**one).to_owned();
-            if uses.contains_key(volume) {
-                idle.remove(&name);
-            } else {
-                idle.entry(name).or_insert_with(|| self.clock.now());
-            }
+    ) -> NodeHistory {
+        let mut history = self.history.lock();
+        let before = history.remove(name).unwrap_or_default();
+        let unused =
+            attachments.iter().map(|one| owners::name(&**one)).filter(|one| !uses.contains_key(*one));
+        let since = |one: &str| before.unused_since.get(one).copied().unwrap_or_else(|| self.clock.now());
+        let unused_since = unused.map(|one| (one.to_owned(), since(one))).collect();
+        let updated = NodeHistory { last_seen: node.cloned().or(before.last_seen), unused_since };
+        if !attachments.is_empty() {
+            history.insert(name.to_owned(), updated.clone());
         }
-        if self.may_force { idle.clone() } else { HashMap::new() }
+        updated
     }
+}
 
-    /// The pods that use a claim on the nodes of attachments.
-    fn rivals(&self, namespace: &str, claim: &str, attachments: &[Arc<VolumeAttachment>]) -> Vec<String> {
-        let on_node =
-            attachments.iter().flat_map(|one| self.pods.indexed(WITH_CLAIMS_ON_NODE, &one.spec.node_name));
-        let users = on_node.filter(|pod| {
-            owners::namespace(&**pod) == namespace && claims_of(pod).iter().any(|one| one == claim)
-        });
-        let mut names: Vec<String> =
-            users.filter(|pod| !is_over(pod)).map(|pod| pods::name(&pod).to_owned()).collect();
-        names.sort();
-        names
-    }
-
-    fn elsewhere(&self, volume: &PersistentVolume, node: &str) -> Vec<Arc<VolumeAttachment>> {
-        let name = owners::name(volume);
-        let mut all = self.attachments.list();
-        all.retain(|one| {
-            one.spec.source.persistent_volume_name.as_deref() == Some(name) && one.spec.node_name != node
-        });
-        all
-    }
+fn requires_attach(driver: Option<&CSIDriver>) -> bool {
+    driver.and_then(|driver| driver.spec.attach_required).unwrap_or(true)
 }
 
 impl Reconciler for Shared {
@@ -213,18 +243,34 @@ impl Reconciler for Shared {
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
         let caches = &self.0;
-        let mut attachments = caches.attachments.list();
-        attachments.retain(|one| one.spec.node_name == key.name);
+        let node = caches.nodes.get_key(key);
+        let attachments = caches.attachments.indexed(TIED_TO, &key.name);
+        let mut uses = caches.uses(&key.name);
+        for (name, wanted) in &mut uses {
+            let exists = attachments.iter().any(|one| owners::name(&**one) == name.as_str());
+            if !exists && !plan::allows_multi_attach(&wanted.volume) {
+                caches.find_other_users(&key.name, wanted);
+            }
+        }
+        let history = caches.record(&key.name, node.as_ref(), &attachments, &uses);
         let volume = |one: &VolumeAttachment| {
             caches.volumes.get("", one.spec.source.persistent_volume_name.as_deref().unwrap_or_default())
         };
-        let uses = caches.uses(&key.name);
-        let idle = caches.idle(&attachments, &uses);
-        let attachments = attachments.into_iter().map(|one| (Arc::clone(&one), volume(&one))).collect();
-        Some(Observed { name: key.name.clone(), node: caches.nodes.get_key(key), uses, attachments, idle })
+        Some(Observed {
+            name: key.name.clone(),
+            deleted_node: history.last_seen.filter(|_| node.is_none()),
+            node,
+            uses,
+            attachments: attachments.into_iter().map(|one| (Arc::clone(&one), volume(&one))).collect(),
+            unused_since: if caches.may_force { history.unused_since } else { HashMap::new() },
+        })
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment.now)
     }
 }

@@ -1,191 +1,232 @@
-//! Which attachments a node has, and what it is told of them.
+//! The VolumeAttachments of a Node, and its `status.volumesAttached`.
+//!
+//! A kubelet adds a volume to `volumesInUse`, and mounts it only if `volumesAttached` then lists it.
+//! This controller removes a volume from `volumesAttached`, and detaches it only if the live Node then
+//! lists it in neither. So at least one of the two sees the other's write.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use api::Object;
 use api::metav1::ObjectMeta;
-use api::types::core::v1::{AttachedVolume, Node, ObjectReference, PersistentVolume};
+use api::types::core::v1::{AttachedVolume, Node, PersistentVolume};
 use api::types::storage::v1::{VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
 use client::events::reference;
+use client::verbs::target;
 use jiff::Timestamp;
-use reconcile::{Action, Plan};
+use reconcile::action::Search;
+use reconcile::{Action, ActionGraph, Guard, Step};
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 
+use super::volume_id::{self, VolumeId};
 use super::{Observed, Use};
+use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, owners, pods};
 
-/// Says of a node that its volumes are attached by us, not by itself.
+/// Marks a Node whose volumes this controller attaches.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// How long a node that is down may take to let go a volume that nobody needs any more.
-const PATIENCE: Duration = Duration::from_secs(360);
+/// How long a Node that is not Ready has to unmount a volume that no Pod needs.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(360);
 
-/// The driver of a volume, and the driver's name for it.
-fn handle(volume: &PersistentVolume) -> Option<(&str, &str)> {
-    let source = volume.spec.as_ref()?.csi.as_ref()?;
-    Some((&source.driver, &source.volume_handle))
+pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
+    let mut graph = ActionGraph::default();
+    let mut detaches = Vec::new();
+    let mut attached = BTreeSet::new();
+    for (attachment, volume) in &observed.attachments {
+        if attachment.metadata.deletion_timestamp.is_some() {
+            continue;
+        }
+        if let Some(step) = detach(observed, attachment, now, &mut graph) {
+            detaches.push(step);
+        } else if attachment.status.as_ref().is_some_and(|status| status.attached) {
+            attached.extend(unique_name(observed, attachment, volume.as_deref()));
+        }
+    }
+    if let Some(node) = observed.node.as_deref().filter(|node| is_managed(node)) {
+        graph.extend(report_attached(observed, node, &attached));
+        observed.uses.values().for_each(|wanted| attach(observed, wanted, &mut graph));
+    }
+    graph.push(Step::parallel(detaches));
+    graph
 }
 
-/// The name by which nodes know a volume.
-fn unique_name(volume: &PersistentVolume) -> Option<String> {
-    handle(volume).map(|(driver, handle)| format!("kubernetes.io/csi/{driver}^{handle}"))
-}
-
-/// The name of a volume's attachment to a node, by which drivers and kubelets find it.
-fn attachment_name(driver: &str, handle: &str, node: &str) -> String {
-    let digest = Sha256::digest(format!("{handle}{driver}{node}").as_bytes());
-    let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("csi-{hex}")
-}
-
-/// Whether an attachment has a name of [`attachment_name`]'s. Others have their own owners,
-/// who take them away.
-fn is_ours(attachment: &VolumeAttachment) -> bool {
-    let digest = owners::name(attachment).strip_prefix("csi-").unwrap_or_default();
-    digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-fn is_attached(attachment: &VolumeAttachment) -> bool {
-    attachment.status.as_ref().is_some_and(|status| status.attached)
-}
-
-/// Whether several nodes may have a volume at a time.
-fn is_for_many(volume: &PersistentVolume) -> bool {
+/// Whether several Nodes may have a volume at a time.
+pub(super) fn allows_multi_attach(volume: &PersistentVolume) -> bool {
     let modes = volume.spec.as_ref().and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
     modes.is_empty() || modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
 }
 
-pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
-    let mut sync = Sync { observed, now, leaving: Vec::new(), plan: Plan::default() };
-    let managed = observed.node.as_ref().and_then(|node| node.metadata.annotations.as_ref()?.get(MANAGED));
-    let is_managed = managed.is_some_and(|managed| managed == "true");
-    let mut detached = Vec::new();
-    for (attachment, volume) in &observed.attachments {
-        let name = attachment.spec.source.persistent_volume_name.as_deref().unwrap_or_default();
-        let is_used = observed.uses.contains_key(name);
-        if attachment.metadata.deletion_timestamp.is_some() {
-            sync.leaving.extend(volume.as_deref().and_then(unique_name));
-        } else if !is_used
-            && !name.is_empty()
-            && is_ours(attachment)
-            && sync.may_detach(attachment, volume.as_deref())
-        {
-            sync.leaving.extend(volume.as_deref().and_then(unique_name));
-            detached.push(Action::delete(&**attachment));
-        }
-    }
-    if let Some(node) = observed.node.as_deref().filter(|_| is_managed) {
-        // The node must not count on what is about to be detached.
-        sync.tell(node);
-        observed.uses.values().for_each(|one| sync.attach(one));
-    }
-    sync.plan.actions.extend(detached);
-    sync.plan
+fn is_managed(node: &Node) -> bool {
+    node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MANAGED))
 }
 
-/// The pods that wait for a volume.
-fn waiting(wanted: &Use) -> impl Iterator<Item = ObjectReference> {
-    wanted.pods.iter().filter(|pod| !pods::is_being_deleted(pod)).map(|pod| reference(&**pod))
+fn volumes_attached(node: &Node) -> impl Iterator<Item = &str> {
+    let all = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
+    all.map(|volume| volume.name.as_str())
 }
 
-struct Sync<'a> {
-    observed: &'a Observed,
+fn volumes_in_use(node: &Node) -> impl Iterator<Item = &str> {
+    node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten()).map(String::as_str)
+}
+
+/// The unique name of an attached volume, even if its PersistentVolume is gone.
+fn unique_name(
+    observed: &Observed,
+    attachment: &VolumeAttachment,
+    volume: Option<&PersistentVolume>,
+) -> Option<String> {
+    let wanted = observed.uses.get(owners::name(attachment)).map(|wanted| &*wanted.volume);
+    let of_volumes = wanted.into_iter().chain(volume).filter_map(VolumeId::of);
+    let listed = observed.node.as_deref().into_iter().flat_map(volumes_attached).filter_map(VolumeId::parse);
+    of_volumes.chain(listed).find(|id| id.is_attached_by(attachment)).map(VolumeId::unique_name)
+}
+
+/// Deletes a VolumeAttachment that no Pod needs, once that is safe.
+fn detach(
+    observed: &Observed,
+    attachment: &VolumeAttachment,
     now: Timestamp,
-    /// Volumes that are being detached, by the names that nodes know.
-    leaving: Vec<String>,
-    plan: Plan,
+    graph: &mut ActionGraph,
+) -> Option<Step> {
+    let name = owners::name(attachment);
+    if observed.uses.contains_key(name) || !volume_id::is_managed(attachment) {
+        return None;
+    }
+    let time_left = observed.unused_since.get(name).map(|since| {
+        UNMOUNT_TIMEOUT.saturating_sub(Duration::try_from(now.duration_since(*since)).unwrap_or_default())
+    });
+    let check = DetachCheck {
+        node: observed.name.clone(),
+        attachment: name.to_owned(),
+        has_timed_out: time_left == Some(Duration::ZERO),
+    };
+    let is_blocked = match (&observed.node, &observed.deleted_node) {
+        (Some(node), _) => check.must_wait_for_unmount(node),
+        // Deleting a Node object does not stop the machine.
+        (None, Some(deleted)) => {
+            check.is_among(volumes_in_use(deleted))
+                && !check.has_timed_out
+                && !nodes::is_out_of_service(deleted)
+        }
+        (None, None) => false,
+    };
+    if is_blocked {
+        if let Some(time_left) = time_left.filter(|left| !left.is_zero()) {
+            graph.wake(time_left);
+        }
+        return None;
+    }
+    let target = target::<Node>("", &observed.name);
+    let guard = if observed.node.is_some() {
+        Guard::NoneOf { target, search: Arc::new(check) }
+    } else {
+        Guard::Absent { target, uid: String::new() }
+    };
+    Some(Step::sequence([Action::Require(guard), Action::delete(attachment)]))
 }
 
-impl Sync<'_> {
-    /// Whether the node has let a volume go, or cannot say so any more.
-    fn may_detach(&mut self, attachment: &VolumeAttachment, volume: Option<&PersistentVolume>) -> bool {
-        let (Some(node), Some(volume)) = (&self.observed.node, volume) else { return true };
-        let in_use = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        let name = unique_name(volume);
-        if !in_use.into_iter().any(|one| Some(one) == name.as_ref()) {
-            return true;
-        }
-        if nodes::is_out_of_service(node) {
-            return true;
-        }
-        let idle = self.observed.idle.get(owners::name(attachment));
-        let Some(since) = idle.filter(|_| !nodes::is_ready(node)) else { return false };
-        let left = PATIENCE.as_secs_f64() - self.now.duration_since(*since).as_secs_f64();
-        if left > 0.0 {
-            self.plan.wake(Duration::from_secs_f64(left));
-        }
-        left <= 0.0
+/// Finds a Node that has mounted a volume or still may (upstream: `verifyVolumeIsSafeToDetach`).
+#[derive(Debug)]
+struct DetachCheck {
+    node: String,
+    attachment: String,
+    has_timed_out: bool,
+}
+
+impl DetachCheck {
+    fn is_among<'a>(&self, unique_names: impl Iterator<Item = &'a str>) -> bool {
+        unique_names.filter_map(VolumeId::parse).any(|id| id.attachment_name(&self.node) == self.attachment)
     }
 
-    /// Tells the node which volumes it may use.
-    fn tell(&mut self, node: &Node) {
-        let attached = self.observed.attachments.iter().filter(|(attachment, _)| is_attached(attachment));
-        let names = attached.filter_map(|(_, volume)| unique_name(volume.as_deref()?));
-        let mut names: Vec<String> = names.filter(|name| !self.leaving.contains(name)).collect();
-        names.sort();
-        let told = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
-        let mut told: Vec<&str> = told.map(|one| one.name.as_str()).collect();
-        told.sort_unstable();
-        if told.iter().copied().eq(names.iter().map(String::as_str)) {
+    fn must_wait_for_unmount(&self, node: &Node) -> bool {
+        let is_forced = nodes::is_out_of_service(node) || self.has_timed_out && !nodes::is_ready(node);
+        !is_forced && self.is_among(volumes_in_use(node))
+    }
+}
+
+impl Search for DetachCheck {
+    fn finds(&self, object: &Object) -> bool {
+        let Ok(node) = object.to_typed::<Node>() else { return true };
+        self.must_wait_for_unmount(&node) || is_managed(&node) && self.is_among(volumes_attached(&node))
+    }
+}
+
+/// Updates `volumesAttached`, unless the Node has changed: its `volumesInUse` decided what is removed.
+fn report_attached(observed: &Observed, node: &Node, attached: &BTreeSet<String>) -> Option<Step> {
+    let listed: BTreeSet<String> = volumes_attached(node).map(str::to_owned).collect();
+    if listed == *attached {
+        return None;
+    }
+    let entry = |name: &String| AttachedVolume { name: name.clone(), device_path: String::new() };
+    let entries: Vec<AttachedVolume> = attached.iter().map(entry).collect();
+    let patch = json!({
+        "metadata": {"resourceVersion": node.metadata.resource_version},
+        "status": {"volumesAttached": entries},
+    });
+    let mut actions = vec![Action::patch_status(node, patch)];
+    for wanted in observed.uses.values() {
+        let name = VolumeId::of(&wanted.volume).map(VolumeId::unique_name).unwrap_or_default();
+        if attached.contains(&name) && !listed.contains(&name) {
+            let text =
+                format!("AttachVolume.Attach succeeded for volume {:?} ", owners::name(&*wanted.volume));
+            let event = |pod: &Pod| Action::normal(reference(pod), "SuccessfulAttachVolume", &*text);
+            actions.extend(waiting_pods(wanted).map(event));
+        }
+    }
+    Some(Step::sequence(actions))
+}
+
+fn attach(observed: &Observed, wanted: &Use, graph: &mut ActionGraph) {
+    let Some(id) = VolumeId::of(&wanted.volume) else { return };
+    let (volume, name) = (owners::name(&*wanted.volume), id.attachment_name(&observed.name));
+    let warning = |pod: &Pod, text: String| Action::warning(reference(pod), "FailedAttachVolume", text);
+    let failure = |why: &str| format!("AttachVolume.Attach failed for volume {volume:?} : {why}");
+    if let Some((present, _)) = observed.attachments.iter().find(|(one, _)| owners::name(&**one) == name) {
+        let error =
+            present.status.as_ref().and_then(|status| status.attach_error.as_ref()?.message.as_deref());
+        if let Some(why) = error {
+            graph.extend(waiting_pods(wanted).map(|pod| warning(pod, failure(why))));
+        }
+        return;
+    }
+    if !allows_multi_attach(&wanted.volume) {
+        if wanted.is_attached_elsewhere {
+            graph.extend(waiting_pods(wanted).map(|pod| warning(pod, multi_attach_error(wanted, pod))));
             return;
         }
-        let is_news = |one: &&Use| {
-            let name = unique_name(&one.volume);
-            name.is_some_and(|name| names.contains(&name) && !told.contains(&name.as_str()))
-        };
-        let succeeded: Vec<&Use> = self.observed.uses.values().filter(is_news).collect();
-        let entry = |name: String| AttachedVolume { name, device_path: String::new() };
-        let all: Vec<AttachedVolume> = names.into_iter().map(entry).collect();
-        self.plan.actions.push(Action::patch_status(node, json!({"status": {"volumesAttached": all}})));
-        for one in succeeded {
-            let text = format!("AttachVolume.Attach succeeded for volume {:?} ", owners::name(&*one.volume));
-            let told = waiting(one).map(|pod| Action::normal(pod, "SuccessfulAttachVolume", &*text));
-            self.plan.actions.extend(told);
-        }
+        // Other Nodes are planned at the same time, from the same cache.
+        graph.lock(format!("volume/{}", id.unique_name()));
     }
-
-    fn attach(&mut self, wanted: &Use) {
-        let Some((driver, handle)) = handle(&wanted.volume) else { return };
-        let name = owners::name(&*wanted.volume);
-        let present = self.observed.attachments.iter().map(|(attachment, _)| attachment);
-        let present =
-            present.clone().find(|one| one.spec.source.persistent_volume_name.as_deref() == Some(name));
-        if let Some(present) = present {
-            let error = present.status.as_ref().and_then(|status| status.attach_error.as_ref());
-            if let Some(message) = error.and_then(|error| error.message.clone()) {
-                let text = format!("AttachVolume.Attach failed for volume {name:?} : {message}");
-                self.warn(wanted, &text);
-            }
-            return;
-        }
-        if !is_for_many(&wanted.volume) && !wanted.elsewhere.is_empty() {
-            let why = match wanted.rivals.join(", ") {
-                none if none.is_empty() => {
-                    "exclusively attached to one node and can't be attached to another".to_owned()
-                }
-                pods => format!("used by pod(s) {pods}"),
-            };
-            let text = format!("Multi-Attach error for volume {name:?} Volume is already {why}");
-            return self.warn(wanted, &text);
-        }
-        self.plan.actions.push(Action::create(&VolumeAttachment {
-            metadata: ObjectMeta {
-                name: Some(attachment_name(driver, handle, &self.observed.name)),
-                ..ObjectMeta::default()
+    graph.push(Action::create(&VolumeAttachment {
+        metadata: ObjectMeta { name: Some(name), ..ObjectMeta::default() },
+        spec: VolumeAttachmentSpec {
+            attacher: id.driver.to_owned(),
+            node_name: observed.name.clone(),
+            source: VolumeAttachmentSource {
+                persistent_volume_name: Some(volume.to_owned()),
+                ..VolumeAttachmentSource::default()
             },
-            spec: VolumeAttachmentSpec {
-                attacher: driver.to_owned(),
-                node_name: self.observed.name.clone(),
-                source: VolumeAttachmentSource {
-                    persistent_volume_name: Some(name.to_owned()),
-                    ..VolumeAttachmentSource::default()
-                },
-            },
-            status: None,
-        }));
-    }
+        },
+        status: None,
+    }));
+}
 
-    fn warn(&mut self, wanted: &Use, text: &str) {
-        let news = waiting(wanted).map(|pod| Action::warning(pod, "FailedAttachVolume", text));
-        self.plan.actions.extend(news);
-    }
+fn waiting_pods(wanted: &Use) -> impl Iterator<Item = &Pod> {
+    wanted.pods.iter().map(|pod| &**pod).filter(|pod| !pods::is_being_deleted(pod))
+}
+
+/// Names only the Pods of the waiting Pod's namespace.
+fn multi_attach_error(wanted: &Use, waiting: &Pod) -> String {
+    let others = wanted.pods_elsewhere.iter().map(|pod| &**pod);
+    let local = others.filter(|pod| owners::namespace(*pod) == owners::namespace(waiting));
+    let mut local: Vec<&str> = local.map(pods::name).collect();
+    local.sort_unstable();
+    let why = match (local.join(", ").as_str(), wanted.pods_elsewhere.len() - local.len()) {
+        ("", 0) => "exclusively attached to one node and can't be attached to another".to_owned(),
+        ("", count) => format!("used by {count} pod(s) in different namespaces"),
+        (names, 0) => format!("used by pod(s) {names}"),
+        (names, count) => format!("used by pod(s) {names} and {count} pod(s) in different namespaces"),
+    };
+    format!("Multi-Attach error for volume {:?} Volume is already {why}", owners::name(&*wanted.volume))
 }

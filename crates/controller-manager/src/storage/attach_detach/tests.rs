@@ -1,75 +1,111 @@
-//! Tables of plans.
+//! Plans from filled caches, and a simulation with faults.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::ObjectKey;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::VolumeAttachment;
 use reconcile::simulation::{Dice, World};
-use reconcile::{Action, Plan};
+use reconcile::{Action, ActionGraph, Moment, Reconciler as _};
 use serde_json::{Value, json};
 
-use super::{Observed, Use, plan};
+use super::{AttachDetach, Shared, VolumeId};
 use crate::fault_simulation::{Trial, merge, put};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::owners;
-use crate::testing::{node, now, object, pod};
+use crate::testing::{SetClock, context_at, node, now, object, pod};
 
 const KNOWN_AS: &str = "kubernetes.io/csi/d^h-v";
+const DETACH: [&str; 3] = ["patch", "require", "delete"];
 
-fn volume(changes: Value) -> Arc<PersistentVolume> {
-    let mut volume = json!({"metadata": {"name": "v"}, "spec": {
-        "accessModes": ["ReadWriteOnce"], "csi": {"driver": "d", "volumeHandle": "h-v"}}});
-    api::patch::merge_patch(&mut volume, changes);
-    Arc::new(object(volume))
+fn merged(mut base: Value, changes: Value) -> Value {
+    api::patch::merge_patch(&mut base, changes);
+    base
 }
 
-fn attachment(node: &str, changes: Value) -> Arc<VolumeAttachment> {
-    let mut attachment = json!({"metadata": {"name": format!("csi-{node:0>64}"), "uid": "u"},
+fn volume(changes: Value) -> Arc<PersistentVolume> {
+    let volume = json!({"metadata": {"name": "v"}, "spec": {
+        "accessModes": ["ReadWriteOnce"], "csi": {"driver": "d", "volumeHandle": "h-v"}}});
+    Arc::new(object(merged(volume, changes)))
+}
+
+fn attachment(node: &str, changes: Value) -> VolumeAttachment {
+    let name = VolumeId::parse(KNOWN_AS).expect("a unique name").attachment_name(node);
+    let attachment = json!({"metadata": {"name": name},
         "spec": {"attacher": "d", "nodeName": node, "source": {"persistentVolumeName": "v"}}});
-    api::patch::merge_patch(&mut attachment, changes);
-    Arc::new(object(attachment))
+    object(merged(attachment, changes))
 }
 
 fn attached() -> Value {
     json!({"status": {"attached": true}})
 }
 
-/// A node, whether a pod on it uses the volume, the volume's attachments to it and to another.
-fn observed(changes: Value, uses: bool, here: Option<Value>, elsewhere: bool, of_volume: Value) -> Observed {
-    let mut managed = json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
-    api::patch::merge_patch(&mut managed, changes);
-    let volume = volume(of_volume);
-    let one = Use {
-        volume: Arc::clone(&volume),
-        pods: vec![Arc::new(pod("p", json!({})))],
-        elsewhere: elsewhere.then(|| attachment("b", attached())).into_iter().collect(),
-        rivals: elsewhere.then(|| "other".to_owned()).into_iter().collect(),
-    };
-    let attachments = here.map(|changes| (attachment("a", changes), Some(volume)));
-    let idle = attachments.iter().map(|(one, _)| (owners::name(&**one).to_owned(), now())).collect();
-    Observed {
-        name: "a".to_owned(),
-        node: Some(Arc::new(node("a", managed))),
-        uses: uses.then(|| ("v".to_owned(), one)).into_iter().collect(),
-        attachments: attachments.into_iter().collect(),
-        idle,
-    }
+fn managed_node(name: &str, changes: Value) -> Node {
+    let annotations = json!({"volumes.kubernetes.io/controller-managed-attach-detach": "true"});
+    node(name, merged(json!({"metadata": {"annotations": annotations}}), changes))
 }
 
-fn plan_of(changes: Value, uses: bool, here: Option<Value>, elsewhere: bool, of_volume: Value) -> Plan {
-    plan::plan(&observed(changes, uses, here, elsewhere, of_volume), now())
+fn listed() -> Value {
+    json!({"status": {"volumesAttached": [{"name": KNOWN_AS, "devicePath": ""}]}})
 }
 
-fn verbs(plan: &Plan) -> Vec<&'static str> {
-    plan.actions.iter().map(Action::verb).collect()
+fn mounted(ready: &str) -> Value {
+    let conditions = json!([{"type": "Ready", "status": ready}]);
+    merged(listed(), json!({"status": {"volumesInUse": [KNOWN_AS], "conditions": conditions}}))
+}
+
+/// Node `a`, and the claim `ns/v` bound to the PersistentVolume `v`.
+fn caches() -> Arc<AttachDetach> {
+    let caches = AttachDetach::new(&context_at(Arc::new(SetClock(now().into()))));
+    caches.nodes.insert(managed_node("a", json!({})));
+    bind(&caches, "ns", "v", json!({}));
+    Arc::new(caches)
+}
+
+/// The same, with the volume attached to `a` and no Pod.
+fn unused(node: Value) -> Arc<AttachDetach> {
+    let caches = caches();
+    caches.nodes.insert(managed_node("a", node));
+    caches.attachments.insert(attachment("a", attached()));
+    caches
+}
+
+fn bind(caches: &AttachDetach, namespace: &str, name: &str, changes: Value) {
+    let metadata = json!({"name": name, "namespace": namespace, "uid": name});
+    caches.claims.insert(object(json!({"metadata": metadata, "spec": {"volumeName": name}})));
+    let bound = json!({"metadata": {"name": name}, "spec": {"claimRef": metadata}});
+    caches.volumes.insert(Arc::unwrap_or_clone(volume(merged(bound, changes))));
+}
+
+fn schedule(caches: &AttachDetach, namespace: &str, claim: &str, node: &str) {
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]);
+    let changes =
+        json!({"metadata": {"namespace": namespace}, "spec": {"nodeName": node, "volumes": volumes}});
+    caches.pods.insert(pod(&format!("on-{node}"), changes));
+}
+
+/// The plan for Node `a`, some minutes after its caches were first observed.
+fn plan_after(caches: &Arc<AttachDetach>, minutes: u64) -> ActionGraph {
+    let reconciler = Shared(Arc::clone(caches));
+    let observed = reconciler.observe(&ObjectKey::new("", "a")).expect("every Node is observed");
+    reconciler.graph(&observed, &Moment::at(now() + Duration::from_mins(minutes)))
+}
+
+fn verbs(graph: &ActionGraph) -> Vec<&'static str> {
+    graph.actions().into_iter().map(Action::verb).collect()
+}
+
+fn mentions(graph: &ActionGraph, text: &str) -> bool {
+    format!("{graph:?}").contains(text)
 }
 
 #[test]
 fn a_volume_is_attached_where_a_pod_uses_it() {
-    let none = || json!({});
-    let first = plan_of(none(), true, None, false, none());
-    let [Action::Create { object: created, .. }] = &first.actions[..] else { panic!("{first:?}") };
+    let caches = caches();
+    schedule(&caches, "ns", "v", "a");
+    let first = plan_after(&caches, 0);
+    let [Action::Create { object: created, .. }] = first.actions()[..] else { panic!("{first:?}") };
     // Computed with sha256sum over handle, driver and node.
     assert_eq!(
         created["metadata"]["name"],
@@ -79,61 +115,130 @@ fn a_volume_is_attached_where_a_pod_uses_it() {
         created["spec"],
         json!({"attacher": "d", "nodeName": "a", "source": {"persistentVolumeName": "v"}})
     );
-    assert_eq!(verbs(&plan_of(none(), true, Some(none()), false, none())), [""; 0], "the driver works on it");
-    let told = plan_of(none(), true, Some(attached()), false, none());
-    assert_eq!(verbs(&told), ["patch", "event"]);
-    assert!(format!("{told:?}").contains(KNOWN_AS));
-    assert!(format!("{told:?}").contains("SuccessfulAttachVolume"));
-    let knows = json!({"status": {"volumesAttached": [{"name": KNOWN_AS, "devicePath": ""}]}});
-    assert_eq!(plan_of(knows, true, Some(attached()), false, none()), Plan::default());
-    let by_itself = json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": null}}});
-    assert_eq!(plan_of(by_itself, true, None, false, none()), Plan::default());
+    assert!(mentions(&first, &format!("volume/{KNOWN_AS}")), "under the volume's lock");
+    caches.attachments.insert(attachment("a", json!({})));
+    assert_eq!(verbs(&plan_after(&caches, 0)), [""; 0], "the driver works on it");
     let broken = json!({"status": {"attached": false, "attachError": {"message": "no"}}});
-    assert!(
-        format!("{:?}", plan_of(none(), true, Some(broken), false, none())).contains("FailedAttachVolume")
-    );
+    caches.attachments.insert(attachment("a", broken));
+    assert!(mentions(&plan_after(&caches, 0), "FailedAttachVolume"));
+    caches.attachments.insert(attachment("a", attached()));
+    let reports = plan_after(&caches, 0);
+    assert_eq!(verbs(&reports), ["patch", "event"]);
+    assert!(mentions(&reports, KNOWN_AS) && mentions(&reports, "SuccessfulAttachVolume"));
+    caches.nodes.insert(managed_node("a", listed()));
+    assert_eq!(verbs(&plan_after(&caches, 0)), [""; 0]);
 }
 
 #[test]
-fn a_volume_of_one_node_waits_until_the_other_has_let_it_go() {
-    let waits = plan_of(json!({}), true, None, true, json!({}));
+fn nothing_is_attached_to_an_unmanaged_node_or_for_a_foreign_ephemeral_claim() {
+    let unmanaged = caches();
+    schedule(&unmanaged, "ns", "v", "a");
+    unmanaged.nodes.insert(node("a", json!({})));
+    assert_eq!(verbs(&plan_after(&unmanaged, 0)), [""; 0]);
+    let foreign = caches();
+    bind(&foreign, "ns", "p-data", json!({}));
+    let spec = json!({"nodeName": "a", "volumes": [{"name": "data", "ephemeral": {}}]});
+    foreign.pods.insert(pod("p", json!({"spec": spec})));
+    assert_eq!(verbs(&plan_after(&foreign, 0)), [""; 0]);
+}
+
+#[test]
+fn a_read_write_once_volume_waits_until_another_node_has_detached_it() {
+    let caches = caches();
+    ["a", "b"].iter().for_each(|node| schedule(&caches, "ns", "v", node));
+    caches.attachments.insert(attachment("b", attached()));
+    let waits = plan_after(&caches, 0);
     assert_eq!(verbs(&waits), ["event"]);
-    let text = r#"Multi-Attach error for volume \"v\" Volume is already used by pod(s) other"#;
-    assert!(format!("{waits:?}").contains(text), "{waits:?}");
-    let many = json!({"spec": {"accessModes": ["ReadWriteMany"]}});
-    assert_eq!(verbs(&plan_of(json!({}), true, None, true, many)), ["create"]);
+    assert!(mentions(&waits, r#"Multi-Attach error for volume \"v\" Volume is already used by pod(s) on-b"#));
+    bind(&caches, "ns", "v", json!({"spec": {"accessModes": ["ReadWriteMany"]}}));
+    assert_eq!(verbs(&plan_after(&caches, 0)), ["create"]);
 }
 
 #[test]
-fn nothing_is_detached_under_a_nodes_hands() {
-    let unused = |changes: Value| {
-        let mut all = json!({"status": {"volumesAttached": [{"name": KNOWN_AS, "devicePath": ""}]}});
-        api::patch::merge_patch(&mut all, changes);
-        observed(all, false, Some(attached()), false, json!({}))
-    };
-    // Some minutes after the last user went.
-    let detach = |changes: Value, minutes| plan::plan(&unused(changes), now() + Duration::from_mins(minutes));
-    let in_use = |ready: &str| {
-        let conditions =
-            json!([{"type": "Ready", "status": ready, "lastTransitionTime": "2026-11-23T08:00:00Z"}]);
-        json!({"status": {"volumesInUse": [KNOWN_AS], "conditions": conditions}})
-    };
-    assert_eq!(verbs(&detach(json!({}), 0)), ["patch", "delete"], "the node is told first");
-    assert_eq!(verbs(&detach(in_use("True"), 60)), [""; 0]);
-    let waits = detach(in_use("Unknown"), 2);
-    assert_eq!((verbs(&waits), waits.wake_after), (vec![], Some(Duration::from_mins(4))));
-    assert_eq!(verbs(&detach(in_use("Unknown"), 6)), ["patch", "delete"]);
-    let never = Observed { idle: [].into(), ..unused(in_use("Unknown")) };
-    assert_eq!(verbs(&plan::plan(&never, now() + Duration::from_mins(60))), [""; 0]);
-    let mut off = in_use("True");
-    off["spec"] = json!({"taints": [{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]});
-    assert_eq!(verbs(&detach(off, 0)), ["patch", "delete"]);
-    let gone = Observed { node: None, ..unused(json!({})) };
-    assert_eq!(verbs(&plan::plan(&gone, now())), ["delete"]);
-    let mut other = (*attachment("a", attached())).clone();
-    other.metadata.name = Some("of-somebody-else".to_owned());
-    let others = Observed { attachments: vec![(Arc::new(other), Some(volume(json!({}))))], ..gone };
-    assert_eq!(verbs(&plan::plan(&others, now())), [""; 0], "another's attachment is not ours to end");
+fn persistent_volumes_with_one_handle_are_one_volume() {
+    let caches = caches();
+    bind(&caches, "other", "twin", json!({}));
+    schedule(&caches, "other", "twin", "a");
+    schedule(&caches, "ns", "v", "b");
+    let on_b = Arc::new(attachment("b", attached()));
+    caches.attachments.insert(VolumeAttachment::clone(&on_b));
+    assert!(mentions(&plan_after(&caches, 0), "already used by 1 pod(s) in different namespaces"));
+    caches.volumes.remove(&ObjectKey::new("", "v"));
+    assert_eq!(verbs(&plan_after(&caches, 0)), ["event"], "also without the first PersistentVolume");
+    let deletion = client::Change { key: &ObjectKey::of(&*on_b), old: Some(&on_b), new: None };
+    assert!(caches.nodes_for_attachment(&deletion).contains(&ObjectKey::new("", "a")));
+    caches.attachments.insert(attachment("a", attached()));
+    assert_eq!(verbs(&plan_after(&caches, 0)), ["patch", "event"], "they share a VolumeAttachment");
+}
+
+#[test]
+fn a_mounted_volume_is_detached_only_by_force() {
+    assert_eq!(verbs(&plan_after(&unused(listed()), 0)), DETACH);
+    assert_eq!(verbs(&plan_after(&unused(mounted("True")), 60)), [""; 0]);
+    let waits = plan_after(&unused(mounted("Unknown")), 2);
+    assert_eq!((verbs(&waits), waits.wake_after()), (vec![], Some(Duration::from_mins(4))));
+    assert_eq!(verbs(&plan_after(&unused(mounted("Unknown")), 6)), DETACH);
+    let mut never = unused(mounted("Unknown"));
+    Arc::get_mut(&mut never).expect("not shared").may_force = false;
+    assert_eq!(verbs(&plan_after(&never, 60)), [""; 0]);
+    let taints = json!([{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]);
+    let out_of_service = merged(mounted("True"), json!({"spec": {"taints": taints}}));
+    assert_eq!(verbs(&plan_after(&unused(out_of_service), 0)), DETACH);
+}
+
+#[test]
+fn a_mounted_volume_outlives_its_persistent_volume_and_its_node_object() {
+    let caches = unused(mounted("True"));
+    caches.volumes.remove(&ObjectKey::new("", "v"));
+    assert_eq!(verbs(&plan_after(&caches, 0)), [""; 0]);
+    caches.nodes.remove(&ObjectKey::new("", "a"));
+    assert_eq!(verbs(&plan_after(&caches, 5)), [""; 0]);
+    assert_eq!(verbs(&plan_after(&caches, 6)), ["require", "delete"]);
+}
+
+#[test]
+fn a_foreign_attachment_is_not_deleted() {
+    let caches = caches();
+    caches.attachments.insert(attachment("a", json!({"metadata": {"name": "foreign"}})));
+    assert_eq!(verbs(&plan_after(&caches, 0)), [""; 0]);
+}
+
+#[test]
+fn a_stale_node_cache_detaches_nothing() {
+    let cases = [
+        ("unmounted", Some(json!({})), json!({}), true),
+        ("mounted meanwhile", Some(json!({})), json!({"status": {"volumesInUse": [KNOWN_AS]}}), false),
+        ("the kubelet may still mount it", Some(json!({})), listed(), false),
+        ("not in the cache yet", None, mounted("True"), false),
+    ];
+    for (case, cached, live, is_detached) in cases {
+        let mut world = World::at(now());
+        world.put(&managed_node("a", live));
+        world.put(&attachment("a", attached()));
+        let caches = caches();
+        caches.attachments.insert(world.list::<VolumeAttachment>().remove(0));
+        match cached {
+            Some(changes) => caches.nodes.insert(managed_node("a", changes)),
+            None => caches.nodes.remove(&ObjectKey::new("", "a")),
+        }
+        world.execute(&plan_after(&caches, 0), |_| None);
+        assert_eq!(world.list::<VolumeAttachment>().is_empty(), is_detached, "{case}");
+    }
+}
+
+#[test]
+fn a_rejected_attach_blocks_no_detach() {
+    let mut world = World::at(now());
+    world.put(&managed_node("a", listed()));
+    world.put(&attachment("a", attached()));
+    let caches = caches();
+    caches.nodes.insert(world.list::<Node>().remove(0));
+    caches.attachments.insert(world.list::<VolumeAttachment>().remove(0));
+    bind(&caches, "ns", "w", json!({"spec": {"csi": {"volumeHandle": "h-w"}}}));
+    schedule(&caches, "ns", "w", "a");
+    let reject = |action: &Action| (action.verb() == "create").then(|| api::Status::bad_request("no"));
+    world.execute(&plan_after(&caches, 0), reject);
+    assert!(world.list::<VolumeAttachment>().is_empty());
 }
 
 #[test]
@@ -156,6 +261,12 @@ fn a_pod_has_its_volumes_until_nothing_of_it_runs() {
             going.clone(),
             json!({"containerStatuses": with(&["terminated", "waiting"])}),
             true,
+        ),
+        (
+            "its sidecar still runs",
+            going.clone(),
+            json!({"containerStatuses": with(&["terminated"]), "initContainerStatuses": with(&["running"])}),
+            false,
         ),
         ("it never began", going, json!({}), true),
     ];
@@ -199,7 +310,7 @@ fn in_any_order_and_with_faults_a_volume_follows_its_pod() {
                 }
             },
             |world| {
-                world.take::<Pod>(&api::ObjectKey::new("ns", "p"));
+                world.take::<Pod>(&ObjectKey::new("ns", "p"));
                 true
             },
         ],
