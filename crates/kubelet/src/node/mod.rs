@@ -169,6 +169,10 @@ fn together<'a>(reasons: impl Iterator<Item = &'a str>) -> Option<String> {
 async fn write(cluster: &dyn Cluster, node: &Node, status: &Value) -> Result<(), ClusterError> {
     let name = node.metadata.name.as_deref().unwrap_or_default();
     let mut rest = status.clone();
+    // `Csi::report_in_use` orders these writes with the mounts.
+    if let Some(rest) = rest.as_object_mut() {
+        rest.remove("volumesInUse");
+    }
     let addresses = rest.as_object_mut().and_then(|rest| rest.remove("addresses"));
     let before = node.status.as_ref().and_then(|status| status.addresses.as_ref());
     if let Some(addresses) = addresses.filter(|addresses| json!(before) != *addresses) {
@@ -243,6 +247,7 @@ impl Reporter {
                 changed = pressure.changed() => changed,
                 changed = devices.changed() => changed,
                 changed = shutdown.changed() => changed,
+                () = self.pods.tools().volumes.csi().released() => Ok(()),
             };
             if changed.is_err() {
                 return;
@@ -359,6 +364,10 @@ impl Reporter {
             let awaits_cidr = network.as_ref().is_err_and(|why| why == NO_POD_CIDR);
             let mut status = status::status(&node, &self.look(&node, addresses, network).await);
             self.identity.cloud.keep_addresses(&node, &mut status);
+            if let Err(error) = self.report_volumes_in_use(&node, &status).await {
+                tracing::warn!(node = self.identity.name, error = %error, "cannot update the Node's volumesInUse");
+                ticks.reset_after(Duration::from_secs(1));
+            }
             // The node controller overwrites the conditions of a node that it did not hear from.
             let is_overwritten = !status::news(&node, &status).is_empty();
             let is_due = is_overwritten
@@ -385,6 +394,15 @@ impl Reporter {
                 ticks.reset_after(Duration::from_millis(500));
             }
         }
+    }
+
+    /// Updates `volumesInUse` if it differs from that of a new status.
+    async fn report_volumes_in_use(&self, node: &Node, status: &Value) -> Result<(), ClusterError> {
+        let listed = node.status.as_ref().and_then(|status| status.volumes_in_use.as_deref());
+        if json!(listed.unwrap_or_default()) == status["volumesInUse"] {
+            return Ok(());
+        }
+        self.pods.tools().volumes.csi().report_in_use().await.map(drop)
     }
 
     /// The node's addresses. A detected one is detected again, as DHCP may have changed it.
@@ -469,8 +487,10 @@ mod tests {
         cluster
             .put("nodes", json!({"metadata": {"name": "a"}, "status": {"addresses": [address("10.0.0.1")]}}));
         let node = cluster.node("a").await.expect("the node");
-        let wanted = json!({"addresses": [address("10.0.0.1"), address("fd00::1")], "volumesInUse": []});
-        write(&cluster, &node, &wanted).await.expect("written");
+        let wanted = json!({"addresses": [address("10.0.0.1"), address("fd00::1")], "images": []});
+        let mut status = wanted.clone();
+        status["volumesInUse"] = json!(["not written with the rest"]);
+        write(&cluster, &node, &status).await.expect("written");
         assert_eq!(cluster.find("nodes", "", "a").expect("the node")["status"], wanted);
     }
 

@@ -4,6 +4,7 @@
 
 pub mod drivers;
 mod expansion;
+mod in_use;
 pub mod plan;
 mod state;
 #[cfg(test)]
@@ -21,9 +22,11 @@ use container_runtime::keyed_locks::KeyedLocks;
 use container_runtime::pod;
 use drivers::{Driver, Drivers, LIMIT};
 use expansion::growth;
+use in_use::{is_reported_attached, read_record};
 use plan::{MountRequest, VolumeRecord, staging};
 use serde_json::{Value, json};
 use state::TrackedMount;
+use tokio::sync::{Mutex, Notify};
 use wire::csi as pb;
 
 use super::claims::Claimed;
@@ -40,6 +43,9 @@ pub struct Csi {
     drivers: Arc<Drivers>,
     /// Who stages or unstages a volume does it alone.
     staging: KeyedLocks,
+    /// Held while `volumesInUse` is read and written.
+    reporting: Arc<Mutex<()>>,
+    released: Arc<Notify>,
 }
 
 fn limited<T>(message: T) -> tonic::Request<T> {
@@ -57,7 +63,15 @@ impl Csi {
     /// CSI below a kubelet's directory.
     #[must_use]
     pub fn new(root: PathBuf, node: &str, cluster: Arc<dyn Cluster>, drivers: Arc<Drivers>) -> Self {
-        Self { root, node: node.to_owned(), cluster, drivers, staging: KeyedLocks::default() }
+        Self {
+            root,
+            node: node.to_owned(),
+            cluster,
+            drivers,
+            staging: KeyedLocks::default(),
+            reporting: Arc::default(),
+            released: Arc::default(),
+        }
     }
 
     /// The drivers.
@@ -102,7 +116,7 @@ impl Csi {
         if is_there && !asks_again {
             return Ok(target);
         }
-        let attached = self.attachment(wanted, settings.as_ref()).await?;
+        let attached = self.attachment(wanted, settings.as_ref(), is_there).await?;
         let group = fs_group::group_of(pod);
         let staged = self.stage(wanted, &driver, &attached, group.map(|(group, _)| group)).await?;
         let request = pb::NodePublishVolumeRequest {
@@ -133,17 +147,24 @@ impl Csi {
         Ok(target)
     }
 
-    /// What the controller that attached the volume has to say about it.
+    /// The publish context of the volume's VolumeAttachment. Unless the volume is mounted already, it is
+    /// first reported as in use (upstream: `VerifyControllerAttachedVolume`).
     async fn attachment(
         &self,
         wanted: &MountRequest,
         settings: Option<&CSIDriver>,
+        is_mounted: bool,
     ) -> Result<HashMap<String, String>, VolumeError> {
         let needs_none = settings.is_some_and(|settings| settings.spec.attach_required == Some(false));
         if wanted.is_inline || needs_none {
             return Ok(HashMap::new());
         }
         let volume = wanted.name.clone();
+        let may_mount = is_mounted || {
+            let node = self.report_in_use().await;
+            let node = node.map_err(|source| VolumeError::Object { volume: volume.clone(), source })?;
+            is_reported_attached(&node, &wanted.unique_name())
+        };
         let name = wanted.attachment(&self.node);
         let attachment: VolumeAttachment = match cluster::get(self.cluster.as_ref(), "", &name).await {
             Err(ClusterError::NotFound { what }) => {
@@ -151,6 +172,12 @@ impl Csi {
             }
             found => found.map_err(|source| VolumeError::Object { volume: volume.clone(), source })?,
         };
+        if !is_mounted && attachment.metadata.deletion_timestamp.is_some() {
+            return Err(VolumeError::Detached {
+                volume,
+                why: format!("VolumeAttachment {name} is being deleted"),
+            });
+        }
         let status = attachment.status.unwrap_or_default();
         if !status.attached {
             let is_exhausted =
@@ -163,6 +190,12 @@ impl Csi {
             return Err(match error {
                 Some(why) => VolumeError::Unfit { volume, why },
                 None => VolumeError::Detached { volume, why: format!("waiting for VolumeAttachment {name}") },
+            });
+        }
+        if !may_mount {
+            return Err(VolumeError::Detached {
+                volume,
+                why: "it is not in the Node's volumesAttached".to_owned(),
             });
         }
         Ok(status.attachment_metadata.into_iter().flatten().collect())
@@ -270,17 +303,20 @@ impl Csi {
             done.map_err(|status| unfit(format!("unpublish: {}", status.message())))?;
         }
         mount.remove().map_err(io)?;
-        self.unstage(&record, &driver).await
+        self.unstage(&record, &driver).await?;
+        self.released.notify_one();
+        Ok(())
     }
 
     async fn unstage(&self, record: &VolumeRecord, driver: &Driver) -> Result<(), VolumeError> {
         let _alone = self.staging.take(&record.unique_name()).await;
         let directory = self.staging_directory(&record.driver_name, &record.volume_handle);
-        let is_used = self.published().iter().any(|other| other.unique_name() == record.unique_name());
+        let io = |source| VolumeError::Io { volume: record.name.clone(), source };
+        let published = self.published().map_err(io)?;
+        let is_used = published.iter().any(|other| other.unique_name() == record.unique_name());
         if is_used || !directory.exists() {
             return Ok(());
         }
-        let io = |source| VolumeError::Io { volume: record.name.clone(), source };
         let Some(mut mount) = TrackedMount::load(&directory).map_err(io)? else { return Ok(()) };
         if !mount.begin_undo() {
             return mount.remove().map_err(io);
@@ -299,7 +335,7 @@ impl Csi {
 
     /// The `NodeGetVolumeStats` call for a target path, if its driver supports it. A failure yields zeros.
     pub(crate) fn stats(&self, target: &Path) -> Option<impl Future<Output = FileSystem> + Send + use<>> {
-        let record = read_record(target.parent()?)?;
+        let record = read_record(target.parent()?).ok()??;
         let mut client = self.drivers.get(&record.driver_name).filter(|driver| driver.can.counts)?.client();
         let request = pb::NodeGetVolumeStatsRequest {
             volume_id: record.volume_handle,
@@ -323,25 +359,14 @@ impl Csi {
         })
     }
 
-    /// The records of all volumes that pods have.
-    fn published(&self) -> Vec<VolumeRecord> {
-        let list =
-            |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-        let pods = list(&self.root.join("pods"));
-        pods.flat_map(|pod| list(&pod.join("volumes/kubernetes.io~csi")).collect::<Vec<_>>())
-            .filter_map(|volume| read_record(&volume))
-            .collect()
-    }
-
     /// Unstages what no pod has any more: a kubelet may have died, or a driver been
     /// away, between the two.
     pub async fn sweep(&self) {
-        let list =
-            |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-        let staged = list(&self.root.join("plugins/kubernetes.io/csi"))
-            .flat_map(|driver| list(&driver).collect::<Vec<_>>())
-            .filter_map(|directory| read_record(&directory));
-        for record in staged.collect::<Vec<_>>() {
+        let staged = self.staged().unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot list the staged volumes");
+            Vec::new()
+        });
+        for record in staged {
             let Some(driver) = self.drivers.get(&record.driver_name) else { continue };
             if let Err(error) = self.unstage(&record, &driver).await {
                 tracing::warn!(
@@ -351,25 +376,6 @@ impl Csi {
                 );
             }
         }
-    }
-
-    /// Volumes that this node cannot do without, for its status: a controller must not
-    /// detach them.
-    #[must_use]
-    pub fn in_use(&self) -> Vec<String> {
-        let list =
-            |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-        let staged = list(&self.root.join("plugins/kubernetes.io/csi"))
-            .flat_map(|driver| list(&driver).collect::<Vec<_>>())
-            .filter_map(|directory| read_record(&directory));
-        let mut names: Vec<String> = staged
-            .chain(self.published())
-            .filter(|record| record.volume_lifecycle_mode != "Ephemeral")
-            .map(|record| record.unique_name())
-            .collect();
-        names.sort();
-        names.dedup();
-        names
     }
 
     /// Grows the file system of a volume whose claim has grown.
@@ -438,10 +444,4 @@ impl Csi {
         let target = wire::objects::Target { subresource: "status".to_owned(), ..target };
         self.cluster.change(target, Patch::Merge(json!({"status": status}))).await.map(drop)
     }
-}
-
-fn read_record(directory: &Path) -> Option<VolumeRecord> {
-    let record: VolumeRecord =
-        serde_json::from_slice(&std::fs::read(directory.join(state::FILE)).ok()?).ok()?;
-    (!record.driver_name.is_empty()).then_some(record)
 }

@@ -19,6 +19,8 @@ use crate::node::plugin_manager::{Plugin, Registrar as _};
 use crate::resource_managers::allocation::Allocations;
 use crate::volumes::VolumeManager;
 
+const UNIQUE_NAME: &str = "kubernetes.io/csi/d^h";
+
 /// A driver whose volumes are directories.
 #[derive(Clone, Default)]
 struct Noting(Arc<Mutex<Vec<String>>>, Arc<AtomicI64>, Arc<Mutex<Option<Fault>>>);
@@ -194,6 +196,19 @@ impl World {
             "capacity": {"storage": "2Gi"}, "claimRef": {"uid": "c"}, "accessModes": ["ReadWriteOnce"],
             "csi": {"driver": "d", "volumeHandle": "h", "nodeStageSecretRef": {"namespace": "n", "name": "s"}}}}));
         self.attach(json!({"attached": is_attached}));
+        self.list_as_attached(is_attached);
+    }
+
+    /// Sets the Node's `volumesAttached`, as the attach/detach controller would.
+    fn list_as_attached(&self, is_listed: bool) {
+        let mut node = self.cluster.find("nodes", "", "node").expect("the Node");
+        let entry = json!({"name": UNIQUE_NAME, "devicePath": ""});
+        node["status"]["volumesAttached"] = if is_listed { json!([entry]) } else { json!([]) };
+        self.cluster.put("nodes", node);
+    }
+
+    fn volumes_in_use(&self) -> Value {
+        self.cluster.find("nodes", "", "node").expect("the Node")["status"]["volumesInUse"].clone()
     }
 
     fn attach(&self, status: Value) {
@@ -250,12 +265,46 @@ async fn a_volume_is_staged_once_and_unstaged_after_the_last() {
         assert!(ready["v"].path.ends_with("pv/mount"));
     }
     assert_eq!(world.driver.take(), ["stage staging", "publish a", "publish b"]);
-    assert_eq!(world.volumes.csi().in_use(), ["kubernetes.io/csi/d^h"]);
+    assert_eq!(world.volumes.csi().in_use(), [UNIQUE_NAME]);
     world.volumes.remove_pod("a").await.expect("removed");
     assert_eq!(world.driver.take(), ["unpublish a"]);
     world.volumes.remove_pod("b").await.expect("removed");
     assert_eq!(world.driver.take(), ["unpublish b", "unstage staging"]);
     assert!(world.volumes.csi().in_use().is_empty() && world.volumes.pods().is_empty());
+}
+
+#[tokio::test]
+async fn a_volume_is_reported_in_use_from_before_its_mount_until_it_is_unstaged() {
+    let world = World::new().await;
+    world.claim(true);
+    world.list_as_attached(false);
+    let pod = pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}}));
+    let error = world.volumes.prepare(&pod).await.expect_err("it may be about to be detached").to_string();
+    assert!(error.contains("volumesAttached"), "{error}");
+    assert_eq!(world.volumes_in_use(), json!([UNIQUE_NAME]));
+    assert_eq!(world.driver.take(), [""; 0]);
+    world.list_as_attached(true);
+    world.volumes.prepare(&pod).await.expect("published");
+    let restarted = world.restarted();
+    restarted.csi().report_in_use().await.expect("reported");
+    assert_eq!(world.volumes_in_use(), json!([UNIQUE_NAME]));
+    restarted.remove_pod("a").await.expect("removed");
+    assert!(futures::FutureExt::now_or_never(restarted.csi().released()).is_some());
+    restarted.csi().report_in_use().await.expect("reported");
+    assert_eq!(world.volumes_in_use(), json!([]));
+}
+
+#[tokio::test]
+async fn nothing_is_mounted_while_volumes_in_use_cannot_be_reported() {
+    let world = World::new().await;
+    world.claim(true);
+    let root = world.dir.path();
+    // A record that cannot be read may belong to a mounted volume.
+    std::fs::create_dir_all(root.join("plugins/kubernetes.io/csi/d/x/vol_data.json")).expect("mkdir");
+    let pod = pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}}));
+    let error = world.volumes.prepare(&pod).await.expect_err("not reported").to_string();
+    assert!(error.contains("cannot list the volumes in use"), "{error}");
+    assert_eq!((world.driver.take().len(), world.volumes_in_use()), (0, Value::Null));
 }
 
 #[tokio::test]
