@@ -1,9 +1,9 @@
 //! Both halves of the controller in one reconciler, for programs that call [`super::start`].
 
 use api::ObjectKey;
-use reconcile::{Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Moment, Plan, Reconciler};
 
-use super::pod_readiness::PodReadiness;
+use super::pod_readiness::{self, PodReadiness};
 use super::{NodeLifecycle, Observed};
 
 pub(super) struct Combined {
@@ -20,14 +20,15 @@ impl Reconciler for Combined {
         Some((self.nodes.observe(key)?, self.pods.observe(key)))
     }
 
-    fn plan(&self, (node, pods): &Self::Observed, moment: &Moment) -> Plan {
-        let mut plan = self.nodes.plan(node, moment);
-        if let Some(Plan { actions, wake_after }) = pods.as_ref().map(|pods| self.pods.plan(pods, moment)) {
-            plan.actions.extend(actions);
-            if let Some(after) = wake_after {
-                plan.wake(after);
-            }
+    fn plan(&self, observed: &Self::Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, (node, pods): &Self::Observed, moment: &Moment) -> ActionGraph {
+        let mut graph = self.nodes.graph(node, moment);
+        if let Some(pods) = pods {
+            pod_readiness::plan(pods, moment.now, &mut graph);
         }
-        plan
+        graph
     }
 }

@@ -22,7 +22,7 @@ use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::node_indexes;
@@ -169,6 +169,10 @@ impl Reconciler for NodeLifecycle {
     }
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
         plan::plan(observed, moment.now)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::types::core::v1::{Node, NodeCondition, ObjectReference, Taint};
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, Plan};
+use reconcile::{Action, ActionGraph, Step};
 use serde_json::json;
 
 use super::zones::{LOOK_AGAIN, Turn};
@@ -31,16 +31,17 @@ const START: Duration = Duration::from_secs(60);
 const OLD_LABELS: [(&str, &str); 2] =
     [("beta.kubernetes.io/os", "kubernetes.io/os"), ("beta.kubernetes.io/arch", "kubernetes.io/arch")];
 
-pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
+pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
+    let mut graph = ActionGraph::default();
     match observed {
         Observed::Present(present) => {
-            let mut plan = watch_over(present, now);
             let node = &*present.node;
             if present.is_new {
                 let text = format!("Registered Node {} in Controller", owners::name(node));
-                plan.actions.insert(0, event(reference(node), "RegisteredNode", &text));
+                graph.push(event(reference(node), "RegisteredNode", &text));
             }
-            plan
+            monitor(present, now, &mut graph);
+            graph.extend(follow_labels(node));
         }
         Observed::Gone(name, uid) => {
             let about = ObjectReference {
@@ -51,9 +52,10 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
                 ..ObjectReference::default()
             };
             let text = format!("Removing Node {name} from Controller");
-            Plan::of(vec![event(about, "RemovingNode", &text)])
+            graph.push(event(about, "RemovingNode", &text));
         }
     }
+    graph
 }
 
 fn event(node: ObjectReference, reason: &str, text: &str) -> Action {
@@ -61,32 +63,30 @@ fn event(node: ObjectReference, reason: &str, text: &str) -> Action {
     Action::normal(node, reason, text)
 }
 
-fn watch_over(observed: &Present, now: Timestamp) -> Plan {
+/// Updates the conditions of a Node without heartbeats, or else its taints.
+fn monitor(observed: &Present, now: Timestamp, graph: &mut ActionGraph) {
     let node = &*observed.node;
-    let mut plan = Plan::default();
     let grace = if nodes::condition(node, "Ready").is_some() { observed.grace } else { START };
     let since = observed.last_sign.or_else(|| node.metadata.creation_timestamp.as_ref().map(|time| time.0));
     let silent = now.duration_since(since.unwrap_or(now)).as_secs_f64().max(0.0);
     if silent < grace.as_secs_f64() {
-        plan.wake(Duration::from_secs_f64(grace.as_secs_f64() - silent) + Duration::from_millis(10));
+        graph.wake(Duration::from_secs_f64(grace.as_secs_f64() - silent) + Duration::from_millis(10));
     } else if nodes::condition(node, "Ready").is_none_or(|ready| ready.status != "Unknown") {
         // The taints follow when the conditions are there.
-        plan.actions = declare_unknown(node, now);
-        return plan;
+        graph.push(Step::sequence(declare_unknown(node, now)));
+        return;
     }
     if let Turn::After(pause) = observed.turn {
-        plan.wake(pause);
+        graph.wake(pause);
     }
     if !nodes::is_ready(node) {
-        plan.wake(LOOK_AGAIN);
+        graph.wake(LOOK_AGAIN);
     }
     let taints = taints(observed, now);
     let have: Vec<Taint> = nodes::taints(node).cloned().collect();
     if taints != have {
-        plan.actions.push(Action::patch_unchanged(node, json!({"spec": {"taints": taints}})));
+        graph.push(Action::patch_unchanged(node, json!({"spec": {"taints": taints}})));
     }
-    plan.actions.extend(follow_labels(node));
-    plan
 }
 
 /// Makes the old labels say what the present ones say.

@@ -10,7 +10,7 @@ use api::types::core::v1::Node;
 use client::Informer;
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, Loop, Moment, Plan, Reconciler};
+use reconcile::{Action, ActionGraph, Loop, Moment, Plan, Reconciler, Step};
 use serde_json::json;
 
 use super::zones::LOOK_AGAIN;
@@ -46,12 +46,21 @@ impl Reconciler for PodReadiness {
     }
 
     fn plan(&self, ready: &Self::Observed, moment: &Moment) -> Plan {
-        let mut plan =
-            Plan::of(ready.iter().filter_map(|pod| mark_not_ready(pod, moment.now)).flatten().collect());
-        // Not at each Pod event, which would fight a kubelet that reports its Pods before its Node.
-        plan.wake(LOOK_AGAIN);
-        plan
+        self.graph(ready, moment).into()
     }
+
+    fn graph(&self, ready: &Self::Observed, moment: &Moment) -> ActionGraph {
+        let mut graph = ActionGraph::default();
+        plan(ready, moment.now, &mut graph);
+        graph
+    }
+}
+
+/// Marks each Pod independently of the others.
+pub(super) fn plan(ready: &[Arc<Pod>], now: Timestamp, graph: &mut ActionGraph) {
+    graph.extend(ready.iter().filter_map(|pod| mark_not_ready(pod, now)).map(Step::sequence));
+    // Not at each Pod event, which would fight a kubelet that reports its Pods before its Node.
+    graph.wake(LOOK_AGAIN);
 }
 
 /// The kubelet of a Node that is merely not Ready still reports its own Pods.
@@ -74,7 +83,10 @@ fn mark_not_ready(pod: &Pod, now: Timestamp) -> Option<[Action; 2]> {
 
 #[cfg(test)]
 mod tests {
+    use reconcile::simulation::World;
+
     use super::*;
+    use crate::objects::pods;
     use crate::testing::{context, node, now, pod, running};
 
     #[test]
@@ -96,5 +108,17 @@ mod tests {
         let target = write.target().unwrap();
         assert_eq!([&target.resource, &target.name, &target.subresource], ["pods", "Unknown-true", "status"]);
         assert!(matches!(event, Action::Event(note) if note.message == "Node is not ready"));
+    }
+
+    #[test]
+    fn a_rejected_update_keeps_no_other_pod_ready() {
+        let mut world = World::at(now());
+        ["p0", "p1", "p2"].iter().for_each(|name| world.put(&pod(name, running("a", "10.0.0.1", true))));
+        let ready: Vec<Arc<Pod>> = world.list::<Pod>().into_iter().map(Arc::new).collect();
+        let graph = PodReadiness::new(&context()).graph(&ready, &Moment::at(now()));
+        world.execute(&graph, |action: &Action| {
+            action.target().filter(|target| target.name == "p0").map(|_| api::Status::bad_request("no"))
+        });
+        assert_eq!(world.list::<Pod>().iter().map(pods::is_ready).collect::<Vec<_>>(), [true, false, false]);
     }
 }

@@ -68,10 +68,11 @@ impl Turns {
         now: Timestamp,
     ) -> Turn {
         let Some(pause) = state.pause(rates) else { return Turn::After(LOOK_AGAIN) };
-        if let Some((_, at)) = self.0.get(zone).filter(|(last, _)| last != node) {
+        if let Some((last, at)) = self.0.get(zone) {
             let passed = Duration::try_from(now.duration_since(*at)).unwrap_or_default();
+            // A Node whose taint is rejected must not extend its turn with each retry.
             if passed < pause {
-                return Turn::After(pause - passed);
+                return if last == node { Turn::Now } else { Turn::After(pause - passed) };
             }
         }
         self.0.insert(zone.to_owned(), (node.to_owned(), now));
@@ -107,7 +108,7 @@ mod tests {
         };
         assert_eq!(take("a", "n1", 0), Turn::Now);
         assert_eq!(take("a", "n1", 1), Turn::Now, "it may be seen again before it is done");
-        assert_eq!(take("a", "n2", 4), Turn::After(Duration::from_secs(7)));
+        assert_eq!(take("a", "n2", 4), Turn::After(Duration::from_secs(6)), "a retry extends no turn");
         assert_eq!(take("b", "n3", 4), Turn::Now, "another zone is another matter");
         assert_eq!(take("a", "n2", 11), Turn::Now);
     }

@@ -28,7 +28,7 @@ fn present(changes: Value, silent_seconds: i64) -> Present {
 }
 
 fn plan_of(present: Present) -> Plan {
-    plan::plan(&Observed::Present(present), now())
+    plan::plan(&Observed::Present(present), now()).into()
 }
 
 fn taints(plan: &Plan) -> Vec<String> {
@@ -200,6 +200,6 @@ fn nodes_come_and_go_with_an_event() {
     };
     let came = plan_of(Present { is_new: true, ..present(json!({}), 0) });
     assert_eq!(text(&came), "Node a event: Registered Node a in Controller");
-    let gone = plan::plan(&Observed::Gone("a".into(), "u".into()), now());
+    let gone = Plan::from(plan::plan(&Observed::Gone("a".into(), "u".into()), now()));
     assert_eq!(text(&gone), "Node a event: Removing Node a from Controller");
 }
