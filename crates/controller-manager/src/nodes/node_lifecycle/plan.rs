@@ -177,9 +177,5 @@ fn taints(observed: &Present, now: Timestamp) -> Vec<Taint> {
             taints.push(Taint { key, effect, time_added: Some(status::time(now)), ..Taint::default() });
         }
     }
-    // Evictions count from the time at which a taint was put on.
-    for taint in taints.iter_mut().filter(|taint| taint.effect == "NoExecute" && taint.time_added.is_none()) {
-        taint.time_added = Some(status::time(now));
-    }
     taints
 }

@@ -24,17 +24,16 @@ pub struct TaintEviction {
     pods: Arc<Informer<Pod>>,
     nodes: Arc<Informer<Node>>,
     clock: Arc<dyn Clock>,
-    /// Pods whose time runs out: their uids, and until when they have.
-    leaving: Mutex<HashMap<ObjectKey, (String, Timestamp)>>,
+    /// The UID and the eviction time of each Pod that tolerates a taint for a limited time.
+    deadlines: Mutex<HashMap<ObjectKey, (String, Timestamp)>>,
 }
 
 /// What a plan is made of.
 pub struct Observed {
     pod: Arc<Pod>,
     node: Arc<Node>,
-    /// Until when it had time when it was last seen, if that was running out: that is not made
-    /// longer by other taints or tolerations.
-    until: Option<Timestamp>,
+    /// When its eviction is scheduled. As upstream, other `tolerationSeconds` do not move that.
+    deadline: Option<Timestamp>,
 }
 
 fn expelling(node: &Node) -> Vec<&Taint> {
@@ -49,7 +48,7 @@ pub fn start(context: &Context) -> Loop {
         pods: Arc::clone(&pods),
         nodes: Arc::clone(&nodes),
         clock: Arc::clone(&context.clock),
-        leaving: Mutex::default(),
+        deadlines: Mutex::default(),
     };
     Loop::new(reconciler, 8)
         .mapped(&nodes, move |change| {
@@ -73,15 +72,16 @@ impl Reconciler for TaintEviction {
     type Observed = Observed;
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
-        let before = self.leaving.lock().remove(key);
+        let before = self.deadlines.lock().remove(key);
         let pod = self.pods.get_key(key)?;
         let node = self.nodes.get("", pods::node_name(&pod))?;
         let uid = owners::uid(&*pod).to_owned();
-        let until = before.filter(|(of, _)| *of == uid).map(|(_, until)| until);
-        let observed = Observed { pod, node, until };
-        let now = self.clock.now();
-        if let Some(left) = plan::left(&observed, now).filter(|left| !left.is_zero()) {
-            self.leaving.lock().insert(key.clone(), (uid, now.checked_add(left).unwrap_or(Timestamp::MAX)));
+        let deadline = before.filter(|(of, _)| *of == uid).map(|(_, deadline)| deadline);
+        let observed = Observed { pod, node, deadline };
+        // A deadline that has passed is kept too, in case the eviction fails.
+        if let Some(tolerated) = plan::toleration_time(&observed).filter(|time| !time.is_zero()) {
+            let first = || self.clock.now().checked_add(tolerated).unwrap_or(Timestamp::MAX);
+            self.deadlines.lock().insert(key.clone(), (uid, deadline.unwrap_or_else(first)));
         }
         Some(observed)
     }

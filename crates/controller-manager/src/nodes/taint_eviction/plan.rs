@@ -10,40 +10,36 @@ use reconcile::{Action, Plan};
 use super::Observed;
 use crate::objects::{owners, pods};
 
-/// How long a pod may stay; `None`: for good.
-pub(super) fn left(observed: &Observed, now: Timestamp) -> Option<Duration> {
-    let pod = &*observed.pod;
-    if pods::is_being_deleted(pod) {
-        return None;
-    }
+/// How long a Pod tolerates its Node's taints; `None`: for ever.
+pub(super) fn toleration_time(observed: &Observed) -> Option<Duration> {
     let tolerations: &[Toleration] =
-        pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-    let mut left: Option<f64> = None;
-    for taint in super::expelling(&observed.node) {
-        // The first that covers it counts, whatever others say.
-        let Some(covering) =
-            tolerations.iter().find(|toleration| component_rules::taints::tolerates(toleration, taint))
-        else {
-            return Some(Duration::ZERO);
-        };
-        let Some(seconds) = covering.toleration_seconds else { continue };
-        // A pod that came to a node with the taint has its time from then on.
-        let added = taint.time_added.as_ref().map_or(now, |time| time.0);
-        let since = pods::placed_since(pod).map_or(added, |placed| placed.max(added));
-        let remains = seconds.max(0) as f64 - now.duration_since(since).as_secs_f64();
-        left = Some(left.map_or(remains, |before| before.min(remains)));
-    }
-    let before = observed.until.map_or(f64::INFINITY, |until| until.duration_since(now).as_secs_f64());
-    left.map(|left| Duration::from_secs_f64(left.min(before).max(0.0)))
+        observed.pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
+    let seconds = super::expelling(&observed.node).into_iter().filter_map(|taint| {
+        // The first matching toleration counts, whatever others say.
+        let matching = tolerations.iter().find(|one| component_rules::taints::tolerates(one, taint));
+        matching.map_or(Some(0), |toleration| toleration.toleration_seconds)
+    });
+    seconds.min().map(|seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
+}
+
+/// The time runs from when the controller first saw the Pod with a taint. A taint's `timeAdded` may
+/// be arbitrarily old, for example in a manifest that was applied again.
+fn time_left(observed: &Observed, now: Timestamp) -> Option<Duration> {
+    let tolerated = toleration_time(observed)?;
+    let deadline = observed.deadline.filter(|_| !tolerated.is_zero());
+    Some(deadline.map_or(tolerated, |at| Duration::try_from(at.duration_since(now)).unwrap_or_default()))
 }
 
 pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
     let pod = &*observed.pod;
+    if pods::is_being_deleted(pod) {
+        return Plan::default();
+    }
     let name = format!("{}/{}", owners::namespace(pod), pods::name(pod));
     let event = |text| Action::normal(reference(pod), "TaintManagerEviction", text);
     let mut plan = Plan::default();
-    match left(observed, now) {
-        None if observed.until.is_some() => {
+    match time_left(observed, now) {
+        None if observed.deadline.is_some() => {
             plan.actions.push(event(format!("Cancelling deletion of Pod {name}")))
         }
         None => {}
@@ -73,8 +69,8 @@ mod tests {
     /// The plan for a pod that had time for so many more seconds when it was last seen.
     fn plan_on(taints: Value, changes: Value, had: Option<i64>) -> Plan {
         let node = Arc::new(testing::node("a", json!({"spec": {"taints": taints}})));
-        let until = had.map(|seconds| now() + SignedDuration::from_secs(seconds));
-        plan(&Observed { pod: Arc::new(testing::pod("p", changes)), node, until }, now())
+        let deadline = had.map(|seconds| now() + SignedDuration::from_secs(seconds));
+        plan(&Observed { pod: Arc::new(testing::pod("p", changes)), node, deadline }, now())
     }
 
     #[test]
@@ -83,9 +79,6 @@ mod tests {
             |key: &str| json!({"key": key, "effect": "NoExecute", "timeAdded": "2026-11-23T11:59:00Z"});
         let tolerates = |list: Value| json!({"spec": {"tolerations": list}});
         let one = |key: &str, seconds: Option<i64>| json!({"key": key, "operator": "Exists", "tolerationSeconds": seconds});
-        let mut newcomer = tolerates(json!([one("", Some(60))]));
-        newcomer["status"] = json!({"conditions": [
-            {"type": "PodScheduled", "status": "True", "lastTransitionTime": "2026-11-23T11:59:50Z"}]});
         let going = json!({"metadata": {"deletionTimestamp": "2026-11-23T11:59:50Z"}});
         let (goes, stays) = ((true, None), (false, None));
         let table = [
@@ -94,14 +87,14 @@ mod tests {
             ("it is going already", going, None, stays),
             ("it tolerates all for good", tolerates(json!([one("k", None), one("j", None)])), None, stays),
             ("it tolerates one only", tolerates(json!([one("k", None)])), None, goes),
-            ("its time runs", tolerates(json!([one("", Some(90))])), None, (false, Some(30))),
-            ("its time is over", tolerates(json!([one("", Some(60))])), None, goes),
+            ("timeAdded does not count", tolerates(json!([one("", Some(20))])), None, (false, Some(20))),
+            ("its time is over", tolerates(json!([one("", Some(60))])), Some(-1), goes),
             ("it never had any", tolerates(json!([one("", Some(-5))])), None, goes),
             (
                 "the shorter time counts",
                 tolerates(json!([one("k", Some(90)), one("j", Some(70))])),
                 None,
-                (false, Some(10)),
+                (false, Some(70)),
             ),
             (
                 "the first of two that cover a taint counts",
@@ -109,7 +102,7 @@ mod tests {
                 None,
                 stays,
             ),
-            ("it came after the taint", newcomer, None, (false, Some(50))),
+            ("an untolerated taint ends its time", tolerates(json!([one("k", Some(60))])), Some(20), goes),
             (
                 "its time is not made longer",
                 tolerates(json!([one("", Some(900))])),

@@ -134,7 +134,7 @@ fn taints_follow_the_conditions() {
         (
             "well again; what others put there stays",
             tainted("True", others),
-            vec!["mine:NoExecute@", "yours:NoSchedule"],
+            vec!["mine:NoExecute", "yours:NoSchedule"],
         ),
         (
             "from not ready to unreachable",
