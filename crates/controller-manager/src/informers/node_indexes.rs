@@ -19,11 +19,14 @@ pub(crate) fn count(nodes: &Informer<Node>, zone: &str) -> [usize; 2] {
     [READY, NOT_READY].map(|index| nodes.count_indexed(index, zone).unwrap_or_default())
 }
 
-/// `REGION/ZONE`.
+/// `REGION/ZONE`. The deprecated labels take precedence, as in upstream's `GetZoneKey`.
 pub(crate) fn zone(node: &Node) -> String {
-    ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"]
-        .map(|key| label(node, key).unwrap_or_default())
-        .join("/")
+    [
+        ["failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"],
+        ["failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"],
+    ]
+    .map(|keys| keys.iter().find_map(|key| label(node, key)).unwrap_or_default())
+    .join("/")
 }
 
 fn terms(node: &Node, is_ready: bool) -> Vec<String> {
@@ -52,7 +55,7 @@ mod tests {
             ("unlabelled", json!({}), "True"),
             ("ready", json!({region: "r", zone: "z"}), "True"),
             ("lost", json!({region: "r", zone: "z"}), "True"),
-            ("lost", json!({region: "r", zone: "z"}), "Unknown"),
+            ("lost", json!({region: "r", "failure-domain.beta.kubernetes.io/zone": "z"}), "Unknown"),
             ("excluded", json!({zone: "z", "node.kubernetes.io/exclude-disruption": ""}), "False"),
         ] {
             let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
