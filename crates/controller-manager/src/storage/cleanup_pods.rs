@@ -1,9 +1,16 @@
 //! Pods that delete or recycle a volume's contents.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use api::Object;
 use api::metav1::ObjectMeta;
-use api::types::core::v1::{Container, PersistentVolume, Pod, PodSpec, Toleration, Volume, VolumeMount};
+use api::types::core::v1::{
+    Container, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, Toleration, Volume, VolumeMount,
+};
+use client::verbs::target;
+use reconcile::action::Search;
+use reconcile::{Action, Guard};
 
 use crate::objects::owners;
 
@@ -39,5 +46,31 @@ pub(crate) fn cleaner(volume: &PersistentVolume, name: String, container: Contai
             ..PodSpec::default()
         }),
         status: None,
+    }
+}
+
+/// Rereads a volume before its contents are destroyed. It may have been bound again, or have got the
+/// policy `Retain`.
+pub(crate) fn require_unchanged(volume: &PersistentVolume) -> Action {
+    let search = Arc::new(Changed { since: volume.metadata.resource_version.clone().unwrap_or_default() });
+    Action::Require(Guard::NoneOf { target: target::<PersistentVolume>("", owners::name(volume)), search })
+}
+
+/// Confirms with the API server that the claim in a volume's `claimRef` no longer exists.
+pub(crate) fn require_claim_gone(volume: &PersistentVolume) -> Action {
+    let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone()).unwrap_or_default();
+    let (namespace, name) = (claim.namespace.unwrap_or_default(), claim.name.unwrap_or_default());
+    let target = target::<PersistentVolumeClaim>(&namespace, &name);
+    Action::Require(Guard::Absent { target, uid: claim.uid.unwrap_or_default() })
+}
+
+#[derive(Debug)]
+struct Changed {
+    since: String,
+}
+
+impl Search for Changed {
+    fn finds(&self, object: &Object) -> bool {
+        object.resource_version() != self.since
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn plan(observed: &ObservedClaim) -> Plan {
         let patch = json!({"metadata": {"annotations": {MIGRATED_TO: driver}}});
         return Plan::of(vec![Action::patch_unchanged(&*observed.claim, patch)]);
     }
-    let mut sync = Sync { claim: &observed.claim, plan: Plan::default() };
+    let mut sync = Sync { claim: &observed.claim, plan: Plan::default(), is_claim_patched: false };
     let is_completed = annotation(&observed.claim.metadata, COMPLETED).is_some();
     let named = observed.claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
     let named = named.filter(|name| !name.is_empty());
@@ -50,6 +50,8 @@ pub(super) fn plan(observed: &ObservedClaim) -> Plan {
 struct Sync<'a> {
     claim: &'a PersistentVolumeClaim,
     plan: Plan,
+    /// Whether the plan already patches the claim, which checks and then outdates its resourceVersion.
+    is_claim_patched: bool,
 }
 
 impl Sync<'_> {
@@ -182,8 +184,13 @@ impl Sync<'_> {
                 patch["metadata"]["annotations"] = json!({BY_CONTROLLER: "yes"});
             }
             self.plan.actions.push(Action::patch_unchanged(volume, patch));
+            let bound = volumes::status_in(volume, "Bound");
+            self.plan
+                .actions
+                .extend(bound.and_then(|bound| status::write(volume, volume.status.as_ref(), &bound)));
+        } else {
+            self.plan.actions.extend(volumes::phase(volume, "Bound"));
         }
-        self.plan.actions.extend(volumes::phase(volume, "Bound"));
         let name = owners::name(volume);
         let mut patch = json!({});
         if claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) != Some(name) {
@@ -195,6 +202,7 @@ impl Sync<'_> {
         }
         if patch != json!({}) {
             self.plan.actions.push(Action::patch_unchanged(claim, patch));
+            self.is_claim_patched = true;
         }
         self.tell("Bound", Some(volume));
     }
@@ -217,13 +225,21 @@ impl Sync<'_> {
             Some(spec) if becomes_bound => {
                 told.capacity.clone_from(&spec.capacity);
                 let before = volume.and_then(|volume| annotation(&volume.metadata, BEFORE_RESIZE));
+                let before = before.map(|size| Quantity(size.to_owned()));
+                let before = before.filter(|size| api::Quantity::try_from(size).is_ok());
                 if let (Some(before), Some(capacity)) = (before, &mut told.capacity) {
-                    capacity.insert("storage".to_owned(), Quantity(before.to_owned()));
+                    capacity.insert("storage".to_owned(), before);
                 }
                 told.current_volume_attributes_class_name.clone_from(&spec.volume_attributes_class_name);
             }
             Some(_) => {}
         }
-        self.plan.actions.extend(status::write(self.claim, self.claim.status.as_ref(), &told));
+        // Resizers and kubelets write this status too.
+        let (claim, before) = (self.claim, self.claim.status.as_ref());
+        self.plan.actions.extend(if self.is_claim_patched {
+            status::write(claim, before, &told)
+        } else {
+            status::write_unchanged(claim, before, &told)
+        });
     }
 }

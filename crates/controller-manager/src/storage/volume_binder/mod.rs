@@ -23,7 +23,7 @@ use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::pod_indexes;
-use crate::informers::shared::{NAMESPACE, TIED_TO, UNBOUND};
+use crate::informers::shared::{TIED_TO, UNBOUND};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
 use crate::storage::{cleanup_pods, pvc_protection};
@@ -65,7 +65,12 @@ pub fn start(context: &Context) -> Loop {
     let (by_volume, by_class) = (Arc::clone(&claims), Arc::clone(&claims));
     Loop::new(reconciler, 1)
         .own(&claims)
-        .reads(&pods)
+        .mapped_updates(&pods, |change| {
+            // Its claims report that they wait for it to be scheduled.
+            let new = change.new.filter(|pod| change.old.is_none() && pods::node_name(pod).is_empty());
+            let names = new.into_iter().flat_map(|pod| pvc_protection::claims_of(pod));
+            names.map(|name| ObjectKey::new(change.key.namespace.clone(), name)).collect()
+        })
         .mapped(&volumes, move |change| claimants(&by_volume, change))
         .mapped(&classes, move |_| keys(&by_class.indexed(UNBOUND, "")))
 }
@@ -106,7 +111,7 @@ impl Reconciler for Claims {
         let default_class = matching::default_class(&self.classes.list());
         let mut waiting: Vec<String> = self
             .pods
-            .indexed(NAMESPACE, &key.namespace)
+            .indexed(pod_indexes::WITH_CLAIMS, &key.namespace)
             .iter()
             .filter(|pod| pods::node_name(pod).is_empty() && pods::is_active(pod))
             .filter(|pod| pvc_protection::claims_of(pod).contains(&key.name))

@@ -16,7 +16,7 @@ use super::matching::annotation;
 use super::{BY_CONTROLLER, Released};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods, status};
-use crate::storage::cleanup_pods::{NAMESPACE, PAUSE, cleaner};
+use crate::storage::cleanup_pods::{NAMESPACE, PAUSE, cleaner, require_claim_gone, require_unchanged};
 
 const PREFIX: &str = "recycler-for-";
 /// Says of such a pod which claim had the volume before, by its uid.
@@ -80,7 +80,7 @@ pub(super) fn failed(volume: &PersistentVolume, reason: &str, text: String) -> V
         message: Some(text.clone()),
         ..volume.status.clone().unwrap_or_default()
     };
-    let write = status::write(volume, volume.status.as_ref(), &told);
+    let write = status::write_unchanged(volume, volume.status.as_ref(), &told);
     write.into_iter().chain([Action::warning(reference(volume), reason, text)]).collect()
 }
 
@@ -117,7 +117,8 @@ pub(super) fn plan(released: &Released, now: Timestamp) -> Plan {
 fn begin(released: &Released) -> Plan {
     let volume = &*released.volume;
     if released.users.is_empty() {
-        return Plan::of(emptying_pod(volume, &released.image).iter().map(Action::create).collect());
+        let Some(pod) = emptying_pod(volume, &released.image) else { return Plan::default() };
+        return Plan::of(vec![require_claim_gone(volume), require_unchanged(volume), Action::create(&pod)]);
     }
     let text = format!("Volume is used by pods: {}", released.users.join(","));
     let news = Action::normal(reference(volume), "VolumeFailedRecycle", text);

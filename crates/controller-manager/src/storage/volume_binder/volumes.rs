@@ -1,15 +1,15 @@
 //! What becomes of a volume: free, bound, or released, and then what its reclaim
 //! policy says.
 
-use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus};
+use api::types::core::v1::{PersistentVolume, PersistentVolumeStatus};
 use client::events::reference;
-use client::verbs::target;
-use reconcile::{Action, Guard, Plan};
+use reconcile::{Action, Plan};
 use serde_json::json;
 
 use super::matching::{self, annotation};
 use super::{ObservedVolume, recycling};
 use crate::objects::{owners, status};
+use crate::storage::cleanup_pods::require_claim_gone;
 use crate::storage::csi_migration::{self, MIGRATED_TO};
 
 /// Who made a volume, and is to delete it.
@@ -18,14 +18,16 @@ const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 /// Kept a volume until what was built in had deleted it.
 const BUILT_IN: &str = "kubernetes.io/pv-controller";
 
-/// The write that tells a volume's phase; `None` where it is told.
-pub(super) fn phase(volume: &PersistentVolume, phase: &str) -> Option<Action> {
+/// The status of a volume in a phase; `None` if it is in that phase already.
+pub(super) fn status_in(volume: &PersistentVolume, phase: &str) -> Option<PersistentVolumeStatus> {
     let before = volume.status.clone().unwrap_or_default();
-    if before.phase.as_deref() == Some(phase) {
-        return None;
-    }
-    let told = PersistentVolumeStatus { phase: Some(phase.to_owned()), message: None, ..before };
-    status::write(volume, volume.status.as_ref(), &told)
+    let differs = before.phase.as_deref() != Some(phase);
+    differs.then(|| PersistentVolumeStatus { phase: Some(phase.to_owned()), message: None, ..before })
+}
+
+/// Sets a volume's phase, unless it has changed: a stale `Released` would have a bound volume deleted.
+pub(super) fn phase(volume: &PersistentVolume, phase: &str) -> Option<Action> {
+    status::write_unchanged(volume, volume.status.as_ref(), &status_in(volume, phase)?)
 }
 
 pub(super) fn plan(observed: &ObservedVolume) -> Plan {
@@ -43,9 +45,7 @@ pub(super) fn plan(observed: &ObservedVolume) -> Plan {
         let mut actions = reclaim(volume);
         if !actions.is_empty() {
             // Whoever bound it may have seen a claim that we have not, and what is released is deleted.
-            let claim = matching::claim_key(volume).unwrap_or_default();
-            let target = target::<PersistentVolumeClaim>(&claim.namespace, &claim.name);
-            actions.insert(0, Action::Require(Guard::Absent { target, uid: uid.to_owned() }));
+            actions.insert(0, require_claim_gone(volume));
         }
         return Plan::of(actions);
     };
@@ -61,7 +61,7 @@ pub(super) fn plan(observed: &ObservedVolume) -> Plan {
     if annotation(&volume.metadata, PROVISIONED_BY).is_some() && policy == Some("Delete") {
         return Plan::of(reclaim(volume));
     }
-    Plan::of(unbind(volume))
+    Plan::of(vec![recycling::free(volume)])
 }
 
 /// Says which driver a volume has now whose kind was once built in, and lets go what only the
@@ -101,26 +101,29 @@ fn mismatch(observed: &ObservedVolume) -> Vec<Action> {
     ]
 }
 
-/// Frees a volume that is as it was.
-fn unbind(volume: &PersistentVolume) -> Vec<Action> {
-    [recycling::free(volume)].into_iter().chain(phase(volume, "Available")).collect()
-}
-
-/// Releases a volume whose claim is gone, and does what its policy says.
+/// Releases a volume whose claim is gone. The next plan does what its policy says.
 fn reclaim(volume: &PersistentVolume) -> Vec<Action> {
     let told = volume.status.as_ref().and_then(|status| status.phase.as_deref());
     let failed = told == Some("Failed");
     // A failure is left to be seen.
-    let mut actions: Vec<Action> = phase(volume, "Released").filter(|_| !failed).into_iter().collect();
+    if failed {
+        return Vec::new();
+    }
+    if let Some(release) = phase(volume, "Released") {
+        return vec![release];
+    }
+    if annotation(&volume.metadata, MIGRATED_TO).is_some_and(|driver| !driver.is_empty()) {
+        return Vec::new();
+    }
     let spec = volume.spec.as_ref();
     let policy = spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()).unwrap_or("Retain");
     let is_others =
         annotation(&volume.metadata, PROVISIONED_BY).is_some() || spec.is_some_and(|spec| spec.csi.is_some());
     let name = owners::name(volume);
     let (reason, text) = match policy {
-        "Retain" => return actions,
+        "Retain" => return Vec::new(),
         // Who made it deletes it.
-        "Delete" if is_others => return actions,
+        "Delete" if is_others => return Vec::new(),
         "Delete" => (
             "VolumeFailedDelete",
             format!(
@@ -128,14 +131,11 @@ fn reclaim(volume: &PersistentVolume) -> Vec<Action> {
             ),
         ),
         // Another loop empties it.
-        "Recycle" if recycling::can_be_emptied(volume) => return actions,
+        "Recycle" if recycling::can_be_emptied(volume) => return Vec::new(),
         "Recycle" => ("VolumeFailedRecycle", "No recycler plugin found for the volume!".to_owned()),
         _ => {
             ("VolumeUnknownReclaimPolicy", "Volume has unrecognized PersistentVolumeReclaimPolicy".to_owned())
         }
     };
-    if !failed {
-        actions.extend(recycling::failed(volume, reason, text));
-    }
-    actions
+    recycling::failed(volume, reason, text)
 }

@@ -40,7 +40,7 @@ fn verbs(plan: &Plan) -> Vec<&'static str> {
 
 #[test]
 fn released_volumes_are_emptied_that_a_pod_can_empty() {
-    let due = |changes| verbs(&plan(released(changes), None, &[])) == ["create"];
+    let due = |changes| verbs(&plan(released(changes), None, &[])) == ["require", "require", "create"];
     assert!(due(json!({})));
     assert!(due(json!({"status": {"phase": "Failed"}})), "it is tried again");
     assert!(due(json!({"spec": {"hostPath": null, "nfs": {"server": "s", "path": "/p"}}})));
@@ -56,9 +56,24 @@ fn released_volumes_are_emptied_that_a_pod_can_empty() {
 }
 
 #[test]
+fn a_volume_is_not_emptied_from_a_stale_cache() {
+    let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
+    for (change, pods) in [(None, 1), (Some(retain), 0)] {
+        let mut world = World::at(now());
+        world.put(&released(json!({})));
+        let cached = world.list::<PersistentVolume>().remove(0);
+        if let Some(change) = change {
+            merge::<PersistentVolume>(&mut world, "", "v", change);
+        }
+        world.execute(&plan(cached, None, &[]).into(), |_| None);
+        assert_eq!(world.list::<Pod>().len(), pods);
+    }
+}
+
+#[test]
 fn a_pod_empties_a_volume_where_it_is() {
     let made = |changes| match &plan(released(changes), None, &[]).actions[..] {
-        [Action::Create { object, .. }] => object.clone(),
+        [.., Action::Create { object, .. }] => object.clone(),
         other => panic!("{other:?}"),
     };
     let term =

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use api::types::core::v1::PersistentVolumeClaim;
+use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use reconcile::simulation::World;
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
 use super::{claim, claimed, patches, shape, volume};
+use crate::fault_simulation::merge;
 use crate::storage::volume_binder::{ObservedVolume, volumes};
+use crate::testing::now;
 
 fn plan_of(changes: Value, claim: Option<PersistentVolumeClaim>) -> Plan {
     let volume = Arc::new(volume("v", "6Gi", changes));
@@ -63,39 +66,49 @@ fn a_volume_follows_its_claim() {
 fn what_its_policy_says_is_done_when_the_claim_is_gone_for_certain() {
     let mut driver = bound("Delete", &[]);
     driver["spec"]["csi"] = json!({"driver": "d", "volumeHandle": "h"});
+    let mut migrated = bound("Delete", &[]);
+    migrated["metadata"] = json!({"annotations": {"pv.kubernetes.io/migrated-to": "ebs.csi.aws.com"}});
     let table = [
-        ("it stays", bound("Retain", &[]), vec!["Released"], ""),
-        ("who made it deletes it", bound("Delete", &["provisioned-by"]), vec!["Released"], ""),
-        ("its driver deletes it", driver, vec!["Released"], ""),
+        ("it stays", bound("Retain", &[]), ""),
+        ("who made it deletes it", bound("Delete", &["provisioned-by"]), ""),
+        ("its driver deletes it", driver, ""),
+        ("the driver that it was migrated to deletes it", migrated, ""),
         (
             "nobody deletes it",
             bound("Delete", &[]),
-            vec!["Released", "Failed"],
             "error getting deleter volume plugin for volume \"v\": no deletable volume plugin matched",
         ),
-        (
-            "nobody empties it",
-            bound("Recycle", &[]),
-            vec!["Released", "Failed"],
-            "No recycler plugin found for the volume!",
-        ),
+        ("nobody empties it", bound("Recycle", &[]), "No recycler plugin found for the volume!"),
         (
             "nobody knows what that means",
             bound("Burn", &[]),
-            vec!["Released", "Failed"],
             "Volume has unrecognized PersistentVolumeReclaimPolicy",
         ),
     ];
-    for (case, changes, expected, text) in table {
-        let plan = plan_of(changes, None);
+    for (case, mut changes, text) in table {
+        let plan = plan_of(changes.clone(), None);
         assert_eq!(shape(&plan)[0], "require", "{case}: a cache may not have the claim yet");
-        assert_eq!(phases(&plan), expected, "{case}");
+        assert_eq!(phases(&plan), ["Released"], "{case}");
+        changes["status"] = json!({"phase": "Released"});
+        let plan = plan_of(changes, None);
+        assert_eq!(phases(&plan) == ["Failed"], !text.is_empty(), "{case}");
         let told = plan.actions.iter().find_map(|action| match action {
             Action::Event(note) => Some(note.message.clone()),
             _ => None,
         });
         assert_eq!(told.unwrap_or_default(), text, "{case}");
     }
+}
+
+#[test]
+fn a_volume_that_was_bound_again_is_not_released_from_a_stale_cache() {
+    let mut world = World::at(now());
+    world.put(&volume("v", "6Gi", bound("Delete", &["provisioned-by"])));
+    let stale = Arc::new(world.list::<PersistentVolume>().remove(0));
+    merge::<PersistentVolume>(&mut world, "", "v", claimed("uid-of-a-new-claim"));
+    let before = world.revision();
+    world.execute(&volumes::plan(&ObservedVolume { volume: stale, claim: None }).into(), |_| None);
+    assert_eq!(world.revision(), before);
 }
 
 #[test]
