@@ -16,6 +16,7 @@ use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::trimmed_pod::Pod;
+use crate::objects::owners;
 use crate::storage::cleanup_pods::NAMESPACE;
 
 /// The provisioner's name in storage classes.
@@ -78,6 +79,7 @@ impl Reconciler for Provisioner {
 
 /// The caches of the loop that takes volumes away.
 pub struct Cleaner {
+    claims: Arc<Informer<PersistentVolumeClaim>>,
     volumes: Arc<Informer<PersistentVolume>>,
     pods: Arc<Informer<Pod>>,
     nodes: Arc<Informer<Node>>,
@@ -91,6 +93,8 @@ pub struct Released {
     pod: Option<Arc<Pod>>,
     /// Whether the node that has the directory is still there.
     has_node: bool,
+    /// Whether its claim exists, but was bound to another volume.
+    is_claim_bound_elsewhere: bool,
     /// The image of such pods.
     image: String,
 }
@@ -99,15 +103,40 @@ pub struct Released {
 pub fn start_cleaning(context: &Context) -> Loop {
     let (volumes, pods, nodes) = (context.caches.volumes(), context.caches.pods(), context.caches.nodes());
     let reconciler = Cleaner {
+        claims: context.caches.claims(),
         volumes: Arc::clone(&volumes),
         pods: Arc::clone(&pods),
         nodes: Arc::clone(&nodes),
         image: context.flags.local_path_helper_image.clone(),
     };
-    Loop::new(reconciler, 1).own(&volumes).reads(&nodes).mapped(&pods, |change| {
-        let pod = change.new.or(change.old).filter(|_| change.key.namespace == NAMESPACE);
-        pod.and_then(|pod| cleanup::volume_of(pod)).map(|name| ObjectKey::new("", name)).into_iter().collect()
-    })
+    let by_node = Arc::clone(&volumes);
+    Loop::new(reconciler, 1)
+        .own(&volumes)
+        .reads(&context.caches.claims())
+        .mapped(&nodes, move |change| {
+            let all = if change.new.is_none() { by_node.list() } else { Vec::new() };
+            all.iter()
+                .filter(|volume| cleanup::is_due(volume))
+                .map(|volume| ObjectKey::of(&**volume))
+                .collect()
+        })
+        .mapped(&pods, |change| {
+            let pod = change.new.or(change.old).filter(|_| change.key.namespace == NAMESPACE);
+            pod.and_then(|pod| cleanup::volume_of(pod))
+                .map(|name| ObjectKey::new("", name))
+                .into_iter()
+                .collect()
+        })
+}
+
+impl Cleaner {
+    fn is_claim_bound_elsewhere(&self, volume: &PersistentVolume) -> bool {
+        let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone()).unwrap_or_default();
+        let key = ObjectKey::new(reference.namespace.unwrap_or_default(), reference.name.unwrap_or_default());
+        let claim = self.claims.get_key(&key).filter(|claim| claim.metadata.uid == reference.uid);
+        let named = claim.and_then(|claim| claim.spec.as_ref()?.volume_name.clone());
+        named.is_some_and(|named| !named.is_empty() && named != owners::name(volume))
+    }
 }
 
 impl Reconciler for Cleaner {
@@ -115,12 +144,18 @@ impl Reconciler for Cleaner {
     type Observed = Released;
 
     fn observe(&self, key: &ObjectKey) -> Option<Released> {
-        let volume = self.volumes.get_key(key).filter(|volume| cleanup::is_due(volume))?;
+        let volume =
+            self.volumes.get_key(key).filter(|volume| volume.metadata.deletion_timestamp.is_none())?;
         let pod = self.pods.get(NAMESPACE, &cleanup::pod_name(&volume));
+        let pod = pod.filter(|pod| cleanup::volume_of(pod).as_ref() == Some(&key.name));
+        if pod.is_none() && !cleanup::is_due(&volume) {
+            return None;
+        }
+        let is_claim_bound_elsewhere = self.is_claim_bound_elsewhere(&volume);
         let host = cleanup::host(&volume);
         let has_node =
             host.is_some_and(|host| self.nodes.list().iter().any(|node| provision::host_name(node) == host));
-        Some(Released { volume, pod, has_node, image: self.image.clone() })
+        Some(Released { volume, pod, has_node, is_claim_bound_elsewhere, image: self.image.clone() })
     }
 
     fn plan(&self, released: &Released, moment: &Moment) -> Plan {

@@ -6,7 +6,9 @@ use api::types::core::v1::{
     PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
 };
 use client::events::reference;
-use reconcile::{Action, Announcement, Plan};
+use client::verbs::target;
+use reconcile::{Action, Announcement, Guard, Plan};
+use serde_json::json;
 
 use super::{PROVISIONED_BY, PROVISIONER, PendingClaim};
 use crate::objects::owners;
@@ -15,6 +17,8 @@ use crate::objects::owners;
 pub(super) const HOST: &str = "kubernetes.io/hostname";
 const WANTED_OF: &str = "volume.kubernetes.io/storage-provisioner";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+/// The longest file name. Object names are ASCII.
+const NAME_MAX: usize = 255;
 
 fn annotation<'a>(claim: &'a PersistentVolumeClaim, name: &str) -> Option<&'a str> {
     claim.metadata.annotations.as_ref()?.get(name).map(String::as_str)
@@ -69,7 +73,9 @@ pub(super) fn plan(wanted: &PendingClaim) -> Plan {
             format!("failed to provision volume with StorageClass {:?}: {why}", owners::name(&*wanted.class));
         return Plan::of(vec![Action::warning(reference(claim), "ProvisioningFailed", text)]);
     }
-    let Some(node) = &wanted.node else { return Plan::default() };
+    let Some(node) = &wanted.node else {
+        return selected_node(claim).map(|node| reschedule(claim, node)).unwrap_or_default();
+    };
     Plan::of(vec![Action::create(&volume(wanted, node, volume_name(claim))).announced(Announcement {
         about: reference(claim),
         success: Some(("ProvisioningSucceeded", "Successfully provisioned volume {name}".to_owned())),
@@ -77,12 +83,21 @@ pub(super) fn plan(wanted: &PendingClaim) -> Plan {
     })])
 }
 
+/// Lets the scheduler choose again if the selected Node is gone.
+fn reschedule(claim: &PersistentVolumeClaim, node: &str) -> Plan {
+    Plan::of(vec![
+        Action::Require(Guard::Absent { target: target::<Node>("", node), uid: String::new() }),
+        Action::patch_unchanged(claim, json!({"metadata": {"annotations": {SELECTED_NODE: null}}})),
+    ])
+}
+
 fn volume(wanted: &PendingClaim, node: &Node, name: String) -> PersistentVolume {
     let (claim, class) = (&*wanted.claim, &*wanted.class);
     let spec = claim.spec.clone().unwrap_or_default();
     let root = class.parameters.as_ref().and_then(|parameters| parameters.get("path"));
     let root = root.unwrap_or(&wanted.root).trim_end_matches('/').to_owned();
-    let directory = format!("{root}/{name}_{}_{}", owners::namespace(claim), owners::name(claim));
+    let mut directory = format!("{name}_{}_{}", owners::namespace(claim), owners::name(claim));
+    directory.truncate(NAME_MAX);
     let here = NodeSelectorRequirement {
         key: HOST.to_owned(),
         operator: "In".to_owned(),
@@ -100,7 +115,7 @@ fn volume(wanted: &PendingClaim, node: &Node, name: String) -> PersistentVolume 
             access_modes: spec.access_modes,
             claim_ref: Some(reference(claim)),
             host_path: Some(HostPathVolumeSource {
-                path: directory,
+                path: format!("{root}/{directory}"),
                 type_: Some("DirectoryOrCreate".to_owned()),
             }),
             mount_options: class.mount_options.clone(),

@@ -34,7 +34,7 @@ fn wanted(claim: Value, class: Value) -> PendingClaim {
 }
 
 fn created(plan: &Plan) -> Value {
-    match plan.actions.first() {
+    match plan.actions.last() {
         Some(Action::Create { object, .. }) => object.clone(),
         _ => Value::Null,
     }
@@ -61,7 +61,11 @@ fn a_claim_gets_a_directory_on_its_node() {
     assert_eq!(chosen["spec"]["persistentVolumeReclaimPolicy"], "Retain");
     let mut nowhere = wanted(json!({}), json!({}));
     nowhere.node = None;
-    assert_eq!(provision::plan(&nowhere), Plan::default());
+    let rescheduled = provision::plan(&nowhere);
+    assert_eq!(rescheduled.actions.iter().map(Action::verb).collect::<Vec<_>>(), ["require", "patch"]);
+    let long = created(&provision::plan(&wanted(json!({"metadata": {"name": "x".repeat(253)}}), json!({}))));
+    let directory = long["spec"]["hostPath"]["path"].as_str().and_then(|path| path.rsplit('/').next());
+    assert_eq!(directory.map(str::len), Some(255));
 }
 
 #[test]
@@ -85,19 +89,42 @@ fn what_a_directory_cannot_be_is_refused() {
 }
 
 fn released(phase: Option<&str>, has_node: bool) -> Plan {
+    released_with(json!({}), phase, has_node)
+}
+
+fn released_with(changes: Value, phase: Option<&str>, has_node: bool) -> Plan {
     let mut volume = created(&provision::plan(&wanted(json!({}), json!({}))));
     volume["metadata"]["uid"] = "uid-v".into();
     volume["status"] = json!({"phase": "Released"});
+    api::patch::merge_patch(&mut volume, changes);
     let volume = Arc::new(object(volume));
-    assert!(cleanup::is_due(&volume));
     let pod = phase.map(|phase| Arc::new(pod("clean", json!({"status": {"phase": phase}}))));
-    cleanup::plan(&Released { volume, pod, has_node, image: "busybox".to_owned() }, now())
+    let image = "busybox".to_owned();
+    cleanup::plan(&Released { volume, pod, has_node, is_claim_bound_elsewhere: false, image }, now())
+}
+
+#[test]
+fn the_cleanup_of_a_volume_that_is_to_be_kept_is_cancelled() {
+    for changes in [
+        json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}),
+        json!({"spec": {"claimRef": null}}),
+        json!({"spec": {"claimRef": {"uid": null}}}),
+        json!({"status": {"phase": "Bound"}}),
+    ] {
+        assert_eq!(released_with(changes.clone(), None, true), Plan::default(), "{changes}");
+        let plan = released_with(changes.clone(), Some("Pending"), true);
+        assert!(
+            matches!(&plan.actions[..], [Action::Delete { target, .. }] if target.resource == "pods"),
+            "{changes}"
+        );
+    }
 }
 
 #[test]
 fn a_released_volume_goes_after_its_directory() {
     let verbs = |plan: &Plan| plan.actions.iter().map(Action::verb).collect::<Vec<_>>();
     let starts = released(None, true);
+    assert_eq!(verbs(&starts), ["require", "require", "create"], "the claim and the volume are reread");
     let pod = created(&starts);
     assert_eq!(pod["metadata"]["name"], "clean-pvc-u1");
     assert_eq!(pod["metadata"]["annotations"]["corten.dev/delete-local-path"], "pvc-u1_ns_data");
@@ -110,7 +137,7 @@ fn a_released_volume_goes_after_its_directory() {
     assert_eq!(verbs(&released(Some("Running"), true)), [""; 0]);
     assert_eq!(verbs(&released(Some("Failed"), true)), ["event", "delete"]);
     assert_eq!(verbs(&released(Some("Succeeded"), true)), ["delete"]);
-    assert_eq!(verbs(&released(None, false)), ["delete"], "it went with its node");
+    assert_eq!(verbs(&released(None, false)), ["require", "require", "delete"], "it went with its node");
 }
 
 /// Runs the pods that take directories away.
