@@ -7,7 +7,7 @@
 pub mod cidrs;
 mod plan;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use api::ObjectKey;
@@ -15,9 +15,10 @@ use api::types::core::v1::Node;
 use client::Informer;
 use ipnet::IpNet;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::objects::owners;
 use cidrs::Range;
 
 /// The loop's cache.
@@ -36,6 +37,9 @@ struct Given {
     seen: Option<HashSet<IpNet>>,
     /// The newest part of each range.
     newest: Vec<Option<IpNet>>,
+    /// CIDRs that were planned for a Node that has none yet, by its UID. A request that timed out may
+    /// still take effect, so they go to no other Node.
+    pending: HashMap<String, Vec<IpNet>>,
 }
 
 /// What a plan is made of.
@@ -45,6 +49,8 @@ pub struct Observed {
     reserved: Vec<IpNet>,
     /// Of each range the part that was given last, if that was seen.
     newest: Vec<Option<IpNet>>,
+    /// The CIDRs of earlier plans, by the UID of a Node that has none yet.
+    pending: HashMap<String, Vec<IpNet>>,
 }
 
 /// The loop, wired; without `--allocate-node-cidrs` there is nothing to give.
@@ -92,11 +98,24 @@ impl Reconciler for NodeIpam {
         }
         let nodes = self.nodes.list();
         let parts = nodes.iter().flat_map(|node| plan::parts_of(node)).collect();
-        let newest = self.given.lock().look(parts, &self.ranges);
-        Some(Observed { nodes, ranges: self.ranges.clone(), reserved: self.reserved.clone(), newest })
+        let mut given = self.given.lock();
+        let newest = given.look(parts, &self.ranges);
+        let waiting = nodes.iter().filter(|node| plan::parts_of(node).is_empty());
+        let waiting: HashSet<&str> = waiting.map(|node| owners::uid(&**node)).collect();
+        given.pending.retain(|uid, _| waiting.contains(uid.as_str()));
+        let (ranges, reserved, pending) = (self.ranges.clone(), self.reserved.clone(), given.pending.clone());
+        let observed = Observed { nodes, ranges, reserved, newest, pending };
+        for (node, parts) in plan::allocate(&observed) {
+            given.pending.extend(parts.map(|parts| (owners::uid(node).to_owned(), parts)));
+        }
+        Some(observed)
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, _: &Moment) -> ActionGraph {
         plan::plan(observed)
     }
 }

@@ -1,20 +1,19 @@
 //! Which part each node gets.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::core::v1::Node;
 use client::events::reference;
 use ipnet::IpNet;
-use reconcile::{Action, Plan};
+use reconcile::{Action, ActionGraph};
 use serde_json::json;
 
 use super::Observed;
 use super::cidrs::Range;
 use crate::objects::owners;
 
-/// Nodes served in one plan.
+/// New allocations in one plan.
 const BATCH: usize = 100;
 
 /// The parts that a node has.
@@ -32,47 +31,64 @@ fn in_turn(range: &Range, newest: Option<IpNet>) -> impl Iterator<Item = IpNet> 
     later.chain(parts.take_while(move |part| !is_later(part)))
 }
 
-pub(super) fn plan(observed: &Observed) -> Plan {
-    let mut plan = Plan::default();
-    let taken: HashSet<IpNet> = observed.nodes.iter().flat_map(|node| parts_of(node)).collect();
-    // A part that overlaps one of another size is taken as well.
+/// The Nodes that need CIDRs, each with its CIDRs unless a range is exhausted.
+pub(super) fn allocate(observed: &Observed) -> Vec<(&Node, Option<Vec<IpNet>>)> {
+    let assigned: HashSet<IpNet> = observed.nodes.iter().flat_map(|node| parts_of(node)).collect();
+    let taken: HashSet<IpNet> = assigned.iter().chain(observed.pending.values().flatten()).copied().collect();
+    // A CIDR that overlaps one of another size is taken as well.
     let overlap = |one: &IpNet, other: &IpNet| one.contains(other) || other.contains(one);
     let is_free = |part: &IpNet| {
         !taken.contains(part)
             && !taken.iter().any(|one| overlap(one, part))
             && !observed.reserved.iter().any(|one| overlap(one, part))
     };
+    let is_unassigned = |part: &IpNet| !assigned.iter().any(|one| overlap(one, part));
     let turns = observed.ranges.iter().zip(&observed.newest);
     let mut free: Vec<_> = turns.map(|(range, newest)| in_turn(range, *newest).filter(is_free)).collect();
-    let needs = |node: &&Arc<Node>| parts_of(node).is_empty() && node.metadata.deletion_timestamp.is_none();
-    let mut waiting: Vec<&Arc<Node>> = observed.nodes.iter().filter(needs).collect();
-    waiting.sort_by_key(|node| owners::name(&***node));
-    for node in waiting.into_iter().take(BATCH) {
-        let parts: Option<Vec<String>> =
-            free.iter_mut().map(|free| free.next().map(|part| part.to_string())).collect();
-        match parts {
-            Some(parts) => {
-                let change = json!({"spec": {"podCIDR": parts.first(), "podCIDRs": parts}});
-                plan.actions.push(Action::patch_unchanged(&**node, change));
-            }
-            None => {
-                let text = format!("Node {} status is now: CIDRNotAvailable", owners::name(&**node));
-                plan.actions.push(Action::normal(reference(&**node), "CIDRNotAvailable", text));
-                plan.wake(Duration::from_secs(60));
-            }
+    let needs = |node: &&Node| parts_of(node).is_empty() && node.metadata.deletion_timestamp.is_none();
+    let mut waiting: Vec<&Node> = observed.nodes.iter().map(|node| &**node).filter(needs).collect();
+    waiting.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    let (mut allocations, mut new) = (Vec::new(), 0);
+    for node in waiting {
+        let pending = observed.pending.get(owners::uid(node));
+        if let Some(parts) = pending.filter(|parts| parts.iter().all(is_unassigned)) {
+            allocations.push((node, Some(parts.clone())));
+        } else if new < BATCH {
+            new += 1;
+            allocations.push((node, free.iter_mut().map(Iterator::next).collect()));
         }
     }
-    plan
+    allocations
+}
+
+pub(super) fn plan(observed: &Observed) -> ActionGraph {
+    let mut graph = ActionGraph::default();
+    for (node, parts) in allocate(observed) {
+        if let Some(parts) = parts {
+            let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
+            let change = json!({"spec": {"podCIDR": parts.first(), "podCIDRs": parts}});
+            graph.push(Action::patch_unchanged(node, change));
+        } else {
+            let text = format!("Node {} status is now: CIDRNotAvailable", owners::name(node));
+            graph.push(Action::normal(reference(node), "CIDRNotAvailable", text));
+            graph.wake(Duration::from_secs(60));
+        }
+    }
+    graph
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use reconcile::Reconciler as _;
+    use reconcile::simulation::World;
     use serde_json::Value;
 
     use super::*;
     use crate::fault_simulation::{Trial, delete};
-    use crate::network::node_ipam::Given;
-    use crate::testing::node;
+    use crate::network::node_ipam::{Given, NodeIpam};
+    use crate::testing::{context, node, now};
 
     fn net(text: &str) -> IpNet {
         text.parse().expect("a range")
@@ -85,7 +101,7 @@ mod tests {
     fn observed(ranges: &[(&str, u8)], nodes: Vec<Arc<Node>>) -> Observed {
         let ranges: Vec<Range> =
             ranges.iter().map(|(range, size)| Range { range: net(range), size: *size }).collect();
-        Observed { nodes, newest: vec![None; ranges.len()], ranges, reserved: vec![] }
+        Observed { nodes, newest: vec![None; ranges.len()], ranges, reserved: vec![], pending: [].into() }
     }
 
     /// What each node gets; the reason of an event where it gets nothing.
@@ -98,7 +114,7 @@ mod tests {
             Action::Event(note) => note.reason.clone(),
             other => panic!("{other:?}"),
         };
-        plan(observed).actions.iter().map(one).collect()
+        plan(observed).actions().into_iter().map(one).collect()
     }
 
     #[test]
@@ -108,7 +124,7 @@ mod tests {
             vec![with("a", &["10.244.1.0/24"]), without("b"), without("c"), without("d"), without("e")];
         let all = observed(&[("10.244.0.0/22", 24)], nodes);
         assert_eq!(given(&all), ["10.244.0.0/24", "10.244.2.0/24", "10.244.3.0/24", "CIDRNotAvailable"]);
-        assert_eq!(plan(&all).wake_after, Some(Duration::from_secs(60)));
+        assert_eq!(plan(&all).wake_after(), Some(Duration::from_secs(60)));
     }
 
     #[test]
@@ -139,6 +155,34 @@ mod tests {
             let all = observed(&[("10.0.0.0/22", 24)], vec![Arc::new(node("a", changes))]);
             assert_eq!(given(&all), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_rejected_node_blocks_no_other() {
+        let mut world = World::at(now());
+        ["a", "b"].iter().for_each(|name| world.put(&node(name, json!({}))));
+        let all = observed(&[("10.0.0.0/22", 24)], world.list::<Node>().into_iter().map(Arc::new).collect());
+        world.execute(&plan(&all), |action: &Action| {
+            action.target().filter(|target| target.name == "a").map(|_| api::Status::bad_request("no"))
+        });
+        let served: Vec<bool> = world.list::<Node>().iter().map(|node| !parts_of(node).is_empty()).collect();
+        assert_eq!(served, [false, true]);
+    }
+
+    #[test]
+    fn a_cidr_whose_write_may_still_arrive_goes_to_no_other_node() {
+        let ipam = NodeIpam {
+            nodes: context().caches.nodes(),
+            ranges: vec![Range { range: net("10.0.0.0/22"), size: 24 }],
+            reserved: Vec::new(),
+            given: parking_lot::Mutex::default(),
+        };
+        let after_adding = |name: &str| {
+            ipam.nodes.insert(node(name, json!({})));
+            given(&ipam.observe(&api::ObjectKey::new("", "all")).expect("there are ranges"))
+        };
+        assert_eq!(after_adding("b"), ["10.0.0.0/24"]);
+        assert_eq!(after_adding("a"), ["10.0.1.0/24", "10.0.0.0/24"]);
     }
 
     #[test]
