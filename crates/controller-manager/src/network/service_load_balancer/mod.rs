@@ -12,7 +12,7 @@ use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::flags::ServiceLoadBalancer;
@@ -57,8 +57,10 @@ pub fn start(context: &Context) -> Loop {
     Loop::new(reconciler, 1)
         .mapped(&services, move |change| {
             // A port that one lets go may be what another waits for.
-            let concerns =
-                [change.old, change.new].into_iter().flatten().any(|service| plan::is_ours(service));
+            let concerns = [change.old, change.new]
+                .into_iter()
+                .flatten()
+                .any(|service| plan::has_default_class(service));
             if concerns { balanced(&by_service) } else { Vec::new() }
         })
         .mapped(&nodes, move |change| {
@@ -92,7 +94,11 @@ impl Reconciler for NodeLoadBalancer {
         Some(Observed { service, others: self.services.list(), nodes: self.nodes.list(), serving })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Observed, _: &Moment) -> ActionGraph {
         plan::plan(observed)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::IntOrString;
 use api::types::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus};
 use client::events::reference;
-use reconcile::{Action, Plan};
+use reconcile::{Action, ActionGraph, Step};
 
 use super::Observed;
 use crate::network::service_pods;
@@ -25,9 +25,14 @@ const WIREGUARD: (i32, &str) = (51_820, "corten.dev/wireguard-public-key");
 
 /// Whether a service is to have addresses from us.
 pub(super) fn is_ours(service: &Service) -> bool {
+    has_default_class(service) && service.metadata.deletion_timestamp.is_none()
+}
+
+/// Whether a Service is of type LoadBalancer and names no `loadBalancerClass`.
+pub(super) fn has_default_class(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| {
         spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
-    }) && service.metadata.deletion_timestamp.is_none()
+    })
 }
 
 fn ingress(service: &Service) -> &[LoadBalancerIngress] {
@@ -149,30 +154,49 @@ fn addresses(observed: &Observed) -> BTreeSet<String> {
     all.into_iter().filter(|(of, address)| of == kind && fits(address)).map(|(_, address)| address).collect()
 }
 
-pub(super) fn plan(observed: &Observed) -> Plan {
+/// The addresses at which another Service still has one of this Service's ports.
+fn addresses_in_use(observed: &Observed) -> BTreeSet<&str> {
     let service = &*observed.service;
-    let mut plan = Plan::default();
+    let wanted = ports(service);
+    let others = observed.others.iter().map(|other| &**other).filter(|other| {
+        has_default_class(other)
+            && owners::uid(*other) != owners::uid(service)
+            && !ports(other).is_disjoint(&wanted)
+    });
+    others.flat_map(ingress).filter_map(|one| one.ip.as_deref()).collect()
+}
+
+pub(super) fn plan(observed: &Observed) -> ActionGraph {
+    let service = &*observed.service;
+    let mut graph = ActionGraph::default();
     let mut wanted = BTreeSet::new();
     if is_ours(service) {
         match rival(observed) {
             None if let Some(port) = blocking_port(service, observed) => {
                 let text = format!("port {port} is reserved for the API server, the kubelet or cluster DNS");
-                plan.actions.push(Action::warning(reference(service), "PortConflict", text));
+                graph.push(Action::warning(reference(service), "PortConflict", text));
             }
             None => wanted = addresses(observed),
             Some(other) => {
                 let other = format!("{}/{}", owners::namespace(other), owners::name(other));
                 let text = format!("a port of this service is taken on every node by service {other}");
-                plan.actions.push(Action::warning(reference(service), "PortConflict", text));
+                graph.push(Action::warning(reference(service), "PortConflict", text));
             }
         }
-    } else if service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer") {
-        // Somebody else's, by its class.
-        return plan;
+    } else if service.spec.as_ref().is_some_and(|spec| spec.load_balancer_class.is_some()) {
+        return graph;
     }
     let has: BTreeSet<String> = ingress(service).iter().filter_map(|one| one.ip.clone()).collect();
+    // The Service that loses a port gives its addresses up first.
+    let in_use = addresses_in_use(observed);
+    wanted.retain(|address| has.contains(address) || !in_use.contains(address.as_str()));
     if has == wanted {
-        return plan;
+        return graph;
+    }
+    if !wanted.is_subset(&has) {
+        for (protocol, port) in ports(service) {
+            graph.lock(format!("load-balancer-port/{protocol}/{port}"));
+        }
     }
     let entry = |address: &String| LoadBalancerIngress {
         ip: Some(address.clone()),
@@ -185,9 +209,9 @@ pub(super) fn plan(observed: &Observed) -> Plan {
         load_balancer: Some(LoadBalancerStatus { ingress }),
         ..service.status.clone().unwrap_or_default()
     };
-    plan.actions.extend(status::write_unchanged(service, service.status.as_ref(), &told));
-    if !wanted.is_empty() {
-        plan.actions.push(Action::normal(reference(service), "EnsuredLoadBalancer", "Ensured load balancer"));
-    }
-    plan
+    let write = status::write_unchanged(service, service.status.as_ref(), &told);
+    let event = (!wanted.is_empty())
+        .then(|| Action::normal(reference(service), "EnsuredLoadBalancer", "Ensured load balancer"));
+    graph.push(Step::sequence(write.into_iter().chain(event)));
+    graph
 }

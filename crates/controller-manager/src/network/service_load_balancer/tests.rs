@@ -32,6 +32,7 @@ fn plan_of(service: Service, others: Vec<Service>, nodes: Vec<Node>) -> Plan {
         nodes: nodes.into_iter().map(Arc::new).collect(),
         serving: ["b".to_owned()].into(),
     })
+    .into()
 }
 
 /// The addresses that a plan tells; `None`: it tells nothing.
@@ -89,6 +90,19 @@ fn a_port_is_had_by_the_service_that_came_first() {
     let was =
         json!({"spec": {"type": "ClusterIP"}, "status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}});
     assert_eq!(told(&plan_of(service("s", was), vec![], nodes())), Some(vec![]), "it gives them back");
+}
+
+#[test]
+fn a_port_changes_hands_only_after_it_was_given_up() {
+    let nodes = || vec![at("a", "10.0.0.1", json!({}))];
+    let older = || service("older", json!({"metadata": {"creationTimestamp": "2026-11-23T10:00:00Z"}}));
+    let holder = service("s", json!({"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}}));
+    assert_eq!(told(&plan_of(older(), vec![holder.clone()], nodes())), None);
+    assert_eq!(told(&plan_of(holder.clone(), vec![older()], nodes())), Some(vec![]));
+    assert_eq!(told(&plan_of(older(), vec![service("s", json!({}))], nodes())).map(|all| all.len()), Some(1));
+    let mut terminating = holder;
+    terminating.metadata.deletion_timestamp = terminating.metadata.creation_timestamp.clone();
+    assert_eq!(told(&plan_of(terminating, vec![], nodes())), Some(vec![]));
 }
 
 #[test]
