@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::LabelSelector;
 use api::selector::Test;
+use api::{LabelSelector, ObjectKey};
 use client::Informer;
 use client::informer::IndexTerms;
 
@@ -20,11 +20,14 @@ pub(crate) const WITH_CLAIMS: &str = "with claims";
 pub(crate) const WITH_CLAIMS_ON_NODE: &str = "with claims on node";
 /// Ready Pods, by the name of their Node.
 pub(crate) const READY_ON_NODE: &str = "ready on node";
+/// Scheduled Pods, by the key of each ResourceClaim that their spec names.
+pub(crate) const RESOURCE_CLAIM: &str = "resource claim";
 const LABEL: &str = "label";
 
-pub(super) const ALL: [(&str, IndexTerms<Pod>); 5] = [
+pub(super) const ALL: [(&str, IndexTerms<Pod>); 6] = [
     (LABEL, labels),
     (READY_ON_NODE, ready_on_node),
+    (RESOURCE_CLAIM, resource_claims),
     (TERMINATING, terminating),
     (WITH_CLAIMS, with_claims),
     (WITH_CLAIMS_ON_NODE, with_claims_on_node),
@@ -59,6 +62,13 @@ pub(super) fn labels(pod: &Pod) -> Vec<String> {
 
 fn ready_on_node(pod: &Pod) -> Vec<String> {
     pod.spec.iter().filter(|_| pods::is_ready(pod)).filter_map(|spec| spec.node_name.clone()).collect()
+}
+
+fn resource_claims(pod: &Pod) -> Vec<String> {
+    let scheduled = pod.spec.iter().filter(|spec| spec.node_name.is_some());
+    let entries = scheduled.flat_map(|spec| spec.resource_claims.iter().flatten());
+    let names = entries.filter_map(|entry| entry.resource_claim_name.as_deref());
+    names.map(|name| ObjectKey::new(owners::namespace(pod), name).to_string()).collect()
 }
 
 fn terminating(pod: &Pod) -> Vec<String> {

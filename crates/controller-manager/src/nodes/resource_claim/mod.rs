@@ -16,6 +16,7 @@ use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::pod_indexes::RESOURCE_CLAIM;
 use crate::informers::shared::{CONTROLLER, NAMESPACE};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
@@ -40,7 +41,7 @@ pub struct ObservedPod {
 pub fn start(context: &Context) -> Loop {
     let (pods, claims) = (context.caches.pods(), context.caches.resource_claims());
     let templates = context.caches.resource_claim_templates();
-    let known = Arc::clone(&pods);
+    let (known, by_claim) = (Arc::clone(&pods), Arc::clone(&pods));
     let reconciler =
         Pods { pods: Arc::clone(&pods), claims: Arc::clone(&claims), templates: Arc::clone(&templates) };
     Loop::new(reconciler, context.flags.concurrent_resource_claim_syncs)
@@ -49,7 +50,13 @@ pub fn start(context: &Context) -> Loop {
             has_some.then(|| change.key.clone()).into_iter().collect()
         })
         .owned(&claims, "Pod")
+        .mapped(&claims, move |change| naming(&by_claim, change.key))
         .mapped(&templates, move |change| describing(&known, change))
+}
+
+/// The scheduled Pods that name a claim. It is reserved for them once it is allocated and has room.
+fn naming(pods: &Informer<Pod>, claim: &ObjectKey) -> Vec<ObjectKey> {
+    pods.indexed(RESOURCE_CLAIM, &claim.to_string()).iter().map(|pod| ObjectKey::of(&**pod)).collect()
 }
 
 /// The pods that wait for a template.

@@ -1,10 +1,13 @@
 //! Whether a claim is still used, and what becomes of it when it is not.
 
+use std::sync::Arc;
+
 use api::types::resource::v1::{ResourceClaim, ResourceClaimConsumerReference};
 use client::verbs::target;
+use reconcile::action::Sequel;
 use reconcile::wiring::controller_of;
 use reconcile::{Action, Guard, Plan};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::ObservedClaim;
 use crate::informers::trimmed_pod::Pod;
@@ -49,11 +52,7 @@ pub(super) fn plan(observed: &ObservedClaim) -> Plan {
     let mut plan = Plan::default();
     let all = consumers(claim);
     let (kept, gone): (Vec<_>, Vec<_>) = all.iter().partition(|consumer| holds(observed, consumer));
-    // A pod that the cache does not show may be about to appear: the server must say that it is gone.
-    for consumer in gone.iter().filter(|one| !observed.pods.iter().any(|pod| pods::name(pod) == one.name)) {
-        let place = target::<Pod>(owners::namespace(claim), &consumer.name);
-        plan.actions.push(Action::Require(Guard::Absent { target: place, uid: consumer.uid.clone() }));
-    }
+    plan.actions.extend(gone.iter().filter_map(|one| confirm_gone(observed, &one.name, &one.uid)));
     let is_protected = claim.metadata.finalizers.iter().flatten().any(|one| one == FINALIZER);
     let is_allocated = claim.status.as_ref().is_some_and(|status| status.allocation.is_some());
     let goes = claim.metadata.deletion_timestamp.is_some();
@@ -71,15 +70,52 @@ pub(super) fn plan(observed: &ObservedClaim) -> Plan {
         let patch = json!({"metadata": {"resourceVersion": version}, "status": status});
         plan.actions.push(Action::patch_status(claim, patch));
     }
-    if frees {
-        let finalizers = claim.metadata.finalizers.iter().flatten();
-        let rest: Vec<&String> = finalizers.filter(|one| *one != FINALIZER).collect();
-        plan.actions.push(Action::patch(claim, json!({"metadata": {"finalizers": rest}})));
+    if frees && gone.is_empty() && !is_allocated {
+        plan.actions.push(remove_finalizer(claim));
+    } else if frees {
+        let target = target::<ResourceClaim>(owners::namespace(claim), owners::name(claim));
+        let then = Arc::new(RemoveFinalizer { uid: owners::uid(claim).to_owned() });
+        plan.actions.push(Action::Ask { target, question: None, then });
     }
-    if kept.is_empty() && !goes && is_outlived(observed) {
+    if let Some((name, uid)) = owner(claim).filter(|_| kept.is_empty() && !goes && is_outlived(observed)) {
+        plan.actions.extend(confirm_gone(observed, name, uid));
         plan.actions.push(Action::delete(claim));
     }
     plan
+}
+
+/// Confirms that a Pod is gone, unless it is cached. A stale cache lacks a new Pod, or still has its
+/// predecessor of the same name.
+fn confirm_gone(observed: &ObservedClaim, name: &str, uid: &str) -> Option<Action> {
+    let is_cached = observed.pods.iter().any(|pod| owners::uid(&**pod) == uid);
+    let target = target::<Pod>(owners::namespace(&*observed.claim), name);
+    (!is_cached).then(|| Action::Require(Guard::Absent { target, uid: uid.to_owned() }))
+}
+
+fn remove_finalizer(claim: &ResourceClaim) -> Action {
+    let rest: Vec<&String> =
+        claim.metadata.finalizers.iter().flatten().filter(|one| *one != FINALIZER).collect();
+    Action::patch_unchanged(claim, json!({"metadata": {"finalizers": rest}}))
+}
+
+/// Removes the finalizer of a claim that was just deallocated, unless the scheduler has allocated it
+/// again: without the finalizer, its devices would never be freed.
+#[derive(Debug)]
+struct RemoveFinalizer {
+    uid: String,
+}
+
+impl Sequel for RemoveFinalizer {
+    fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
+        let claim = answer.map(serde_json::from_value::<ResourceClaim>).transpose();
+        let unallocated = claim.map_err(|error| error.to_string())?.filter(|claim| {
+            owners::uid(claim) == self.uid
+                && claim.status.as_ref().is_none_or(|status| status.allocation.is_none())
+        });
+        // A guard without targets sends no request.
+        Ok(unallocated
+            .map_or_else(|| Action::Require(Guard::Empty(Vec::new())), |claim| remove_finalizer(&claim)))
+    }
 }
 
 /// Whether the pod that a claim was made for will not need it. That it is truly gone is for the

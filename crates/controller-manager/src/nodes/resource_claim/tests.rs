@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use api::types::resource::v1::{ResourceClaim, ResourceClaimTemplate};
+use reconcile::simulation::World;
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
 use super::{ObservedClaim, ObservedPod, of_claims, of_pods};
 use crate::fault_simulation::{Trial, merge, put};
 use crate::informers::trimmed_pod::Pod;
-use crate::testing::{object, pod, told_status};
+use crate::testing::{context, now, object, pod, told_status};
 
 fn asking(changes: Value) -> Pod {
     let mut all = json!({"spec": {"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "t"}]}});
@@ -127,18 +128,23 @@ fn what_nobody_uses_is_freed_and_what_nobody_needs_deleted() {
     let ended = || asking(json!({"status": {"phase": "Succeeded"}}));
     let leaves = |node: &str| asking(going(json!({"metadata": {}, "spec": {"nodeName": node}})));
     let again = || asking(json!({"metadata": {"uid": "uid-new"}}));
-    let all = vec!["patch", "patch", "delete"];
+    let all = vec!["patch", "ask", "delete"];
     let table: Vec<(&str, Value, Vec<Pod>, Vec<&str>)> = vec![
         ("its pod runs", held(), vec![running()], vec![]),
         ("its pod has ended", held(), vec![ended()], all.clone()),
         ("its pod is about to go", held(), vec![leaves("n")], vec![]),
-        ("its pod never came to a node", held(), vec![leaves("")], all.clone()),
-        ("another pod has the name", held(), vec![again()], all),
-        ("the server must say that its pod is gone", held(), vec![], vec!["require", "patch", "patch"]),
+        ("its pod never came to a node", held(), vec![leaves("")], all),
+        (
+            "another pod has the name",
+            held(),
+            vec![again()],
+            vec!["require", "patch", "ask", "require", "delete"],
+        ),
+        ("the server must say that its pod is gone", held(), vec![], vec!["require", "patch", "ask"]),
         ("what is no pod has it too", shared, vec![ended()], vec!["patch"]),
         ("nobody protects it", open, vec![ended()], vec!["patch", "delete"]),
         ("nobody has it yet", free.clone(), vec![running()], vec![]),
-        ("it is free and going", going(free), vec![running()], vec!["patch", "patch"]),
+        ("it is free and going", going(free), vec![running()], vec!["patch", "ask"]),
         ("it never had a device and is going", going(protected()), vec![running()], vec!["patch"]),
         ("it was made for a pod that has ended", json!({}), vec![ended()], vec!["delete"]),
         ("it was made for nobody", by_hand, vec![ended()], vec![]),
@@ -151,6 +157,37 @@ fn what_nobody_uses_is_freed_and_what_nobody_needs_deleted() {
             assert_eq!(told_status(&plan), json!({"reservedFor": [], "allocation": null}), "{case}");
         }
     }
+}
+
+#[test]
+fn a_claim_that_is_allocated_again_keeps_its_finalizer() {
+    let reserved = json!([{"name": "p", "resource": "pods", "uid": "uid-p"}]);
+    let status = json!({"allocation": {}, "reservedFor": reserved});
+    let metadata =
+        json!({"finalizers": ["resource.kubernetes.io/delete-protection"], "ownerReferences": null});
+    for is_allocated_again in [false, true] {
+        let mut world = World::at(now());
+        world.put(&claim("c", "", json!({"metadata": metadata, "status": status})));
+        let cached = Arc::new(world.list::<ResourceClaim>().remove(0));
+        for action in &of_claims::plan(&ObservedClaim { claim: cached, pods: vec![] }).actions {
+            if is_allocated_again && action.verb() == "ask" {
+                merge::<ResourceClaim>(&mut world, "ns", "c", json!({"status": status}));
+            }
+            world.act(action).expect("no conflict");
+        }
+        let finalizers = world.list::<ResourceClaim>().remove(0).metadata.finalizers.unwrap_or_default();
+        assert_eq!(finalizers.len(), usize::from(is_allocated_again));
+    }
+}
+
+#[test]
+fn a_shared_claim_requeues_the_scheduled_pods_that_name_it() {
+    let pods = context().caches.pods();
+    let claims = json!([{"name": "gpu", "resourceClaimName": "shared"}]);
+    pods.insert(pod("scheduled", json!({"spec": {"nodeName": "n", "resourceClaims": claims}})));
+    pods.insert(pod("pending", json!({"spec": {"resourceClaims": claims}})));
+    let keys = super::naming(&pods, &api::ObjectKey::new("ns", "shared"));
+    assert_eq!(keys, [api::ObjectKey::new("ns", "scheduled")]);
 }
 
 #[test]
