@@ -43,7 +43,7 @@ pub fn start(context: &Context) -> Loop {
         .mapped(&pods, |change| {
             let has_some = change
                 .new
-                .is_some_and(|pod| entries(pod).next().is_some() && !pods::node_name(pod).is_empty());
+                .is_some_and(|pod| !claim_names(pod).is_empty() && !pods::node_name(pod).is_empty());
             has_some.then(|| change.key.clone()).into_iter().collect()
         })
         .mapped(&claims, |change| change.new.map(|claim| users(claim)).unwrap_or_default())
@@ -56,6 +56,14 @@ pub fn start(context: &Context) -> Loop {
             };
             by_slice.list().iter().filter(|claim| concerned(claim)).flat_map(|claim| users(claim)).collect()
         })
+}
+
+/// The claims of a Pod, including that of its extended resources, and whether each was generated for it.
+fn claim_names(pod: &Pod) -> Vec<(String, bool)> {
+    let extended = pod.status.as_ref().and_then(|status| status.extended_resource_claim_status.as_ref());
+    let named = entries(pod)
+        .filter_map(|entry| Some((claim_name(pod, entry)?, entry.resource_claim_template_name.is_some())));
+    named.chain(extended.map(|one| (one.resource_claim_name.clone(), true))).collect()
 }
 
 /// The pods that a claim is reserved for.
@@ -102,10 +110,9 @@ impl Reconciler for DeviceTaintEviction {
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
         let pod = self.pods.get_key(key).filter(|pod| !pods::node_name(pod).is_empty())?;
         let mut devices = Vec::new();
-        for entry in entries(&pod) {
-            let Some(name) = claim_name(&pod, entry) else { continue };
+        for (name, is_generated) in claim_names(&pod) {
             let Some(claim) = self.claims.get(&key.namespace, &name) else { continue };
-            if Self::has(&pod, &claim, entry.resource_claim_template_name.is_some()) {
+            if Self::has(&pod, &claim, is_generated) {
                 devices.extend(results(&claim).iter().map(|result| (result.clone(), self.taints(result))));
             }
         }

@@ -97,6 +97,14 @@ mod tests {
     }
 
     #[test]
+    fn the_claim_of_extended_resources_counts_too() {
+        let status =
+            json!({"extendedResourceClaimStatus": {"resourceClaimName": "made", "requestMappings": []}});
+        let names = crate::nodes::device_taint_eviction::claim_names(&pod("p", json!({"status": status})));
+        assert_eq!(names, [("made".to_owned(), true)]);
+    }
+
+    #[test]
     fn in_any_order_and_with_faults_only_pods_with_broken_devices_go() {
         let end = Trial {
             loops: vec![crate::nodes::device_taint_eviction::start],
