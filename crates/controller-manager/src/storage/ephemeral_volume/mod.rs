@@ -11,6 +11,7 @@ use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::pod_indexes::WITH_CLAIMS;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
 
@@ -31,12 +32,24 @@ pub struct Observed {
 pub fn start(context: &Context) -> Loop {
     let (pods, claims) = (context.caches.pods(), context.caches.claims());
     let reconciler = EphemeralVolumes { pods: Arc::clone(&pods), claims: Arc::clone(&claims) };
+    let by_claim = Arc::clone(&pods);
     Loop::new(reconciler, context.flags.concurrent_ephemeralvolume_syncs)
         .mapped(&pods, |change| {
             let has_some = change.new.is_some_and(|pod| plan::volumes(pod).next().is_some());
             has_some.then(|| change.key.clone()).into_iter().collect()
         })
         .owned(&claims, "Pod")
+        .mapped(
+            &claims,
+            move |change| if change.new.is_none() { needing(&by_claim, change.key) } else { Vec::new() },
+        )
+}
+
+/// The Pods that need a claim of this name. They wait while it belongs to somebody else.
+fn needing(pods: &Informer<Pod>, claim: &ObjectKey) -> Vec<ObjectKey> {
+    let needs = |pod: &Pod| plan::volumes(pod).any(|(volume, _)| plan::claim_name(pod, volume) == claim.name);
+    let all = pods.indexed(WITH_CLAIMS, &claim.namespace);
+    all.iter().filter(|pod| needs(pod)).map(|pod| ObjectKey::of(&**pod)).collect()
 }
 
 impl Reconciler for EphemeralVolumes {

@@ -73,7 +73,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::fault_simulation::{Trial, merge};
+    use crate::fault_simulation::{Trial, delete, merge, put};
     use crate::testing::{object, pod};
 
     fn claim(owner: &str) -> Arc<PersistentVolumeClaim> {
@@ -125,5 +125,27 @@ mod tests {
         }
         .endure();
         assert_eq!(end.names("persistentvolumeclaims"), ["ns/a-one", "ns/a-two", "ns/b-one", "ns/b-two"]);
+    }
+
+    #[test]
+    fn a_pod_gets_its_claim_once_a_foreign_one_of_that_name_is_gone() {
+        let end = Trial {
+            loops: vec![crate::storage::ephemeral_volume::start],
+            given: |world| {
+                put::<PersistentVolumeClaim>(world, json!({"metadata": {"name": "p-v", "namespace": "ns"}}));
+                let volumes = json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}]);
+                world.put(&crate::testing::pod("p", json!({"spec": {"volumes": volumes}})));
+            },
+            deeds: vec![|world| {
+                let has_waited = !world.events.is_empty();
+                has_waited && delete::<PersistentVolumeClaim>(world, "ns", "p-v")
+            }],
+            ..Trial::default()
+        }
+        .endure();
+        assert_eq!(
+            end.objects["persistentvolumeclaims/ns/p-v"]["metadata"]["ownerReferences"][0]["name"],
+            "p"
+        );
     }
 }
