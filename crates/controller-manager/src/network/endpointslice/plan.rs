@@ -9,7 +9,7 @@ use api::types::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
 use client::events::reference;
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, ActionGraph, Failure, Moment, Step};
 use serde_json::json;
 
 use super::packing::{Groups, Labels, Slice, pack, uid_of};
@@ -22,7 +22,7 @@ const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const US: &str = "endpointslice-controller.k8s.io";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     let service = &*observed.service;
     let families = service_pods::families(service);
     let managed = observed.slices.iter().filter(|slice| is_ours(slice));
@@ -30,38 +30,43 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
     let (ours, left): (Vec<&Arc<EndpointSlice>>, Vec<&Arc<EndpointSlice>>) =
         managed.partition(|slice| owners::is_controlled_by(&***slice, service));
     let labels = labels(service);
-    let mut actions: Vec<Action> = moment.failure.iter().map(|failure| complaint(service, failure)).collect();
+    let mut graph = ActionGraph::default();
+    graph.extend(moment.failure.iter().map(|failure| complaint(service, failure)));
+    // Within an IP family, an endpoint is added to its new slice before it leaves the old one.
+    let mut sequences: Vec<Vec<Action>> = Vec::new();
     for family in &families {
         let existing: Vec<&EndpointSlice> =
             ours.iter().filter(|slice| slice.address_type == *family).map(|slice| &***slice).collect();
         let mut groups = wanted(observed, family);
-        actions.extend(topology::hint(observed, family, groups.endpoints(), &existing));
+        graph.extend(topology::hint(observed, family, groups.endpoints(), &existing));
         let (slices, spare) = pack(groups, existing, &labels);
         let (new, old): (Vec<Slice<'_>>, Vec<Slice<'_>>) =
             slices.into_iter().filter(|slice| slice.is_news(&labels)).partition(|slice| slice.now.is_none());
         // Those of a service that ends would only be in the way of its end.
         let new = new.into_iter().filter(|_| service.metadata.deletion_timestamp.is_none());
-        actions.extend(new.chain(old).map(|slice| write(service, family, &labels, slice)));
-        actions.extend(spare.into_iter().map(Action::delete));
+        let writes = new.chain(old).map(|slice| write(service, family, &labels, slice));
+        sequences.push(writes.chain(spare.into_iter().map(Action::delete)).collect());
     }
     // A family that the service no longer has.
     let gone = ours.iter().filter(|slice| !families.contains(&slice.address_type.as_str()));
-    actions.extend(gone.chain(&left).map(|slice| Action::delete(&***slice)));
-    if actions.is_empty() {
-        return Plan::default();
+    sequences.extend(gone.chain(&left).map(|slice| vec![Action::delete(&***slice)]));
+    sequences.retain(|actions| !actions.is_empty());
+    if sequences.is_empty() {
+        return graph;
     }
     let endpoints = ours.iter().flat_map(|slice| slice.endpoints.iter().flatten());
     let serves = |one: &Endpoint| one.conditions.as_ref().is_some_and(|one| one.serving == Some(true));
     let published: HashMap<&str, bool> = endpoints.map(|one| (uid_of(one), serves(one))).collect();
     let published = (!ours.is_empty()).then_some(&published);
     let triggered = service_pods::triggered(service, &observed.pods, published);
-    for action in &mut actions {
+    for action in sequences.iter_mut().flatten() {
         if let Action::Create { object, .. } | Action::Update { object, .. } = action {
             let annotation = json!({"metadata": {"annotations": {service_pods::TRIGGERED: triggered}}});
             api::patch::merge_patch(object, annotation);
         }
     }
-    Plan::of(actions)
+    graph.extend(sequences.into_iter().map(Step::sequence));
+    graph
 }
 
 /// Tells why slices are not as they should be.
