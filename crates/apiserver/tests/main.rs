@@ -25,5 +25,6 @@ mod optional_plugins;
 mod others;
 mod persistence;
 mod protobuf;
+mod registry;
 mod stored_objects;
 mod webhooks;

@@ -2,13 +2,14 @@
 
 use api::{Object, Reason, Status};
 use resources::metadata;
-use store::{Compare, Operation, Txn};
+use store::{Compare, KeyValue, Operation, OperationResult, Txn};
 
 use super::field_manager::FieldManagement;
 use super::{Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
+use crate::storage::stored::Stored;
 
 /// Tries for a free generated name, and for companions that others took.
 const ATTEMPTS: u32 = 8;
@@ -43,6 +44,8 @@ impl Registry {
             object.set("apiVersion", kind.api_version());
             object.set("kind", kind.kind.as_str());
         }
+        // An explicit name wins over `generateName`: a StatefulSet's Pods have both.
+        let is_unnamed = object.name().is_empty();
         self.fill_metadata(&mut address, &mut object)?;
         kind.strategy.default(&mut object);
         if options.owners != FieldManagement::Settled {
@@ -68,7 +71,7 @@ impl Registry {
         }
         let lost = || Status::internal("admission returned no object");
         let mut next = request.object.take().ok_or_else(lost)?;
-        let generated = !next.text(&["metadata", "generateName"]).is_empty();
+        let generated = is_unnamed && !next.text(&["metadata", "generateName"]).is_empty();
         // Without what the companions fill in.
         let bare = self.has_companions(&kind).then(|| next.clone());
         for attempt in 0..ATTEMPTS {
@@ -91,7 +94,7 @@ impl Registry {
             let value = self.encode_value(&kind, &object).await?;
             if options.dry_run {
                 if self.cached(&address).is_some() {
-                    return Err(Status::already_exists(&kind.group, &kind.resource, &address.name));
+                    return Err(already_exists(&address, None));
                 }
                 return Ok(Written { json: object.to_vec().into(), revision: 0, warnings, created: true });
             }
@@ -109,9 +112,12 @@ impl Registry {
                 let json = self.show(&kind, &key, &value, outcome.revision).await?;
                 return Ok(Written { json, revision: outcome.revision, warnings, created: true });
             }
-            let taken = matches!(outcome.results.first(), Some(store::OperationResult::Range(found)) if !found.kvs.is_empty());
-            if taken && !generated || !taken && !has_companions {
-                return Err(Status::already_exists(&kind.group, &kind.resource, &address.name));
+            match outcome.results.first() {
+                Some(OperationResult::Range(found)) if !found.kvs.is_empty() && !generated => {
+                    return Err(already_exists(&address, found.kvs.first()));
+                }
+                _ if generated || has_companions => {}
+                _ => return Err(already_exists(&address, None)),
             }
             next = bare.clone().unwrap_or(object);
         }
@@ -149,6 +155,16 @@ impl Registry {
         errors.extend(kind.strategy.validate_create(object));
         if errors.is_empty() { Ok(()) } else { Err(kind.invalid(object.name(), &errors)) }
     }
+}
+
+/// The name is taken by `existing`.
+fn already_exists(address: &Address, existing: Option<&KeyValue>) -> Status {
+    let mut status = Status::already_exists(&address.kind.group, &address.kind.resource, &address.name);
+    let existing = existing.and_then(|kv| Stored::read(&kv.key, &kv.value, kv.mod_revision).ok());
+    if existing.and_then(|stored| stored.object().ok()).is_some_and(|object| object.is_terminating()) {
+        status.message.insert_str(0, "object is being deleted: ");
+    }
+    status
 }
 
 /// Every name, or every address, that was tried is somebody else's.
