@@ -4,21 +4,23 @@
 use api::status::Details;
 use api::{FieldError, Object, Path, Reason, Status, metav1};
 use bytes::Bytes;
+use jiff::Timestamp;
 use resources::Descriptor;
 use resources::strategy::Grace;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
+use super::update::ATTEMPTS;
 use super::{ListQuery, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
 
-const ATTEMPTS: u32 = 16;
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
+const GRACE_PERIOD: [&str; 2] = ["metadata", "deletionGracePeriodSeconds"];
 
 /// `metav1.DeleteOptions`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -76,6 +78,34 @@ impl DeleteOptions {
         Ok(())
     }
 
+    /// Adds a UID precondition, unless there is one.
+    pub(crate) fn with_uid(mut self, uid: &str) -> Self {
+        let preconditions = self.preconditions.get_or_insert_with(metav1::Preconditions::default);
+        preconditions.uid.get_or_insert_with(|| uid.to_owned());
+        self
+    }
+
+    /// The Conflict for an object that does not meet the preconditions.
+    pub(crate) fn unmet_precondition(&self, address: &Address, uid: &str, revision: u64) -> Option<Status> {
+        let preconditions = self.preconditions.as_ref()?;
+        if let Some(wanted) = preconditions.uid.as_deref().filter(|wanted| *wanted != uid) {
+            return Some(address.conflict(&format!(
+                "the UID in the precondition ({wanted}) does not match the UID in record ({uid}). The object might have been deleted and then recreated"
+            )));
+        }
+        let wanted = preconditions.resource_version.as_deref()?;
+        (wanted != revision.to_string()).then(|| {
+            address.conflict(&format!(
+                "the ResourceVersion in the precondition ({wanted}) does not match the ResourceVersion in record ({revision}). The object might have been modified"
+            ))
+        })
+    }
+
+    /// The requested grace period. A negative one means one second, as upstream.
+    fn grace_period(&self) -> Option<i64> {
+        self.grace_period_seconds.map(|seconds| if seconds < 0 { 1 } else { seconds })
+    }
+
     fn is_dry_run(&self) -> bool {
         !self.dry_run.is_empty()
     }
@@ -83,6 +113,10 @@ impl DeleteOptions {
     /// The finalizers that the policy adds and removes, if there is one. An object that has one
     /// of them already keeps it, else its kind decides.
     fn propagation(&self, kind: &Descriptor, object: &Object) -> Option<Option<&'static str>> {
+        // The garbage collector ignores Events, so it would never remove their finalizers.
+        if kind.storage.0.is_empty() && kind.storage.1 == "events" {
+            return Some(None);
+        }
         let is_decided = || object.finalizers().any(|one| one == ORPHAN || one == FOREGROUND);
         match (self.propagation_policy.as_deref(), self.orphan_dependents) {
             (Some("Orphan"), _) | (None, Some(true)) => Some(Some(ORPHAN)),
@@ -97,7 +131,7 @@ impl DeleteOptions {
 pub(super) fn is_finished(kind: &Descriptor, object: &Object) -> bool {
     object.is_terminating()
         && object.finalizers().next().is_none()
-        && object.integer(&["metadata", "deletionGracePeriodSeconds"]).unwrap_or(0) == 0
+        && object.integer(&GRACE_PERIOD).unwrap_or(0) == 0
         && !kind.strategy.is_held(object)
 }
 
@@ -112,10 +146,30 @@ impl Registry {
         address: &Address,
         options: &DeleteOptions,
     ) -> Result<Deleted, Status> {
+        self.delete_with(caller, address, options, false).await
+    }
+
+    /// [`Self::delete`] without admission, for a deletion that follows from an admitted request.
+    pub(crate) async fn delete_admitted(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        options: &DeleteOptions,
+    ) -> Result<Deleted, Status> {
+        self.delete_with(caller, address, options, true).await
+    }
+
+    async fn delete_with(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        options: &DeleteOptions,
+        is_admitted: bool,
+    ) -> Result<Deleted, Status> {
         options.check()?;
         let mut current = self.current(address).await?.ok_or_else(|| address.not_found())?;
         for _ in 0..ATTEMPTS {
-            let refusal = match self.try_delete(caller, address, options, &current).await {
+            let refusal = match self.try_delete(caller, address, options, &current, is_admitted).await {
                 Ok(Some(deleted)) => return Ok(deleted),
                 Ok(None) => None,
                 Err(status) => Some(status),
@@ -131,17 +185,63 @@ impl Registry {
         address: &Address,
         options: &DeleteOptions,
         current: &Stored,
+        is_admitted: bool,
     ) -> Result<Option<Deleted>, Status> {
         let kind = &address.kind;
-        if let Some(unmet) = unmet_precondition(address, options, current) {
+        if let Some(unmet) = options.unmet_precondition(address, current.uid(), current.revision) {
             return Err(unmet);
         }
         let old = self.decode_stored(kind, current).await?;
+        if is_grace_pending(&old, options) {
+            return self.unchanged(address, current).await;
+        }
+        let (old, warnings) = match is_admitted {
+            true => (old, Vec::new()),
+            false => self.admit_deletion(caller, address, options, old).await?,
+        };
+        let mut new = old.clone();
+        begin_deletion(kind, &mut new, options, self.clock.now());
+        if is_finished(kind, &new) {
+            let removed = self.remove(caller, address, current, &old, options.is_dry_run()).await?;
+            return Ok(removed.map(|revision| gone(address, current, old, revision)));
+        }
+        if options.is_dry_run() {
+            let json = new.to_vec().into();
+            return Ok(Some(Deleted::Later(Written { json, revision: 0, warnings, created: false })));
+        }
+        let value = self.encode_value(kind, &new).await?;
+        if current.is_same(&value) {
+            return self.unchanged(address, current).await;
+        }
+        let key = address.key();
+        let txn = Txn {
+            compare: vec![Compare::unchanged(key.clone(), current.revision)],
+            success: vec![Operation::put(key.clone(), value.clone())],
+            failure: Vec::new(),
+        };
+        let write =
+            Write { kind: WriteKind::Terminate, caller, address, before: Some(current), after: Some(&value) };
+        let outcome = self.commit(write, txn).await?;
+        if !outcome.succeeded {
+            return Ok(None);
+        }
+        let json = self.show(kind, &key, &value, outcome.revision).await?;
+        Ok(Some(Deleted::Later(Written { json, revision: outcome.revision, warnings, created: false })))
+    }
+
+    /// Returns the object, and the warnings of admission.
+    async fn admit_deletion(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        options: &DeleteOptions,
+        old: Object,
+    ) -> Result<(Object, Vec<String>), Status> {
         for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
             crate::request::options::set(name, value.clone());
         }
         let mut request = Request {
-            kind,
+            kind: &address.kind,
             requested: None,
             subresource: "",
             operation: Admitted::Delete,
@@ -157,83 +257,18 @@ impl Registry {
         self.admission.mutate(&mut request).await?;
         self.admission.validate(&mut request).await?;
         let old = request.old.take().ok_or_else(|| Status::internal("admission returned no object"))?;
-        let mut new = old.clone();
-        self.begin_deletion(kind, &mut new, options);
-        if is_finished(kind, &new) {
-            let removed = self.remove(caller, address, current, &old, options.is_dry_run()).await?;
-            return Ok(removed.map(|revision| gone(address, current, old, revision)));
-        }
-        if options.is_dry_run() {
-            return Ok(Some(Deleted::Later(Written {
-                json: new.to_vec().into(),
-                revision: 0,
-                warnings: Vec::new(),
-                created: false,
-            })));
-        }
-        let value = self.encode_value(kind, &new).await?;
-        if current.is_same(&value) {
-            let json = self.show_stored(kind, current).await?;
-            let written = Written { json, revision: current.revision, warnings: Vec::new(), created: false };
-            return Ok(Some(Deleted::Later(written)));
-        }
-        let key = address.key();
-        let txn = Txn {
-            compare: vec![Compare::unchanged(key.clone(), current.revision)],
-            success: vec![Operation::put(key.clone(), value.clone())],
-            failure: Vec::new(),
-        };
-        let write =
-            Write { kind: WriteKind::Terminate, caller, address, before: Some(current), after: Some(&value) };
-        let outcome = self.commit(write, txn).await?;
-        if !outcome.succeeded {
-            return Ok(None);
-        }
-        let json = self.show(kind, &key, &value, outcome.revision).await?;
-        Ok(Some(Deleted::Later(Written {
-            json,
-            revision: outcome.revision,
-            warnings: Vec::new(),
-            created: false,
-        })))
+        Ok((old, request.warnings))
     }
 
-    /// Marks the object as terminating, with the grace that is asked and granted.
-    fn begin_deletion(&self, kind: &Descriptor, object: &mut Object, options: &DeleteOptions) {
-        if let Some(finalizer) = options.propagation(kind, object) {
-            let mut finalizers: Vec<Value> = object
-                .finalizers()
-                .filter(|one| *one != ORPHAN && *one != FOREGROUND)
-                .map(Value::from)
-                .collect();
-            finalizers.extend(finalizer.map(Value::from));
-            if finalizers.is_empty() {
-                object.remove_at(&["metadata", "finalizers"]);
-            } else {
-                object.set_at(&["metadata", "finalizers"], finalizers);
-            }
+    /// Answers a deletion that changes nothing. `None` if `current` is stale: the name may belong
+    /// to a new object by now, which must be deleted.
+    async fn unchanged(&self, address: &Address, current: &Stored) -> Result<Option<Deleted>, Status> {
+        if self.fresh(address).await?.is_none_or(|fresh| fresh.revision != current.revision) {
+            return Ok(None);
         }
-        let seconds = match kind.strategy.grace(object, options.grace_period_seconds) {
-            Grace::None => 0,
-            Grace::Seconds(seconds) => seconds.max(0),
-        };
-        let before = object.integer(&["metadata", "deletionGracePeriodSeconds"]);
-        if object.is_terminating() && before.is_none_or(|before| before <= seconds) {
-            // A second deletion can only shorten the grace.
-            return;
-        }
-        let now = self.clock.now();
-        let first = !object.is_terminating();
-        let at = api::time::add_seconds(now, seconds);
-        object.set_at(&["metadata", "deletionTimestamp"], api::time::format(at));
-        // What is emptied before it goes has no such time.
-        if !matches!(&*kind.resource, "namespaces" | "customresourcedefinitions") {
-            object.set_at(&["metadata", "deletionGracePeriodSeconds"], seconds);
-        }
-        if first && object.generation() > 0 {
-            object.set_at(&["metadata", "generation"], object.generation().saturating_add(1));
-        }
-        kind.strategy.prepare_delete(object);
+        let json = self.show_stored(&address.kind, current).await?;
+        let written = Written { json, revision: current.revision, warnings: Vec::new(), created: false };
+        Ok(Some(Deleted::Later(written)))
     }
 
     /// Ends an object whose last update removed what held it.
@@ -297,14 +332,13 @@ impl Registry {
                 namespace: object.namespace().to_owned(),
                 name: object.name().to_owned(),
             };
-            let mut options = options.clone();
             // Never another object that has taken the name since the list.
-            options.preconditions =
-                Some(metav1::Preconditions { uid: Some(object.uid().to_owned()), resource_version: None });
-            match self.delete(caller, &one, &options).await {
+            let pinned = options.clone().with_uid(object.uid());
+            match self.delete(caller, &one, &pinned).await {
                 Ok(Deleted::Later(written)) => deleted.push(written.json),
                 Ok(Deleted::Gone(_)) => deleted.push(self.present(&address.kind, object)?),
-                Err(status) if matches!(status.reason, Reason::NotFound | Reason::Conflict) => {}
+                Err(status) if status.reason == Reason::NotFound => {}
+                Err(status) if status.reason == Reason::Conflict && options.preconditions.is_none() => {}
                 Err(status) => return Err(status),
             }
         }
@@ -312,21 +346,69 @@ impl Registry {
     }
 }
 
-fn unmet_precondition(address: &Address, options: &DeleteOptions, current: &Stored) -> Option<Status> {
-    let wanted = options.preconditions.as_ref()?;
-    if let Some(uid) = wanted.uid.as_deref().filter(|uid| *uid != current.uid()) {
-        return Some(address.conflict(&format!(
-            "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have been deleted and then recreated",
-            current.uid()
-        )));
+/// Whether the object is in its grace period, and the request does not shorten that.
+fn is_grace_pending(object: &Object, options: &DeleteOptions) -> bool {
+    let granted = object.integer(&GRACE_PERIOD).unwrap_or(0);
+    object.is_terminating() && granted > 0 && options.grace_period().is_none_or(|asked| asked >= granted)
+}
+
+/// Marks the object as terminating, or shortens its grace period (upstream's `BeforeDelete`).
+fn begin_deletion(kind: &Descriptor, object: &mut Object, options: &DeleteOptions, now: Timestamp) {
+    if let Some(finalizer) = options.propagation(kind, object) {
+        set_propagation_finalizer(object, finalizer);
     }
-    let version = wanted.resource_version.as_deref()?;
-    (version != current.revision.to_string()).then(|| {
-        address.conflict(&format!(
-            "the ResourceVersion in the precondition ({version}) does not match the ResourceVersion in record ({}). The object might have been modified",
-            current.revision
-        ))
-    })
+    if object.is_terminating() {
+        if let Some(asked) = options.grace_period() {
+            shorten_grace_period(object, asked, now);
+        }
+        return;
+    }
+    let seconds = match kind.strategy.grace(object, options.grace_period_seconds) {
+        Grace::None => 0,
+        Grace::Seconds(seconds) => seconds.max(0),
+    };
+    let deadline = api::time::add_seconds(now, seconds);
+    object.set_at(&["metadata", "deletionTimestamp"], api::time::format(deadline));
+    // Namespaces and CRDs are emptied first, and have neither a grace period nor a new generation.
+    let is_container = kind.strategy.document().is_none()
+        && matches!(&*kind.resource, "namespaces" | "customresourcedefinitions");
+    if !is_container {
+        object.set_at(&GRACE_PERIOD, seconds);
+        if object.generation() > 0 {
+            object.set_at(&["metadata", "generation"], object.generation().saturating_add(1));
+        }
+    }
+    kind.strategy.prepare_delete(object);
+}
+
+/// Leaves `wanted` as the garbage collector's only finalizer.
+fn set_propagation_finalizer(object: &mut Object, wanted: Option<&str>) {
+    let is_kept = |name: &str| Some(name) == wanted || (name != ORPHAN && name != FOREGROUND);
+    let mut finalizers: Vec<Value> =
+        object.finalizers().filter(|name| is_kept(name)).map(Value::from).collect();
+    finalizers
+        .extend(wanted.filter(|wanted| object.finalizers().all(|name| name != *wanted)).map(Value::from));
+    if finalizers.is_empty() {
+        object.remove_at(&["metadata", "finalizers"]);
+    } else {
+        object.set_at(&["metadata", "finalizers"], finalizers);
+    }
+}
+
+/// The new period counts from the first deletion, but does not end in the past.
+fn shorten_grace_period(object: &mut Object, asked: i64, now: Timestamp) {
+    let granted = object.integer(&GRACE_PERIOD).unwrap_or(0);
+    if asked >= granted {
+        return;
+    }
+    let deadline = object.text(&["metadata", "deletionTimestamp"]).parse::<Timestamp>().unwrap_or(now);
+    let (deadline, seconds) = match api::time::add_seconds(deadline, asked - granted) {
+        // One second keeps the deletion graceful: the kubelet still has to confirm it.
+        elapsed if elapsed < now => (now, asked.min(1)),
+        earlier => (earlier, asked),
+    };
+    object.set_at(&["metadata", "deletionTimestamp"], api::time::format(deadline));
+    object.set_at(&GRACE_PERIOD, seconds);
 }
 
 /// What is said of an object that is removed: some kinds' are shown once more.
@@ -346,4 +428,53 @@ fn success(address: &Address, current: &Stored) -> Status {
         uid: current.uid().to_owned(),
         ..Details::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_second_deletion_only_shortens_the_grace_period() {
+        let catalogue = resources::Catalogue::built_in();
+        let kind = catalogue.find("", "v1", "pods").expect("built in");
+        let at = |seconds| api::time::add_seconds(Timestamp::UNIX_EPOCH, seconds);
+        // Deleted at 0 with 100 seconds, and again at 20.
+        for (asked, deadline, seconds) in [
+            (None, 100, 100),
+            (Some(200), 100, 100),
+            (Some(99), 99, 99),
+            (Some(5), 20, 1),
+            (Some(-7), 20, 1),
+            (Some(0), 20, 0),
+        ] {
+            let mut pod = Object::from_value(json!({
+                "metadata": {"deletionTimestamp": api::time::format(at(100)), "deletionGracePeriodSeconds": 100},
+                "spec": {"nodeName": "n", "terminationGracePeriodSeconds": 30},
+            }))
+            .expect("an object");
+            let options = DeleteOptions { grace_period_seconds: asked, ..DeleteOptions::default() };
+            assert_eq!(is_grace_pending(&pod, &options), seconds == 100, "{asked:?}");
+            begin_deletion(kind, &mut pod, &options, at(20));
+            assert_eq!(pod.text(&["metadata", "deletionTimestamp"]), api::time::format(at(deadline)));
+            assert_eq!(pod.integer(&GRACE_PERIOD), Some(seconds), "{asked:?}");
+        }
+    }
+
+    #[test]
+    fn events_get_no_finalizer_of_the_garbage_collector() {
+        let catalogue = resources::Catalogue::built_in();
+        let options =
+            DeleteOptions { propagation_policy: Some("Foreground".to_owned()), ..DeleteOptions::default() };
+        for (group, resource, is_removed) in
+            [("", "events", true), ("events.k8s.io", "events", true), ("", "secrets", false)]
+        {
+            let kind = catalogue.find(group, "v1", resource).expect("built in");
+            let mut object = Object::from_value(json!({"metadata": {"name": "a"}})).expect("an object");
+            begin_deletion(kind, &mut object, &options, Timestamp::UNIX_EPOCH);
+            assert_eq!(is_finished(kind, &object), is_removed, "{kind:?}");
+        }
+    }
 }

@@ -16,8 +16,9 @@ use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
 
-/// Tries of a change that does not name a resource version.
-const ATTEMPTS: u32 = 16;
+/// Tries of a write that does not name a resource version. Each lost race is another writer's
+/// success, so this many concurrent writers of one object all succeed.
+pub(super) const ATTEMPTS: u32 = 1024;
 
 /// How an update or patch is done.
 #[derive(Clone, Debug, Default)]
