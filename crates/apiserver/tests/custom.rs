@@ -3,7 +3,7 @@
 
 use http::Method;
 use serde_json::{Value, json};
-use testkit::{ControlPlane, Rest};
+use testkit::{ControlPlane, Events, Rest};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const WIDGETS: &str = "/apis/x.io/v1/namespaces/default/widgets";
@@ -185,6 +185,7 @@ async fn objects_go_with_their_definition() {
     .expect("in time");
     let terminating = rest.get(&path).await.expect("answers").json();
     assert!(terminating["metadata"]["deletionTimestamp"].is_string(), "{terminating}");
+    assert_eq!(rest.post(WIDGETS, &widget("late", 1)).await.expect("answers").code, 403);
     let body = r#"{"metadata":{"finalizers":null}}"#;
     rest.send(Method::PATCH, &format!("{WIDGETS}/held"), &MERGE, body).await.expect("answers");
     testkit::eventually("the definition is gone", || async {
@@ -220,4 +221,77 @@ async fn names_belong_to_the_first() {
     })
     .await
     .expect("in time");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_end_when_the_crd_changes_or_is_deleted() {
+    let (_plane, rest) = plane().await;
+    let (path, watch) = (format!("{DEFINITIONS}/widgets.x.io"), format!("{WIDGETS}?watch=true"));
+    let mut events = Events::open(&rest, &watch).await;
+    let labels = json!({"metadata": {"labels": {"a": "b"}}});
+    assert_eq!(rest.merge(&path, &labels).await.expect("answers").code, 200);
+    assert_eq!(rest.get("/apis").await.expect("answers").code, 200, "the change is loaded");
+    assert_eq!(rest.post(WIDGETS, &widget("a", 1)).await.expect("answers").code, 201);
+    events.expect("ADDED", "a").await;
+
+    let versions = json!({"spec": {"versions": [definition()["spec"]["versions"][0]]}});
+    assert_eq!(rest.merge(&path, &versions).await.expect("answers").code, 200);
+    assert_eq!(events.next().await, None);
+    let unserved = rest.get("/apis/x.io/v2alpha1/namespaces/default/widgets/a").await.expect("answers");
+    assert_eq!((unserved.code, &unserved.json()["details"]["name"]), (404, &Value::Null));
+
+    let mut events = Events::open(&rest, &watch).await;
+    events.expect("ADDED", "a").await;
+    rest.delete(&path).await.expect("answers");
+    events.expect("DELETED", "a").await;
+    assert_eq!(events.next().await, None);
+}
+
+async fn delete_crd(rest: &Rest, name: &str) {
+    let path = format!("{DEFINITIONS}/{name}");
+    assert_eq!(rest.delete(&path).await.expect("answers").code, 200);
+    testkit::eventually("the CRD is gone", || async {
+        rest.get(&path).await.is_ok_and(|answer| answer.code == 404)
+    })
+    .await
+    .expect("in time");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crd_without_served_versions_still_deletes_its_objects() {
+    let (_plane, rest) = plane().await;
+    assert_eq!(rest.post(WIDGETS, &widget("a", 1)).await.expect("answers").code, 201);
+    let mut version = definition()["spec"]["versions"][0].clone();
+    version["served"] = false.into();
+    let unserve = json!({"spec": {"versions": [version]}});
+    assert_eq!(
+        rest.merge(&format!("{DEFINITIONS}/widgets.x.io"), &unserve).await.expect("answers").code,
+        200
+    );
+    delete_crd(&rest, "widgets.x.io").await;
+    assert_eq!(rest.post(DEFINITIONS, &definition()).await.expect("answers").code, 201);
+    served(&rest, 200).await;
+    assert_eq!(rest.get(WIDGETS).await.expect("answers").json()["items"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crd_named_like_a_built_in_resource_leaves_its_objects_alone() {
+    let (_plane, rest) = plane().await;
+    let name = "priorityclasses.scheduling.k8s.io";
+    let mut crd = definition();
+    crd["metadata"] = json!({"name": name, "annotations": {"api-approved.kubernetes.io": "unapproved"}});
+    crd["spec"]["group"] = "scheduling.k8s.io".into();
+    crd["spec"]["scope"] = "Cluster".into();
+    crd["spec"]["names"] = json!({"plural": "priorityclasses", "kind": "PriorityClass"});
+    let created = rest.post(DEFINITIONS, &crd).await.expect("answers");
+    assert_eq!(created.code, 201, "{}", created.json());
+    testkit::eventually("it is established", || async {
+        let found = rest.get(&format!("{DEFINITIONS}/{name}")).await.map(|answer| answer.json());
+        found.is_ok_and(|crd| crd["status"]["conditions"][1]["status"] == "True")
+    })
+    .await
+    .expect("in time");
+    delete_crd(&rest, name).await;
+    let class = rest.get("/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical").await;
+    assert_eq!(class.expect("answers").code, 200);
 }

@@ -24,7 +24,7 @@ mod matching;
 mod metrics;
 mod namespace_auto_provision;
 mod namespace_exists;
-mod namespace_lifecycle;
+pub(crate) mod namespace_lifecycle;
 mod node_restriction;
 mod owner_references;
 mod parts;
@@ -109,6 +109,8 @@ pub struct Late {
     /// Whether they do so now.
     is_again: bool,
     policies: policy::Invoked,
+    /// The revision of the Namespace that `NamespaceLifecycle` found active.
+    pub(crate) namespace_revision: Option<u64>,
 }
 
 impl Request<'_> {

@@ -8,6 +8,7 @@ use api::{Reason, Status};
 use futures::future::BoxFuture;
 
 use super::{Operation, Plugin, Request, lookup};
+use crate::storage::stored::{Stored, store_failed};
 use crate::storage::watch_cache::WatchCache;
 
 const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
@@ -21,7 +22,7 @@ impl NamespaceLifecycle {
         Self { cache }
     }
 
-    async fn check(&self, request: &Request<'_>) -> Result<(), Status> {
+    async fn check(&self, request: &mut Request<'_>) -> Result<(), Status> {
         let is_namespace = request.kind.group.is_empty() && request.kind.resource == "namespaces";
         if is_namespace && request.operation == Operation::Delete && IMMORTAL.contains(&request.name) {
             return Err(request.forbidden("this namespace may not be deleted"));
@@ -33,23 +34,35 @@ impl NamespaceLifecycle {
         if request.kind.group == "authorization.k8s.io" {
             return Ok(());
         }
-        let namespace = lookup::namespace(&self.cache, request.namespace).await?;
-        if namespace.field("status.phase") != Some("Terminating") {
-            return Ok(());
-        }
-        let namespace = request.namespace;
-        let why =
-            format!("unable to create new content in namespace {namespace} because it is being terminated");
-        let mut status = request.forbidden(&why);
-        let details = status.details.get_or_insert_with(|| Box::new(Details::default()));
-        details.causes.push(Cause {
-            reason: "NamespaceTerminating".into(),
-            message: format!("namespace {namespace} is being terminated"),
-            field: "metadata.namespace".into(),
-        });
-        debug_assert_eq!(status.reason, Reason::Forbidden, "clients retry on this reason");
-        Err(status)
+        request.late.namespace_revision = Some(active_revision(&self.cache, request).await?);
+        Ok(())
     }
+}
+
+/// The revision of the request's Namespace, if objects may be created in it. The cache may be
+/// stale, so the create must be conditional on that revision.
+pub(crate) async fn active_revision(cache: &WatchCache, request: &Request<'_>) -> Result<u64, Status> {
+    let is_terminating = |namespace: &Stored| namespace.field("status.phase") == Some("Terminating");
+    let mut namespace = lookup::namespace(cache, request.namespace).await?;
+    if is_terminating(&namespace) {
+        // It may have been deleted and created again.
+        cache.refreshed().await.map_err(|error| store_failed(&error))?;
+        namespace = lookup::namespace(cache, request.namespace).await?;
+    }
+    if !is_terminating(&namespace) {
+        return Ok(namespace.revision);
+    }
+    let name = request.namespace;
+    let why = format!("unable to create new content in namespace {name} because it is being terminated");
+    let mut status = request.forbidden(&why);
+    let details = status.details.get_or_insert_with(|| Box::new(Details::default()));
+    details.causes.push(Cause {
+        reason: "NamespaceTerminating".into(),
+        message: format!("namespace {name} is being terminated"),
+        field: "metadata.namespace".into(),
+    });
+    debug_assert_eq!(status.reason, Reason::Forbidden, "clients retry on this reason");
+    Err(status)
 }
 
 impl Plugin for NamespaceLifecycle {

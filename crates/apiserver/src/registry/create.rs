@@ -2,17 +2,20 @@
 
 use api::{Object, Reason, Status};
 use resources::metadata;
-use store::{Compare, KeyValue, Operation, OperationResult, Txn};
+use store::{Compare, Operation, OperationResult, Txn};
 
 use super::field_manager::FieldManagement;
 use super::{Registry, Written};
-use crate::admission::{Late, Operation as Admitted, Request};
+use crate::admission::{Late, Operation as Admitted, Request, namespace_lifecycle};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
-use crate::storage::stored::Stored;
+use crate::storage::stored::{Stored, store_failed};
+use crate::storage::watch_cache;
 
-/// Tries for a free generated name, and for companions that others took.
-const ATTEMPTS: u32 = 8;
+/// Tries of a create that loses races, such as for a ResourceQuota against other API servers.
+const ATTEMPTS: u32 = 64;
+/// Tries for a free generated name.
+const NAME_ATTEMPTS: u32 = 8;
 /// The longest prefix of a generated name.
 const MAX_PREFIX: usize = 63 - 5;
 
@@ -23,6 +26,15 @@ pub struct CreateOptions {
     pub dry_run: bool,
     /// What happens to the owners of fields.
     pub owners: FieldManagement,
+}
+
+/// The outcome of one transaction.
+enum Attempt {
+    Created(Written),
+    /// An object of that name exists.
+    NameTaken(Status),
+    /// The Namespace, the CRD, a ResourceQuota or an allocation has changed.
+    Outdated,
 }
 
 impl Registry {
@@ -66,62 +78,110 @@ impl Registry {
             late: Late::default(),
         };
         self.admission.mutate(&mut request).await?;
-        if let Some(object) = &mut request.object {
-            kind.strategy.prepare_create(object);
-        }
-        let lost = || Status::internal("admission returned no object");
-        let mut next = request.object.take().ok_or_else(lost)?;
-        let generated = is_unnamed && !next.text(&["metadata", "generateName"]).is_empty();
+        let object = request.object.as_mut().ok_or_else(no_object)?;
+        settle_namespace(&address, object)?;
+        // A mutating webhook may have chosen the name.
+        let is_generated = is_unnamed && !address.name.is_empty() && object.name() == address.name;
+        object.name().clone_into(&mut address.name);
+        warnings.extend(super::owners::deduplicate(object));
+        kind.strategy.prepare_create(object);
         // Without what the companions fill in.
-        let bare = self.has_companions(&kind).then(|| next.clone());
+        let bare = self.has_companions(&kind).then(|| object.clone());
+        warnings.append(&mut request.warnings);
+        let mut collisions = 0;
         for attempt in 0..ATTEMPTS {
-            let mut object = next;
-            if attempt > 0 && generated {
-                address.name = generate_name(object.text(&["metadata", "generateName"]));
-                object.set_at(&["metadata", "name"], address.name.as_str());
+            match self.try_create(&address, &mut request, attempt).await? {
+                Attempt::Created(mut written) => {
+                    warnings.append(&mut written.warnings);
+                    return Ok(Written { warnings, ..written });
+                }
+                Attempt::NameTaken(status) if !is_generated => return Err(status),
+                Attempt::NameTaken(_) => {
+                    collisions += 1;
+                    if collisions == NAME_ATTEMPTS {
+                        return Err(no_free_name(&address));
+                    }
+                    let object = request.object.as_ref().ok_or_else(no_object)?;
+                    address.name = generate_name(object.text(&["metadata", "generateName"]));
+                }
+                Attempt::Outdated if request.late.namespace_revision.is_some() => {
+                    self.cache.refreshed().await.map_err(|error| store_failed(&error))?;
+                    let revision = namespace_lifecycle::active_revision(&self.cache, &request).await?;
+                    request.late.namespace_revision = Some(revision);
+                }
+                Attempt::Outdated => {}
             }
-            let companions = self.companions(&kind, None, Some(&mut object), attempt).await?;
-            self.check_new(&address, &object)?;
+            let mut object = bare.clone().or(request.object.take()).ok_or_else(no_object)?;
+            object.set_at(&["metadata", "name"], address.name.as_str());
             request.object = Some(object);
-            self.admission.validate(&mut request).await?;
-            let charge = self.charge(&request).await?;
-            let object = unversioned(request.object.take().ok_or_else(lost)?)?;
-            if attempt == 0 {
-                warnings.extend(kind.strategy.warnings(&object, None));
-                warnings.append(&mut request.warnings);
-            }
-            let key = address.key();
-            let value = self.encode_value(&kind, &object).await?;
-            if options.dry_run {
-                if self.cached(&address).is_some() {
-                    return Err(already_exists(&address, None));
-                }
-                return Ok(Written { json: object.to_vec().into(), revision: 0, warnings, created: true });
-            }
-            let has_companions = !companions.compare.is_empty() || !charge.compare.is_empty();
-            let mut compare = vec![Compare::absent(key.clone())];
-            compare.extend(companions.compare.into_iter().chain(charge.compare));
-            let mut success = vec![Operation::put(key.clone(), value.clone())];
-            success.extend(companions.operations.into_iter().chain(charge.operations));
-            // On failure, learn whether it was the name or a companion.
-            let failure = vec![Operation::get(key.clone())];
-            let after = Some(&value);
-            let write = Write { kind: WriteKind::Create, caller, address: &address, before: None, after };
-            let outcome = self.commit(write, Txn { compare, success, failure }).await?;
-            if outcome.succeeded {
-                let json = self.show(&kind, &key, &value, outcome.revision).await?;
-                return Ok(Written { json, revision: outcome.revision, warnings, created: true });
-            }
-            match outcome.results.first() {
-                Some(OperationResult::Range(found)) if !found.kvs.is_empty() && !generated => {
-                    return Err(already_exists(&address, found.kvs.first()));
-                }
-                _ if generated || has_companions => {}
-                _ => return Err(already_exists(&address, None)),
-            }
-            next = bare.clone().unwrap_or(object);
         }
-        Err(all_taken(&address, generated))
+        let why = "repeated conflicts on IP allocation or ResourceQuota, try again";
+        Err(Status::new(Reason::ServerTimeout, why))
+    }
+
+    /// Validates the request's object and stores it. The transaction also requires that its
+    /// Namespace and its CRD are unchanged, so that nothing appears in them once they terminate.
+    async fn try_create(
+        &self,
+        address: &Address,
+        request: &mut Request<'_>,
+        attempt: u32,
+    ) -> Result<Attempt, Status> {
+        let kind = &address.kind;
+        let crd = self.crd_precondition(address, attempt > 0).await?;
+        let object = request.object.as_mut().ok_or_else(no_object)?;
+        let companions = self.companions(kind, None, Some(&mut *object), attempt).await?;
+        self.check_new(address, object)?;
+        self.admission.validate(request).await?;
+        let charge = self.charge(request).await?;
+        let object = request.object.as_ref().ok_or_else(no_object)?;
+        // After admission: who may not create an object shall hear that.
+        if !object.resource_version().is_empty() {
+            return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
+        }
+        let mut warnings = kind.strategy.warnings(object, None);
+        warnings.append(&mut request.warnings);
+        let value = self.encode_value(kind, object).await?;
+        if request.dry_run {
+            return Ok(match self.fresh(address).await? {
+                Some(existing) => Attempt::NameTaken(already_exists(address, &existing)),
+                None => {
+                    let json = object.to_vec().into();
+                    Attempt::Created(Written { json, revision: 0, warnings, created: true })
+                }
+            });
+        }
+        let key = address.key();
+        let namespace = request.late.namespace_revision.map(|revision| {
+            Compare::unchanged(watch_cache::key("", "namespaces", "", &address.namespace), revision)
+        });
+        let mut compare = vec![Compare::absent(key.clone())];
+        compare.extend(namespace.into_iter().chain(crd).chain(companions.compare).chain(charge.compare));
+        let mut success = vec![Operation::put(key.clone(), value.clone())];
+        success.extend(companions.operations.into_iter().chain(charge.operations));
+        // On failure, learn whether it was the name.
+        let failure = vec![Operation::get(key.clone())];
+        let (caller, after) = (request.caller, Some(&value));
+        let write = Write { kind: WriteKind::Create, caller, address, before: None, after };
+        let outcome = self.commit(write, Txn { compare, success, failure }).await?;
+        if outcome.succeeded {
+            let json = self.show(kind, &key, &value, outcome.revision).await?;
+            return Ok(Attempt::Created(Written {
+                json,
+                revision: outcome.revision,
+                warnings,
+                created: true,
+            }));
+        }
+        let existing = match outcome.results.first() {
+            Some(OperationResult::Range(found)) => found.kvs.first(),
+            _ => None,
+        };
+        let Some(kv) = existing else { return Ok(Attempt::Outdated) };
+        Ok(Attempt::NameTaken(match Stored::read(&kv.key, &kv.value, kv.mod_revision) {
+            Ok(existing) => already_exists(address, &existing),
+            Err(_) => Status::already_exists(&kind.group, &kind.resource, &address.name),
+        }))
     }
 
     fn fill_metadata(&self, address: &mut Address, object: &mut Object) -> Result<(), Status> {
@@ -157,34 +217,29 @@ impl Registry {
     }
 }
 
+fn no_object() -> Status {
+    Status::internal("admission returned no object")
+}
+
 /// The name is taken by `existing`.
-fn already_exists(address: &Address, existing: Option<&KeyValue>) -> Status {
+fn already_exists(address: &Address, existing: &Stored) -> Status {
     let mut status = Status::already_exists(&address.kind.group, &address.kind.resource, &address.name);
-    let existing = existing.and_then(|kv| Stored::read(&kv.key, &kv.value, kv.mod_revision).ok());
-    if existing.and_then(|stored| stored.object().ok()).is_some_and(|object| object.is_terminating()) {
+    if existing.object().is_ok_and(|object| object.is_terminating()) {
         status.message.insert_str(0, "object is being deleted: ");
     }
     status
 }
 
-/// Every name, or every address, that was tried is somebody else's.
-fn all_taken(address: &Address, generated: bool) -> Status {
-    if !generated {
-        return Status::new(
-            Reason::ServerTimeout,
-            "repeated conflicts on IP allocation or ResourceQuota, try again",
-        );
-    }
-    let resource = address.kind.qualified_resource();
-    let message = format!(
-        "{resource} {:?} already exists, the server was not able to generate a unique name for the object",
-        address.name
-    );
-    Status::new(Reason::AlreadyExists, message)
+/// Every generated name was taken.
+fn no_free_name(address: &Address) -> Status {
+    let mut status = Status::already_exists(&address.kind.group, &address.kind.resource, &address.name);
+    status.message.push_str(", the server was not able to generate a unique name for the object");
+    status.details.get_or_insert_default().retry_after_seconds = 1;
+    status
 }
 
 /// Brings the namespace of the path and of the object together.
-pub(super) fn settle_namespace(address: &mut Address, object: &mut Object) -> Result<(), Status> {
+pub(super) fn settle_namespace(address: &Address, object: &mut Object) -> Result<(), Status> {
     if !address.kind.namespaced {
         if !object.namespace().is_empty() {
             object.remove_at(&["metadata", "namespace"]);
@@ -211,12 +266,4 @@ pub(super) fn generate_name(prefix: &str) -> String {
 #[must_use]
 pub fn random_suffix() -> String {
     api::text::name_part(&rand::random::<[u8; 5]>())
-}
-
-/// Refuses a resource version. Admission speaks first: who may not create an object shall hear that.
-fn unversioned(object: Object) -> Result<Object, Status> {
-    if object.resource_version().is_empty() {
-        return Ok(object);
-    }
-    Err(Status::bad_request("resourceVersion should not be set on objects to be created"))
 }

@@ -15,12 +15,12 @@ impl Registry {
     pub(crate) async fn import(
         &self,
         caller: &Caller,
-        mut address: Address,
+        address: Address,
         decoded: Decoded,
         dry_run: bool,
     ) -> Result<Written, Status> {
         let Decoded { mut object, warnings } = decoded;
-        settle_namespace(&mut address, &mut object)?;
+        settle_namespace(&address, &mut object)?;
         let kind = &address.kind;
         object.remove_at(&["metadata", "resourceVersion"]);
         kind.strategy.default(&mut object);

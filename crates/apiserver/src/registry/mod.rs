@@ -6,6 +6,7 @@
 
 mod companions;
 pub(crate) mod conditions;
+mod crds;
 mod create;
 mod decode;
 mod delete;
@@ -14,6 +15,7 @@ mod import;
 pub mod kinds;
 mod limits;
 mod masked;
+mod owners;
 mod paced;
 mod quota;
 mod read;

@@ -43,6 +43,9 @@ pub struct PacedWatch {
     /// Rings at the end, or when a bookmark is due.
     alarm: Pin<Box<Sleep>>,
     stopping: BoxFuture<'static, ()>,
+    retired: BoxFuture<'static, ()>,
+    /// The kind is no longer served: the watch ends after the events that are waiting.
+    is_draining: bool,
     rhythm: Rhythm,
 }
 
@@ -56,7 +59,7 @@ pub enum Beat {
 }
 
 impl PacedWatch {
-    /// Paces a watch. Without a lifetime it ends only with the server.
+    /// Paces a watch. Without a lifetime it ends only with the server, or with its CRD.
     #[must_use]
     pub fn new(watch: Watch, bookmarks: bool, lifetime: Option<Duration>, shutdown: Shutdown) -> Self {
         let now = Instant::now();
@@ -64,7 +67,8 @@ impl PacedWatch {
             (lifetime.map(|lifetime| now + lifetime.min(api::time::LONGEST_WAIT)), now + BOOKMARK);
         let alarm = Box::pin(sleep_until(ends.map_or(next_bookmark, |ends| ends.min(next_bookmark))));
         let stopping = Box::pin(async move { shutdown.begun().await });
-        Self { watch, bookmarks, ends, next_bookmark, alarm, stopping, rhythm: Rhythm { due: now } }
+        let (retired, rhythm) = (watch.retired(), Rhythm { due: now });
+        Self { watch, bookmarks, ends, next_bookmark, alarm, stopping, retired, is_draining: false, rhythm }
     }
 
     /// Waits for what comes next; `None` at the end.
@@ -73,9 +77,16 @@ impl PacedWatch {
     /// The watcher is too far behind: it has to list again.
     pub async fn next(&mut self) -> Option<Result<Beat, Status>> {
         loop {
+            if self.is_draining && !self.watch.has_pending() {
+                return None;
+            }
             tokio::select! {
                 biased;
                 () = &mut self.stopping => return None,
+                () = &mut self.retired, if !self.is_draining => {
+                    self.is_draining = true;
+                    self.watch.wake();
+                }
                 () = &mut self.alarm => {
                     if self.ends.is_some_and(|ends| Instant::now() >= ends) {
                         return None;

@@ -19,6 +19,8 @@ use crate::storage::stored::Stored;
 /// Tries of a write that does not name a resource version. Each lost race is another writer's
 /// success, so this many concurrent writers of one object all succeed.
 pub(super) const ATTEMPTS: u32 = 1024;
+/// Tries of an update that may create, while others create and delete the object.
+const UPSERT_ATTEMPTS: u32 = 8;
 
 /// How an update or patch is done.
 #[derive(Clone, Debug, Default)]
@@ -72,7 +74,7 @@ impl Registry {
     pub async fn update(
         &self,
         caller: &Caller,
-        mut address: Address,
+        address: Address,
         part: Part<'_>,
         mut object: Object,
         options: &UpdateOptions,
@@ -87,29 +89,60 @@ impl Registry {
                 address.name
             )));
         }
-        super::create::settle_namespace(&mut address, &mut object)?;
+        super::create::settle_namespace(&address, &mut object)?;
         let kind = Arc::clone(&address.kind);
         if part == Part::Main
             && object.resource_version().is_empty()
             && !kind.strategy.updates_unconditionally()
-            && self.cached(&address).is_some()
+            && self.current(&address).await?.is_some()
         {
             let metadata = api::Path::new("metadata");
             let detail = "must be specified for an update";
             let error = api::FieldError::invalid(&metadata.child("resourceVersion"), 0, detail);
             return Err(Status::invalid(&kind.group, &kind.resource, object.name(), &[error]));
         }
-        if part == Part::Main && kind.strategy.creates_on_update() && self.current(&address).await?.is_none()
-        {
-            options.authorize_create(caller).await?;
-            object.remove_at(&["metadata", "resourceVersion"]);
-            let options = CreateOptions { dry_run: options.dry_run, owners: options.owners };
-            return Box::pin(self.create(caller, address, object, &options, warnings)).await;
-        }
         let transform = |_: &Object| Ok((object.clone(), Vec::new()));
-        let mut written = self.change(caller, &address, part, options, &transform).await?;
+        let new = || {
+            let mut object = object.clone();
+            object.remove_at(&["metadata", "resourceVersion"]);
+            Ok((object, Vec::new()))
+        };
+        let mut written = if part == Part::Main && kind.strategy.creates_on_update() {
+            self.upsert(caller, &address, options, &new, &transform).await?
+        } else {
+            self.change(caller, &address, part, options, &transform).await?
+        };
         written.warnings.splice(0..0, warnings);
         Ok(written)
+    }
+
+    /// Changes an object, or creates `new` if there is none.
+    async fn upsert(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        options: &UpdateOptions,
+        new: &(dyn Fn() -> Result<(Object, Vec<String>), Status> + Send + Sync),
+        transform: Transform<'_>,
+    ) -> Result<Written, Status> {
+        for _ in 0..UPSERT_ATTEMPTS {
+            match self.change(caller, address, Part::Main, options, transform).await {
+                Err(status) if status == address.not_found() => {}
+                other => return other,
+            }
+            options.authorize_create(caller).await?;
+            let (object, warnings) = new()?;
+            // A stale copy of a deleted object must not bring it back.
+            if !object.uid().is_empty() {
+                return Err(uid_conflict(address, object.uid(), ""));
+            }
+            let create = CreateOptions { dry_run: options.dry_run, owners: options.owners };
+            match Box::pin(self.create(caller, address.clone(), object, &create, warnings)).await {
+                Err(status) if status.reason == Reason::AlreadyExists => {}
+                other => return other,
+            }
+        }
+        Err(address.conflict(Status::MODIFIED))
     }
 
     /// Patches an object, or a part of it.
@@ -158,25 +191,15 @@ impl Registry {
             guard(&object)?;
             Ok((object, repeated.clone()))
         };
-        if through.subresource.is_empty() && self.current(&address).await?.is_none() {
-            options.authorize_create(caller).await?;
-            if !config.uid().is_empty() {
-                return Err(address.conflict(&format!(
-                    "Precondition failed: UID in precondition: {}, UID in object meta: ",
-                    config.uid()
-                )));
-            }
-            let (object, warnings) = settled(&field_manager::empty(&address.kind))?;
-            let create = CreateOptions { dry_run: options.dry_run, owners: FieldManagement::Settled };
-            let created = self.create(caller, address.clone(), object, &create, warnings).await;
-            match created {
-                // Somebody was quicker: there is something to apply to now.
-                Err(status) if status.reason == Reason::AlreadyExists => {}
-                other => return other,
-            }
-        }
         let options = UpdateOptions { owners: FieldManagement::Settled, ..options.clone() };
-        self.change(caller, &address, part, &options, &settled).await
+        if !through.subresource.is_empty() {
+            return self.change(caller, &address, part, &options, &settled).await;
+        }
+        let new = || match config.uid() {
+            "" => settled(&field_manager::empty(&address.kind)),
+            uid => Err(uid_conflict(&address, uid, "")),
+        };
+        self.upsert(caller, &address, &options, &new, &settled).await
     }
 
     /// Changes an object by a function of its current state.
@@ -257,6 +280,7 @@ impl Registry {
         let (Some(mut new), Some(old)) = (request.object.take(), request.old.take()) else {
             return Err(Status::internal("admission returned no object"));
         };
+        warnings.extend(super::owners::deduplicate(&mut new));
         // What admission changed outside the part does not count.
         kind.strategy.prepare_update(part, &mut new, &old);
         let companions = self.companions(kind, Some(&old), Some(&mut new), attempt).await?;
@@ -368,13 +392,14 @@ fn check_preconditions(address: &Address, new: &Object, old: &Object) -> Result<
         return Err(address.conflict(Status::MODIFIED));
     }
     if !new.uid().is_empty() && new.uid() != old.uid() {
-        return Err(address.conflict(&format!(
-            "Precondition failed: UID in precondition: {}, UID in object meta: {}",
-            new.uid(),
-            old.uid()
-        )));
+        return Err(uid_conflict(address, new.uid(), old.uid()));
     }
     Ok(())
+}
+
+fn uid_conflict(address: &Address, wanted: &str, found: &str) -> Status {
+    address
+        .conflict(&format!("Precondition failed: UID in precondition: {wanted}, UID in object meta: {found}"))
 }
 
 /// What only the server may set stays as it was.

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use api::{FieldSelector, LabelSelector, Status};
+use futures::future::BoxFuture;
 use resources::Descriptor;
 use tokio::sync::watch as latest;
 
 use super::Registry;
+use super::kinds::Kinds;
 use super::read::{Matching, parse_version, selection};
 use crate::extensions::conversion::Converter;
 use crate::request::Address;
@@ -75,6 +77,7 @@ impl Registry {
         Ok(Watch {
             converter: Arc::clone(&self.converter),
             kind: Arc::clone(&address.kind),
+            kinds: Arc::clone(&self.kinds),
             resource,
             cache: Arc::clone(&self.cache),
             selected,
@@ -95,6 +98,7 @@ fn invalid_list(why: &str) -> Status {
 pub struct Watch {
     converter: Arc<Converter>,
     kind: Arc<Descriptor>,
+    kinds: Arc<Kinds>,
     resource: Arc<Resource>,
     cache: Arc<crate::storage::watch_cache::WatchCache>,
     selected: Selected,
@@ -134,7 +138,7 @@ impl Watch {
     /// # Errors
     /// The server is stopping.
     pub async fn ready(&mut self) -> Result<(), Status> {
-        if self.initial.is_some() || self.has_more {
+        if self.has_pending() {
             return Ok(());
         }
         self.changed.changed().await.map_err(|_| Status::unavailable("the server is stopping"))
@@ -180,6 +184,25 @@ impl Watch {
             .map(|change| WatchItem { kind: change.kind, object: change.object })
             .collect();
         Ok(WatchBatch { items, revision: self.at, initial_end: false })
+    }
+
+    /// Completes when the watched kind's CRD is deleted or its spec changes.
+    pub(super) fn retired(&self) -> BoxFuture<'static, ()> {
+        if self.kind.strategy.document().is_none() {
+            return Box::pin(std::future::pending());
+        }
+        let (kinds, kind) = (Arc::clone(&self.kinds), Arc::clone(&self.kind));
+        Box::pin(async move { kinds.retired(&kind).await })
+    }
+
+    /// Makes the next [`Self::ready`] return at once.
+    pub(super) const fn wake(&mut self) {
+        self.has_more = true;
+    }
+
+    /// Whether events are known to be waiting.
+    pub(super) const fn has_pending(&self) -> bool {
+        self.initial.is_some() || self.has_more
     }
 
     /// Whether all initial events were taken. Until then a bookmark would claim too much.

@@ -161,11 +161,14 @@ impl ApiService {
         let verb = asked.verb.as_str();
         // Forbidden comes before not found: what exists is not for everybody to know.
         self.authorizer.check(user, asked).await?;
-        let kind = self
-            .registry
-            .kinds()
-            .find(&target.group, &target.version, &target.resource)
-            .ok_or_else(Status::no_such_resource)?;
+        let find = || self.registry.kinds().find(&target.group, &target.version, &target.resource);
+        let kind = match find() {
+            Some(kind) => kind,
+            None => {
+                Box::pin(self.registry.sync_kinds()).await?;
+                find().ok_or_else(Status::no_such_resource)?
+            }
+        };
         let subresource = match target.subresource.as_str() {
             "" => None,
             name => Some(kind.subresource(name).cloned().ok_or_else(Status::no_such_resource)?),
@@ -176,7 +179,9 @@ impl ApiService {
             return Err(Status::no_such_resource());
         }
         let verbs = subresource.as_ref().map_or(&kind.verbs, |one| &one.verbs);
-        if !verbs.iter().any(|one| one == verb) {
+        // A client that forgets the namespace must not empty every namespace.
+        let is_cluster_wide = verb == "deletecollection" && kind.namespaced && target.namespace.is_empty();
+        if is_cluster_wide || !verbs.iter().any(|one| one == verb) {
             return Err(Status::method_not_supported(&kind.group, &kind.resource, verb));
         }
         let name = if is_collection_verb(verb) { String::new() } else { target.name.clone() };

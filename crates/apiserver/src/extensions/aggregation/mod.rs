@@ -106,7 +106,7 @@ impl Aggregation {
     /// The group versions of others, the most important first.
     pub(crate) fn remotes(&self) -> Arc<Vec<Arc<Remote>>> {
         let resource = self.cache.resource(GROUP, RESOURCE);
-        let last = resource.last_change();
+        let last = resource.newest_revision();
         let mut known = self.known.lock();
         if known.0 != last {
             let (found, _) = resource.list(&Selected::default(), 0, None);

@@ -1,198 +1,173 @@
 //! The CustomResourceDefinition (CRD) controller: accepts names, serves the kinds, and deletes custom
 //! resources with their CRD.
 //!
-//! One task follows the definitions in the watch cache. Whatever it decides is
-//! derived from all of them as they are, so that it may miss a change or begin
-//! anew at any time. Start reading in [`Definitions::run`].
+//! [`loader`] follows the CRDs in the watch cache and serves their kinds. [`Controller`] writes
+//! their status and finalizes them. It decides from all CRDs as they are, so it may miss a change
+//! or restart at any time, and it runs on every API server.
 
+mod loader;
 mod names;
 
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Object, Status};
-use daemon::panics::{contain, contain_future};
+use api::{Object, Reason, Status};
+use daemon::panics::contain_future;
 use daemon::{Shutdown, tasks};
 use resources::kinds::custom_resource_definition::CLEANUP;
 use resources::{Descriptor, Part};
 use serde_json::Value;
+use tokio::sync::watch as latest;
 
 use crate::registry::{DeleteOptions, FieldManagement, ListQuery, UpdateOptions};
 use crate::request::{Address, Caller};
 use crate::service::ApiService;
+use loader::{Crd, Snapshot};
 
 const GROUP: &str = "apiextensions.k8s.io";
 const RESOURCE: &str = "customresourcedefinitions";
 /// How soon something that failed is tried again.
 const RETRY: Duration = Duration::from_millis(500);
-/// The only annotation that a CRD's status depends on.
-const APPROVAL: [&str; 3] = ["metadata", "annotations", "api-approved.kubernetes.io"];
 
-/// Follows the definitions.
-struct Definitions {
-    api_service: Arc<ApiService>,
-    /// By name.
-    known: BTreeMap<String, Known>,
-}
-
-/// What is known of a definition.
-struct Known {
-    /// The definition without its versions, which may be large.
-    definition: Object,
-    /// The version that this was read from.
-    revision: u64,
-    /// What is served; nothing as long as its names are not accepted.
-    kinds: Vec<Arc<Descriptor>>,
-    /// Whether its status has been looked at since it changed.
-    is_settled: bool,
-}
-
-impl Known {
-    fn read(mut definition: Object, revision: u64) -> Self {
-        let mut kinds = Vec::new();
-        if names::is_true(&definition, "Established") {
-            let compile = || resources::custom::descriptors(&definition);
-            match contain("crd", compile).unwrap_or_else(|_| Ok(Vec::new())) {
-                Ok(made) => kinds.extend(made.into_iter().map(Arc::new)),
-                Err(error) => tracing::error!(name = definition.name(), %error, "cannot serve a CRD"),
-            }
-        }
-        let approval = definition.remove_at(&APPROVAL);
-        for large in [["spec", "versions"], ["metadata", "managedFields"], ["metadata", "annotations"]] {
-            definition.remove_at(&large);
-        }
-        if let Some(approval) = approval {
-            definition.set_at(&APPROVAL, approval);
-        }
-        Self { definition, revision, kinds, is_settled: false }
-    }
-
-    /// Whether its status, or its end, may have to be brought forward. Names that were
-    /// accepted stay so, whatever others do.
-    fn is_due(&self) -> bool {
-        !self.is_settled
-            || self.definition.is_terminating()
-            || !names::is_true(&self.definition, "NamesAccepted")
-    }
-}
-
-/// Serves the kinds that are defined now, and follows the definitions from then on.
+/// Serves the kinds that are defined now, and follows the CRDs from then on.
 pub(crate) fn start(api_service: &Arc<ApiService>, shutdown: Shutdown) {
-    let mut definitions = Definitions { api_service: Arc::clone(api_service), known: BTreeMap::new() };
+    let (sender, snapshots) = latest::channel(Snapshot::default());
     // What was established before is served before the first request.
-    definitions.read();
-    tasks::spawn("definitions", async move { definitions.run(shutdown).await });
+    loader::load(api_service, &sender);
+    tasks::spawn("crd-loader", loader::run(Arc::clone(api_service), sender, shutdown.clone()));
+    let controller = Controller { api_service: Arc::clone(api_service), snapshots, synced: HashSet::new() };
+    tasks::spawn("crd-controller", controller.run(shutdown));
 }
 
-impl Definitions {
+struct Controller {
+    api_service: Arc<ApiService>,
+    snapshots: latest::Receiver<Snapshot>,
+    /// The names and revisions of CRDs that need nothing.
+    synced: HashSet<(String, u64)>,
+}
+
+impl Controller {
     async fn run(mut self, shutdown: Shutdown) {
-        let mut changed = self.api_service.registry().cache().resource(GROUP, RESOURCE).changed();
         loop {
-            changed.mark_unchanged();
-            self.read();
-            let mut is_settled = true;
-            let due: Vec<String> =
-                self.known.iter().filter(|(_, one)| one.is_due()).map(|(name, _)| name.clone()).collect();
-            for name in due {
-                let settled = contain_future("crd", self.settle(&name)).await;
-                match settled.unwrap_or_else(|panicked| Err(Status::internal(panicked))) {
-                    Ok(()) => {
-                        if let Some(known) = self.known.get_mut(&name) {
-                            known.is_settled = true;
-                        }
-                    }
-                    Err(error) => {
-                        tracing::warn!(name, %error, "cannot reconcile a CRD");
-                        is_settled = false;
-                    }
-                }
-            }
+            let has_succeeded = self.sync_all().await;
             tokio::select! {
                 () = shutdown.begun() => return,
-                changed = changed.changed() => {
+                changed = self.snapshots.changed() => {
                     if changed.is_err() {
                         return;
                     }
                 }
-                () = tokio::time::sleep(RETRY), if !is_settled => {}
+                () = tokio::time::sleep(RETRY), if !has_succeeded => {}
             }
         }
     }
 
-    /// Reads the definitions that changed, and serves the kinds of established ones in the
-    /// order in which they were made.
-    fn read(&mut self) {
-        let resource = self.api_service.registry().cache().resource(GROUP, RESOURCE);
-        let (found, _) = resource.list(&crate::storage::watch_cache::Selected::default(), 0, None);
-        let mut before = std::mem::take(&mut self.known);
-        for stored in &found {
-            let known = before.remove(stored.name()).filter(|known| known.revision == stored.revision);
-            let known = known.or_else(|| Some(Known::read(stored.object().ok()?, stored.revision)));
-            self.known.extend(known.map(|known| (stored.name().to_owned(), known)));
+    /// Returns whether every CRD was synced.
+    async fn sync_all(&mut self) -> bool {
+        // The names that the previous round accepted must be visible to this one.
+        let is_current = self.api_service.registry().sync_kinds().await.is_ok();
+        let crds: Snapshot = self.snapshots.borrow_and_update().clone();
+        if !is_current {
+            return false;
         }
-        let mut in_order: Vec<&Known> = self.known.values().collect();
-        in_order.sort_by_key(|one| one.definition.text(&["metadata", "creationTimestamp"]));
-        let custom = in_order.iter().flat_map(|one| &one.kinds).cloned().collect();
-        self.api_service.registry().kinds().set_custom(custom);
+        let previous = std::mem::take(&mut self.synced);
+        let (mut updated, mut has_succeeded) = (Vec::new(), true);
+        for (name, crd) in crds.iter() {
+            let version = (name.clone(), crd.state.revision);
+            // Accepted names stay accepted, whatever other CRDs do.
+            if previous.contains(&version) && names::is_true(&crd.definition, "NamesAccepted") {
+                self.synced.insert(version);
+                continue;
+            }
+            let synced = contain_future("crd", self.sync(crd, &crds, &mut updated)).await;
+            match synced.unwrap_or_else(|panicked| Err(Status::internal(panicked))) {
+                Ok(()) => {
+                    self.synced.insert(version);
+                }
+                Err(error) => {
+                    tracing::warn!(name, %error, "cannot reconcile a CRD");
+                    has_succeeded = false;
+                }
+            }
+        }
+        has_succeeded
     }
 
-    /// Brings one definition's status, or its end, forward.
-    async fn settle(&self, name: &str) -> Result<(), Status> {
-        let registry = self.api_service.registry();
-        let Some(Known { definition, kinds, .. }) = self.known.get(name) else { return Ok(()) };
+    /// Updates a CRD's status, or else finalizes it. `updated` collects the CRDs whose status was
+    /// written since the snapshot, so that no name is accepted twice.
+    async fn sync(&self, crd: &Crd, crds: &Snapshot, updated: &mut Vec<Object>) -> Result<(), Status> {
+        let (registry, definition) = (self.api_service.registry(), &crd.definition);
         let kind = registry.kinds().find(GROUP, "v1", RESOURCE).ok_or_else(Status::no_such_resource)?;
         let address = Address { kind, namespace: String::new(), name: definition.name().to_owned() };
         let now = api::time::format(registry.clock().now());
-        let others = self.known.values().map(|one| &one.definition);
-        let others = others.filter(|one| one.uid() != definition.uid());
-        let reported = names::reported(definition, others, &now);
-        if reported.get("status") != definition.get("status") {
-            let uid = definition.uid().to_owned();
-            let transform = |current: &Object| {
-                let mut new = current.clone();
-                if current.uid() == uid
-                    && let Some(status) = reported.get("status")
-                {
-                    new.set("status", status.clone());
-                    new.set_at(&["metadata", "resourceVersion"], definition.resource_version());
-                }
-                Ok((new, Vec::new()))
-            };
-            let options = UpdateOptions { owners: FieldManagement::Track, ..UpdateOptions::default() };
-            return match registry
-                .change(&Caller::server(), &address, Part::Status, &options, &transform)
-                .await
-            {
-                // The change wakes this task again.
-                Err(status) if matches!(status.reason, api::Reason::Conflict | api::Reason::NotFound) => {
-                    Ok(())
-                }
-                other => other.map(drop),
-            };
+        let reported = {
+            let all = crds.values().map(|other| &other.definition).chain(updated.iter());
+            names::reported(definition, all.filter(|other| other.uid() != definition.uid()), &now)
+        };
+        let result = if reported.get("status") != definition.get("status") {
+            let result = self.update_status(&address, &reported).await;
+            updated.push(reported);
+            result
+        } else if definition.is_terminating() && definition.finalizers().any(|one| one == CLEANUP) {
+            self.finalize(&address, definition.uid()).await
+        } else {
+            Ok(())
+        };
+        match result {
+            // The CRD has changed, which wakes this task again.
+            Err(status) if status == address.not_found() || status == address.conflict(Status::MODIFIED) => {
+                Ok(())
+            }
+            other => other,
         }
-        if definition.is_terminating() && definition.finalizers().any(|one| one == CLEANUP) {
-            self.clean_up(kinds, &address).await?;
-        }
-        Ok(())
     }
 
-    /// Deletes the objects of a definition that goes; when none is left, lets it go.
-    async fn clean_up(&self, kinds: &[Arc<Descriptor>], address: &Address) -> Result<(), Status> {
+    async fn update_status(&self, address: &Address, reported: &Object) -> Result<(), Status> {
+        let transform = |current: &Object| {
+            let mut new = current.clone();
+            new.set("status", reported.get("status").cloned().unwrap_or_default());
+            new.set_at(&["metadata", "resourceVersion"], reported.resource_version());
+            Ok((new, Vec::new()))
+        };
+        let options = UpdateOptions { owners: FieldManagement::Track, ..UpdateOptions::default() };
         let registry = self.api_service.registry();
-        // In the version that they are stored in, to depend on no conversion.
-        let stored = kinds.iter().find(|kind| kind.api_version() == kind.stored_version);
-        if let Some(kind) = stored.or(kinds.first()) {
-            let collection =
-                Address { kind: Arc::clone(kind), namespace: String::new(), name: String::new() };
-            let (query, options) = (ListQuery::default(), DeleteOptions::default());
-            registry.delete_collection(&Caller::server(), &collection, &query, &options).await?;
+        registry.change(&Caller::server(), address, Part::Status, &options, &transform).await.map(drop)
+    }
+
+    /// Deletes the objects of a terminating CRD, and removes its finalizer when none is left.
+    async fn finalize(&self, address: &Address, uid: &str) -> Result<(), Status> {
+        let registry = self.api_service.registry();
+        let definition = self.get(address, uid).await?;
+        if loader::has_own_storage(&definition, registry.kinds())
+            && let Some(kind) = storage_version(definition)
+        {
+            let collection = Address { kind, namespace: String::new(), name: String::new() };
+            let query = ListQuery::default();
+            let listed = registry.list(&collection, &query).await?;
+            // Another API server may have finished, and a new CRD of this name may own the objects.
+            self.get(address, uid).await?;
+            for object in &listed.objects {
+                let (namespace, name) = (object.namespace().to_owned(), object.name().to_owned());
+                let one = Address { kind: Arc::clone(&collection.kind), namespace, name };
+                let options = DeleteOptions::default().with_uid(object.uid());
+                // Without admission: the webhooks of an operator often go before its CRDs do.
+                match registry.delete_admitted(&Caller::server(), &one, &options).await {
+                    Err(status) if !matches!(status.reason, Reason::NotFound | Reason::Conflict) => {
+                        return Err(status);
+                    }
+                    _ => {}
+                }
+            }
             let left = registry.list(&collection, &query).await?.objects.len();
             if left > 0 {
                 return Err(Status::unavailable(format!("{left} custom resources still have finalizers")));
             }
         }
         let transform = |current: &Object| {
+            if current.uid() != uid {
+                return Err(address.not_found());
+            }
             let mut new = current.clone();
             let kept: Vec<Value> =
                 current.finalizers().filter(|one| *one != CLEANUP).map(Value::from).collect();
@@ -206,4 +181,24 @@ impl Definitions {
         let options = UpdateOptions { owners: FieldManagement::Keep, ..UpdateOptions::default() };
         registry.change(&Caller::server(), address, Part::Main, &options, &transform).await.map(drop)
     }
+
+    /// A consistent read of the CRD with this UID.
+    async fn get(&self, address: &Address, uid: &str) -> Result<Object, Status> {
+        let stored = self.api_service.registry().get(address, "").await?;
+        if stored.uid() != uid {
+            return Err(address.not_found());
+        }
+        stored.object().map_err(Status::internal)
+    }
+}
+
+/// The kind in which a CRD's objects are stored, whether that version is served or not.
+fn storage_version(mut definition: Object) -> Option<Arc<Descriptor>> {
+    let mut versions = definition.at(&["spec", "versions"])?.as_array()?.clone();
+    for version in versions.iter_mut().filter_map(Value::as_object_mut) {
+        let is_stored = version.get("storage").and_then(Value::as_bool).unwrap_or_default();
+        version.insert("served".to_owned(), is_stored.into());
+    }
+    definition.set_at(&["spec", "versions"], versions);
+    loader::descriptors(&definition).pop()
 }

@@ -428,6 +428,7 @@ impl Objects for ObjectsHandler {
 
     async fn discover(&self, request: Request<pb::DiscoverRequest>) -> Reply<pb::Object> {
         let _entered = self.enter_path(&request, "/apis").await?;
+        self.api_service.registry().sync_kinds().await.map_err(refused)?;
         let kinds = self.api_service.registry().kinds().all();
         let mut all = rest::aggregated_groups(&kinds, true);
         let others = rest::aggregated_groups(&kinds, false);

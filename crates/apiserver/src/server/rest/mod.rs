@@ -243,7 +243,12 @@ impl Rest {
                 response.headers_mut().insert(header::CONTENT_TYPE, media);
                 Ok(response)
             }
-            _ => self.documents.answer(&self.api_service, &self.aggregation, incoming, path),
+            _ => {
+                if matches!(endpoint, "apis" | "openapi") {
+                    self.api_service.registry().sync_kinds().await?;
+                }
+                self.documents.answer(&self.api_service, &self.aggregation, incoming, path)
+            }
         }
     }
 

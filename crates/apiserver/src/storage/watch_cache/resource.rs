@@ -182,6 +182,11 @@ impl Resource {
         self.last.load(Ordering::Acquire)
     }
 
+    /// [`Self::last_change`], including changes of which watchers were not notified yet.
+    pub(crate) fn newest_revision(&self) -> u64 {
+        self.state.read().newest()
+    }
+
     /// The changes after a revision that concern the selection, at most `most`
     /// looked at; and the revision of the last one looked at.
     ///
