@@ -1,5 +1,6 @@
 //! The guarantees of create, update, delete and list on which controllers rely.
 
+use http::Method;
 use serde_json::{Value, json};
 use testkit::{ControlPlane, Rest};
 
@@ -30,4 +31,71 @@ async fn an_explicit_name_is_never_replaced_by_a_generated_one() {
     assert_eq!(rest.delete(&format!("{MAPS}/db-0")).await.expect("answers").code, 200);
     let refused = rest.post(MAPS, &named).await.expect("answers").json();
     assert_eq!(refused["message"], "object is being deleted: configmaps \"db-0\" already exists");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paginated_list_at_a_resource_version_is_exact() {
+    let (_plane, rest) = plane().await;
+    let first = create(&rest, MAPS, &json!({"metadata": {"name": "a"}})).await;
+    create(&rest, MAPS, &json!({"metadata": {"name": "b"}})).await;
+    assert_eq!(rest.get(MAPS).await.expect("answers").code, 200, "the watch cache has both");
+    let version = first["metadata"]["resourceVersion"].as_str().expect("a version");
+    for (query, count) in [("&limit=9", 1), ("", 2), ("&limit=9&resourceVersionMatch=NotOlderThan", 2)] {
+        let list = rest.get(&format!("{MAPS}?resourceVersion={version}{query}")).await.expect("answers");
+        assert_eq!(list.json()["items"].as_array().map(Vec::len), Some(count), "{query}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_update_does_not_bring_a_deleted_object_back() {
+    let (_plane, rest) = plane().await;
+    let leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
+    let (path, lease) = (format!("{leases}/l"), json!({"metadata": {"name": "l"}}));
+    let stale = create(&rest, leases, &lease).await;
+    assert_eq!(rest.delete(&path).await.expect("answers").code, 200);
+    assert_eq!(rest.put(&path, &stale).await.expect("answers").code, 409);
+    assert_eq!(rest.put(&path, &lease).await.expect("answers").code, 201, "without a UID it is created");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_patches_all_succeed() {
+    let (_plane, rest) = plane().await;
+    create(&rest, MAPS, &json!({"metadata": {"name": "a"}})).await;
+    let (rest, path) = (&rest, &format!("{MAPS}/a"));
+    let patches = (0..40).map(|index| async move {
+        let key = format!("key{index}");
+        rest.merge(path, &json!({"data": {key: "v"}})).await.expect("answers").code
+    });
+    assert_eq!(futures::future::join_all(patches).await, [200; 40]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletions_reach_no_further_than_they_say() {
+    let (_plane, rest) = plane().await;
+    create(&rest, MAPS, &json!({"metadata": {"name": "a"}})).await;
+    assert_eq!(rest.delete("/api/v1/configmaps").await.expect("answers").code, 405);
+    let options = json!({"preconditions": {"uid": "other"}}).to_string();
+    let refused = rest.send(Method::DELETE, MAPS, &[("content-type", "application/json")], options).await;
+    assert_eq!(refused.expect("answers").code, 409);
+    let orphaning = rest.delete(&format!("{MAPS}/a?orphanDependents=true")).await.expect("answers").json();
+    assert_eq!(orphaning["metadata"]["finalizers"], json!(["orphan"]), "{orphaning}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_created_after_its_namespace_began_to_terminate() {
+    let (_plane, rest) = plane().await;
+    let revision = |object: &Value| object["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
+    for round in 0..10 {
+        create(&rest, "/api/v1/namespaces", &json!({"metadata": {"name": format!("n{round}")}})).await;
+        let namespace = format!("/api/v1/namespaces/n{round}");
+        let (maps, map) = (format!("{namespace}/configmaps"), json!({"metadata": {"generateName": "m"}}));
+        let creates = futures::future::join_all((0..10).map(|_| rest.post(&maps, &map)));
+        let (deleted, created) = tokio::join!(rest.delete(&namespace), creates);
+        let terminated = revision(&deleted.expect("answers").json()).expect("a version");
+        for answer in created {
+            let answer = answer.expect("answers");
+            let is_before = revision(&answer.json()).is_some_and(|created| created < terminated);
+            assert!(is_before || answer.code == 403, "{} after {terminated}", answer.json());
+        }
+    }
 }

@@ -209,7 +209,14 @@ impl Registry {
             };
             return self.list_at(address, &selected, query.limit, revision, &token.start).await;
         }
-        match (query.matching, version) {
+        // A paginated list at a resource version is of exactly that version, unless it names one object.
+        let is_single = query.fields.required("metadata.name").is_some()
+            && (!address.kind.namespaced || !address.namespace.is_empty());
+        let matching = match (query.matching, version) {
+            (Matching::Unset, Some(1..)) if query.limit > 0 && !is_single => Matching::Exact,
+            (given, _) => given,
+        };
+        match (matching, version) {
             (Matching::Unset, _) | (Matching::NotOlderThan, Some(_)) => {}
             (Matching::Exact, Some(exact)) if exact > 0 => {
                 self.freshness(version).await?;

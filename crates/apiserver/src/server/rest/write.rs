@@ -134,6 +134,8 @@ fn options_from_query(options: &mut DeleteOptions, asked: &RestRequest, dry_run:
     }
     if options.propagation_policy.is_none() && options.orphan_dependents.is_none() {
         options.propagation_policy = asked.query.get("propagationPolicy").map(str::to_owned);
+        options.orphan_dependents =
+            asked.query.get("orphanDependents").map(|_| asked.query.flag("orphanDependents"));
     }
     if options.dry_run.is_empty() && dry_run {
         options.dry_run.push("All".to_owned());
