@@ -86,3 +86,20 @@ async fn budgets_allow_evictions() {
     assert_eq!(evicted(&rest, "p1", "").await.0, 500, "two budgets at once");
     plane.stop().await.expect("stops");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_eviction_of_another_pod_leaves_this_one_unmarked() {
+    let plane = ControlPlane::start_with(|_| vec!["--disable-admission-plugins=ServiceAccount".to_owned()])
+        .await
+        .expect("control plane");
+    let rest = plane.rest().expect("client");
+    runs(&rest, "p", true).await;
+    for (eviction, code) in [
+        (json!({"metadata": {"name": "p"}, "deleteOptions": {"preconditions": {"uid": "other"}}}), 409),
+        (json!({"metadata": {"name": "other"}}), 400),
+    ] {
+        let answer = rest.post(&format!("{PODS}/p/eviction"), &eviction).await.expect("answers");
+        assert_eq!(answer.code, code, "{}", answer.json());
+        assert!(!is_going(&rest, "p").await);
+    }
+}

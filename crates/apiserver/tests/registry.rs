@@ -99,3 +99,28 @@ async fn nothing_is_created_after_its_namespace_began_to_terminate() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_binding_honours_its_preconditions_and_clears_the_nomination() {
+    let (_plane, rest) = plane().await;
+    let pods = "/api/v1/namespaces/default/pods";
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let stale = create(&rest, pods, &pod).await["metadata"]["resourceVersion"].clone();
+    let nomination = json!({"status": {"nominatedNodeName": "n"}});
+    assert_eq!(rest.merge(&format!("{pods}/p/status"), &nomination).await.expect("answers").code, 200);
+    let subresource = format!("{pods}/p/binding");
+    for (path, metadata, code) in [
+        (subresource.as_str(), json!({"name": "other"}), 400),
+        (subresource.as_str(), json!({"name": "p", "resourceVersion": stale}), 409),
+        ("/api/v1/namespaces/default/bindings?dryRun=All", json!({"name": "p"}), 201),
+        (subresource.as_str(), json!({"name": "p"}), 201),
+    ] {
+        let answer = rest.post(path, &json!({"metadata": metadata, "target": {"name": "n"}})).await;
+        assert_eq!(answer.expect("answers").code, code, "{path} {metadata}");
+    }
+    let bound = rest.get(&format!("{pods}/p")).await.expect("answers").json();
+    assert_eq!(
+        (&bound["spec"]["nodeName"], &bound["status"]["nominatedNodeName"]),
+        (&json!("n"), &Value::Null)
+    );
+}

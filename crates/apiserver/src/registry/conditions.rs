@@ -3,12 +3,19 @@
 use api::Object;
 use serde_json::Value;
 
-/// Puts a condition in the place of the one of its type, or beside the others.
-pub(crate) fn put(object: &mut Object, condition: Value) {
+/// Replaces the condition of its type, or appends it. `lastTransitionTime` stays while `status` does.
+pub(crate) fn put(object: &mut Object, mut condition: Value) {
     let mut conditions =
         object.at(&["status", "conditions"]).and_then(Value::as_array).cloned().unwrap_or_default();
-    conditions.retain(|one| one["type"] != condition["type"]);
-    conditions.push(condition);
+    match conditions.iter_mut().find(|old| old["type"] == condition["type"]) {
+        Some(old) => {
+            if old["status"] == condition["status"] && old["lastTransitionTime"].is_string() {
+                condition["lastTransitionTime"] = old["lastTransitionTime"].clone();
+            }
+            *old = condition;
+        }
+        None => conditions.push(condition),
+    }
     object.set_at(&["status", "conditions"], conditions);
 }
 
@@ -22,8 +29,9 @@ mod tests {
     fn one_of_each_type() {
         let status = json!({"conditions": [{"type": "A", "status": "False"}, {"type": "B"}]});
         let mut object = Object::from_value(json!({"status": status})).expect("an object");
-        put(&mut object, json!({"type": "A", "status": "True"}));
-        let expected = json!([{"type": "B"}, {"type": "A", "status": "True"}]);
+        put(&mut object, json!({"type": "A", "status": "True", "lastTransitionTime": "first"}));
+        put(&mut object, json!({"type": "A", "status": "True", "lastTransitionTime": "second"}));
+        let expected = json!([{"type": "A", "status": "True", "lastTransitionTime": "first"}, {"type": "B"}]);
         assert_eq!(object.at(&["status", "conditions"]), Some(&expected));
     }
 }

@@ -338,7 +338,7 @@ impl ApiService {
             return Err(Status::method_not_supported(&kind.group, &kind.resource, "create"));
         }
         if !kind.is_stored() {
-            let json = self.answer_review(caller, &allowed.address, decoded.object).await?;
+            let json = self.answer_review(caller, &allowed.address, decoded.object, dry_run).await?;
             return Ok(Written {
                 json: json.to_vec().into(),
                 revision: 0,

@@ -24,6 +24,7 @@ impl ApiService {
         caller: &Caller,
         address: &Address,
         mut review: Object,
+        dry_run: bool,
     ) -> Result<Object, Status> {
         let status = match (address.kind.group.as_str(), address.kind.resource.as_str()) {
             ("authentication.k8s.io", "selfsubjectreviews") => {
@@ -72,7 +73,7 @@ impl ApiService {
                     namespace: address.namespace.clone(),
                     name: review.name().to_owned(),
                 };
-                let written = self.bind(caller, &address, review, false).await?;
+                let written = self.bind(caller, &address, review, dry_run).await?;
                 return Object::from_slice(&written.json).map_err(Status::internal);
             }
             (group, resource) => return Err(Status::method_not_supported(group, resource, "create")),

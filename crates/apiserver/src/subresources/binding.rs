@@ -22,6 +22,9 @@ impl ApiService {
         binding: Object,
         dry_run: bool,
     ) -> Result<Written, Status> {
+        if !binding.name().is_empty() && binding.name() != address.name {
+            return Err(Status::bad_request("name in URL does not match name in Binding object"));
+        }
         let (binding, warnings) =
             self.registry().admit_part(caller, address, "binding", binding, dry_run).await?;
         let node = binding.text(&["target", "name"]).to_owned();
@@ -37,6 +40,7 @@ impl ApiService {
             }
             let mut pod = pod.clone();
             pod.set_at(&["spec", "nodeName"], node.as_str());
+            pod.remove_at(&["status", "nominatedNodeName"]);
             for (key, value) in annotations.iter().flatten() {
                 pod.set_at(&["metadata", "annotations", key], value.clone());
             }

@@ -16,6 +16,8 @@ const RESOURCE: &str = "poddisruptionbudgets";
 const VIOLATED: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
 /// Evictions that the budget's controller may still have to see.
 const MAX_UNSEEN: usize = 2000;
+/// Tries to evict a Pod that no budget counts, but that keeps changing.
+const ATTEMPTS: u32 = 20;
 
 /// What budgets say of a pod.
 enum Judged {
@@ -37,6 +39,9 @@ impl ApiService {
         eviction: &Object,
         dry_run: bool,
     ) -> Result<Written, Status> {
+        if !eviction.name().is_empty() && eviction.name() != address.name {
+            return Err(Status::bad_request("name in URL does not match name in Eviction object"));
+        }
         let mut options: DeleteOptions = match eviction.get("deleteOptions") {
             Some(options) => serde_json::from_value(options.clone())
                 .map_err(|error| Status::bad_request(format!("deleteOptions: {error}")))?,
@@ -45,28 +50,47 @@ impl ApiService {
         if dry_run && options.dry_run.is_empty() {
             options.dry_run.push("All".to_owned());
         }
-        let dry_run = !options.dry_run.is_empty();
-        let pod = self.registry().get(address, "").await?.object().map_err(Status::internal)?;
-        let judged = match is_past_budgets(&pod) {
-            true => Judged::Free,
-            false => self.judge(&pod, dry_run).await?,
-        };
-        if !dry_run {
-            let is_bound = matches!(judged, Judged::AsItIs(_)) || named_version(&options).is_some();
-            let marked = self.mark(address, &pod, &options, &judged).await?;
-            if is_bound {
-                let wanted = options.preconditions.get_or_insert_with(metav1::Preconditions::default);
-                wanted.resource_version = Some(marked.revision.to_string());
+        options.check()?;
+        for _ in 0..ATTEMPTS {
+            let stored = self.registry().get(address, "").await?;
+            let pod = stored.object().map_err(Status::internal)?;
+            // Never a new Pod of the same name, which its budget was not asked about.
+            let pinned = options.clone().with_uid(pod.uid());
+            if !is_past_budgets(&pod) {
+                return self.evict_within_budget(caller, address, &pod, pinned).await;
+            }
+            if let Some(unmet) = options.unmet_precondition(address, stored.uid(), stored.revision) {
+                return Err(unmet);
+            }
+            // A Pending Pod may become Ready, and then its budget counts it.
+            let is_pending = !pod.is_terminating() && pod.text(&["status", "phase"]) == "Pending";
+            let pinned = if is_pending { with_version(pinned, pod.resource_version()) } else { pinned };
+            match self.mark_and_delete(caller, address, pinned).await {
+                Err(status) if status.reason == Reason::Conflict => {}
+                other => return other,
             }
         }
-        match self.registry().delete(caller, address, &options).await {
-            Err(status) if status.reason == Reason::Conflict => match judged {
-                Judged::AsItIs(budget) => return Err(still_processed(&budget)),
-                Judged::Free => return Err(status),
-            },
-            other => drop(other?),
+        Err(address.conflict(Status::MODIFIED))
+    }
+
+    async fn evict_within_budget(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        pod: &Object,
+        options: DeleteOptions,
+    ) -> Result<Written, Status> {
+        let judged = self.judge(pod, !options.dry_run.is_empty()).await?;
+        match judged {
+            Judged::AsItIs(budget) if named_version(&options).is_none() => {
+                let options = with_version(options, pod.resource_version());
+                self.mark_and_delete(caller, address, options).await.map_err(|status| match status.reason {
+                    Reason::Conflict => still_processed(&budget),
+                    _ => status,
+                })
+            }
+            _ => self.mark_and_delete(caller, address, options).await,
         }
-        Ok(Written::done(Vec::new()))
     }
 
     /// Asks the budgets that select a pod, and takes the eviction off the one that counts it.
@@ -109,31 +133,43 @@ impl ApiService {
         objects.filter(|budget| selects(budget, pod)).collect()
     }
 
-    /// Says in a pod's status why it goes.
-    async fn mark(
+    /// Sets `DisruptionTarget` and deletes the Pod, both under the preconditions of `options`.
+    /// Admission has seen the Eviction, and does not see these writes.
+    async fn mark_and_delete(
         &self,
+        caller: &Caller,
         address: &Address,
-        seen: &Object,
-        options: &DeleteOptions,
-        judged: &Judged,
+        mut options: DeleteOptions,
     ) -> Result<Written, Status> {
-        let now = api::time::format(self.registry().clock().now());
-        let mark = |pod: &Object| {
-            let version = pod.resource_version();
-            if let Some(wanted) = named_version(options).filter(|wanted| *wanted != version) {
-                return Err(address.conflict(&format!(
-                    "the ResourceVersion in the precondition ({wanted}) does not match the ResourceVersion in record ({version}). The object might have been modified"
-                )));
+        if options.dry_run.is_empty() {
+            let now = api::time::format(self.registry().clock().now());
+            let mark = |pod: &Object| {
+                let revision = pod.resource_version().parse().unwrap_or_default();
+                match options.unmet_precondition(address, pod.uid(), revision) {
+                    Some(unmet) => Err(unmet),
+                    None => Ok((disrupted(pod, &now), Vec::new())),
+                }
+            };
+            let update = UpdateOptions {
+                owners: FieldManagement::Keep,
+                is_admitted: true,
+                ..UpdateOptions::default()
+            };
+            let marked =
+                self.registry().change(&Caller::server(), address, Part::Status, &update, &mark).await?;
+            if named_version(&options).is_some() {
+                options = with_version(options, &marked.revision.to_string());
             }
-            match judged {
-                Judged::AsItIs(budget) if version != seen.resource_version() => Err(still_processed(budget)),
-                _ => Ok((disrupted(pod, &now), Vec::new())),
-            }
-        };
-        let options =
-            UpdateOptions { owners: FieldManagement::Keep, is_admitted: true, ..UpdateOptions::default() };
-        self.registry().change(&Caller::server(), address, Part::Status, &options, &mark).await
+        }
+        self.registry().delete_admitted(caller, address, &options).await?;
+        Ok(Written::done(Vec::new()))
     }
+}
+
+fn with_version(mut options: DeleteOptions, version: &str) -> DeleteOptions {
+    let preconditions = options.preconditions.get_or_insert_with(metav1::Preconditions::default);
+    preconditions.resource_version = Some(version.to_owned());
+    options
 }
 
 fn named_version(options: &DeleteOptions) -> Option<&str> {

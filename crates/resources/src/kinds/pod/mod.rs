@@ -219,6 +219,13 @@ pub fn binding_conflict(pod: &Object, binding: &Object) -> Option<String> {
             pod.uid()
         ));
     }
+    let version = binding.resource_version();
+    if !version.is_empty() && version != pod.resource_version() {
+        return Some(format!(
+            "Precondition failed: ResourceVersion in precondition: {version}, ResourceVersion in object meta: {}",
+            pod.resource_version()
+        ));
+    }
     if pod.is_terminating() {
         return Some(format!("pod {name} is being deleted, cannot be assigned to a host"));
     }
