@@ -68,6 +68,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let kinds = Arc::new(Kinds::new(&Catalogue::built_in()));
     crate::storage::metrics::register(&shell.health, &cache, &kinds);
     let addresses = service_addresses(flags, &cache, shell);
+    service_addresses(flags, &cache, shell).start_repair(Arc::clone(&store), shell.shutdown.clone());
     let own_service = addresses.first().context("--service-cluster-ip-range has no usable address")?;
     let planners: Vec<Box<dyn Planner>> = vec![Box::new(addresses)];
     let kubelets = Arc::new(Kubelets::new(kubelet_files(flags)));

@@ -7,7 +7,7 @@ use testkit::{ControlPlane, Rest};
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 async fn plane() -> (ControlPlane, Rest) {
-    let flags = |_| vec!["--disable-admission-plugins=ServiceAccount".to_owned()];
+    let flags = |_: &std::path::Path| vec!["--disable-admission-plugins=ServiceAccount".to_owned()];
     let plane = ControlPlane::start_with(flags).await.expect("starts");
     let rest = plane.rest().expect("client");
     (plane, rest)
@@ -123,4 +123,19 @@ async fn a_binding_honours_its_preconditions_and_clears_the_nomination() {
         (&bound["spec"]["nodeName"], &bound["status"]["nominatedNodeName"]),
         (&json!("n"), &Value::Null)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_ip_address_is_restored_while_its_service_exists() {
+    let (_plane, rest) = plane().await;
+    let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}});
+    let service = create(&rest, "/api/v1/namespaces/default/services", &service).await;
+    let ip = service["spec"]["clusterIP"].as_str().expect("an address");
+    let path = format!("/apis/networking.k8s.io/v1/ipaddresses/{ip}");
+    assert_eq!(rest.delete(&path).await.expect("answers").code, 200);
+    testkit::eventually("the IPAddress is back", || async {
+        rest.get(&path).await.is_ok_and(|answer| answer.json()["spec"]["parentRef"]["name"] == "s")
+    })
+    .await
+    .expect("in time");
 }

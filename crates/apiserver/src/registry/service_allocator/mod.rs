@@ -5,6 +5,7 @@
 //! out the same one, and a service that is deleted gives them back.
 
 mod node_ports;
+mod repair;
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -223,10 +224,17 @@ impl Planner for ServiceAllocator {
         attempt: u32,
     ) -> BoxFuture<'a, Result<Companions, Status>> {
         Box::pin(async move {
-            if attempt > 0 {
-                // Another server was quicker: see what it took.
-                self.cache.refreshed().await.map_err(|error| crate::storage::stored::store_failed(&error))?;
+            if attempt == 0 {
+                let mut draft = new.as_deref().cloned();
+                if let Ok(companions) = self.settle(old, draft.as_mut()) {
+                    if let (Some(new), Some(draft)) = (new, draft) {
+                        *new = draft;
+                    }
+                    return Ok(companions);
+                }
             }
+            // The cache may lack what another server took, or show what was just released.
+            self.cache.refreshed().await.map_err(|error| stored::store_failed(&error))?;
             self.settle(old, new)
         })
     }
