@@ -126,6 +126,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     }
     backend.maintain(&cache, flags, shell, &startup);
     history.start_expiry(shell.shutdown.clone());
+    crate::health_checks::register(shell);
     startup.open(router);
     Ok(Running { address, serving: listeners.serving().await?, store: backend.store(), audit })
 }
@@ -161,6 +162,9 @@ async fn start_controllers(
     let bootstrap = bootstrap::run(api_service, endpoint, &authentication, shell.shutdown.clone());
     bootstrap.await.context("cannot create the cluster's bootstrap objects")?;
     legacy_token_tracking::start(api_service, shell.shutdown.clone()).await?;
+    if let Err(error) = aggregation::register_local(api_service).await {
+        tracing::warn!(%error, "cannot register the local APIServices; will retry");
+    }
     aggregation::start(aggregation, api_service, shell.shutdown.clone());
     backend.start_alarms(api_service, shell.shutdown.clone());
     if let Some(directory) = &flags.addons_dir {

@@ -12,6 +12,7 @@ pub mod egress;
 pub mod extensions;
 pub mod filters;
 pub mod flags;
+mod health_checks;
 mod history;
 mod json_strings;
 pub mod registry;

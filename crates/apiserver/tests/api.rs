@@ -456,3 +456,16 @@ async fn events_are_selected_by_their_own_names() {
     let wrong = rest.get(&format!("{at}?fieldSelector=involvedObject.name=p")).await.expect("answers");
     assert_eq!(wrong.json()["message"], "field label not supported: involvedObject.name");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_endpoints_name_their_checks_as_upstream_does() {
+    let (_plane, rest) = plane().await;
+    for endpoint in ["healthz", "livez", "readyz"] {
+        let answer = rest.get(&format!("/{endpoint}?verbose")).await.expect("answers");
+        let text = String::from_utf8_lossy(&answer.body);
+        for check in ["ping", "log", "etcd", "poststarthook/crd-informer-synced", "autoregister-completion"] {
+            assert!(text.contains(&format!("[+]{check} ok\n")), "{check} in {text}");
+        }
+        assert!(text.ends_with(&format!("{endpoint} check passed\n")), "{text}");
+    }
+}

@@ -23,7 +23,7 @@ const STEP: i64 = 100;
 const CUSTOM: (i64, i64) = (1_000, 100);
 
 /// Makes what is missing, and takes away what is not served any more.
-pub(super) async fn register(api_service: &Arc<ApiService>) -> Result<(), Status> {
+pub(crate) async fn register(api_service: &Arc<ApiService>) -> Result<(), Status> {
     let registry = api_service.registry();
     let kind = registry.kinds().find(GROUP, "v1", RESOURCE).ok_or_else(Status::no_such_resource)?;
     let known = registry.cache().resource(GROUP, RESOURCE);

@@ -21,6 +21,7 @@ use crate::egress::{Destination, EgressClient, Trust};
 use crate::storage::watch_cache::{Selected, WatchCache};
 
 pub(crate) use availability::start;
+pub(crate) use local::register as register_local;
 
 /// The headers that say who asks.
 pub(crate) const USER: &str = "X-Remote-User";

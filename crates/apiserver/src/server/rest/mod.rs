@@ -254,7 +254,7 @@ impl Rest {
 
     fn health_report(&self, endpoint: &str, query: &Query) -> Response<HttpResponse> {
         let excluded: Vec<&str> = query.all("exclude").collect();
-        let report = self.health.report(if endpoint == "readyz" { "readyz" } else { "livez" }, &excluded);
+        let report = self.health.report(endpoint, &excluded);
         let verbose = query.get("verbose").is_some();
         let text = if report.ok && !verbose { "ok".to_owned() } else { report.lines.join("\n") + "\n" };
         response::text(if report.ok { 200 } else { 500 }, text)

@@ -113,6 +113,8 @@ impl StoreHealth {
         };
         // Upstream's name, which `/readyz?exclude=etcd` in existing probes refers to.
         shell.health.ready("etcd", check(Probes::readiness));
+        // In `/livez` the same name has the laxer verdict: a restart does not bring back a quorum.
+        shell.health.live("etcd", check(Probes::liveness));
         shell.health.live("store-progress", check(Probes::liveness));
         let (probing, shutdown) = (Arc::clone(&health), shell.shutdown.clone());
         tasks::spawn("store-health", async move {
