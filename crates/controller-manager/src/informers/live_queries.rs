@@ -18,6 +18,12 @@ const KEPT: Duration = Duration::from_secs(600);
 /// The time that the server may take.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+const CUSTOM_METRICS: &str = "custom.metrics.k8s.io";
+/// Both have the fields that the HPA controller reads.
+const CUSTOM_METRICS_VERSIONS: [&str; 2] = ["v1beta2", "v1beta1"];
+/// How long the discovered version of the custom metrics API is used.
+const DISCOVERY_PERIOD: Duration = Duration::from_secs(15);
+
 /// The server's answer to a question, as JSON, or why there is none.
 pub type Answer = Arc<Result<Value, Status>>;
 
@@ -62,6 +68,8 @@ pub struct LiveQueries {
     clock: Arc<dyn Clock>,
     waker: OnceLock<Waker>,
     known: Mutex<HashMap<(ObjectKey, Question), Known>>,
+    /// The version of the custom metrics API, and when it was discovered.
+    custom_metrics: tokio::sync::Mutex<Option<(Timestamp, Option<&'static str>)>>,
 }
 
 impl LiveQueries {
@@ -75,6 +83,7 @@ impl LiveQueries {
             clock,
             waker: OnceLock::new(),
             known: Mutex::default(),
+            custom_metrics: tokio::sync::Mutex::default(),
         })
     }
 
@@ -82,7 +91,8 @@ impl LiveQueries {
     #[cfg(test)]
     pub(crate) fn by(oracle: Oracle, clock: Arc<dyn Clock>) -> Arc<Self> {
         let (waker, known) = (OnceLock::new(), Mutex::default());
-        Arc::new(Self { client: None, oracle: Some(oracle), clock, waker, known })
+        let custom_metrics = tokio::sync::Mutex::default();
+        Arc::new(Self { client: None, oracle: Some(oracle), clock, waker, known, custom_metrics })
     }
 
     /// Says what answers wake; the first to say so is heard.
@@ -97,7 +107,8 @@ impl LiveQueries {
         self.ask(Question::Get(place.clone()), fresh, key)
     }
 
-    /// As [`Self::get`], the `items` of a collection.
+    /// As [`Self::get`], the `items` of a collection. Custom metrics are read in the version that
+    /// discovery prefers, whichever `place` names.
     pub fn list(
         self: &Arc<Self>,
         place: &Target,
@@ -134,7 +145,7 @@ impl LiveQueries {
         drop(known);
         let this = Arc::clone(self);
         daemon::tasks::spawn("answer", async move {
-            let found = tokio::time::timeout(PATIENCE, fetch(&client, &asked.1)).await;
+            let found = tokio::time::timeout(PATIENCE, this.fetch(&client, &asked.1)).await;
             let late =
                 || Status::new(Reason::Timeout, format!("timed out after {} seconds", PATIENCE.as_secs()));
             let answer = found.unwrap_or_else(|_| Err(late()));
@@ -147,22 +158,78 @@ impl LiveQueries {
         });
         None
     }
+
+    async fn fetch(&self, client: &Client, question: &Question) -> Result<Value, Status> {
+        let read = |json: &[u8]| serde_json::from_slice::<Value>(json).map_err(Status::internal);
+        match question {
+            Question::Get(place) => read(&client.get_json(place.clone()).await?.json),
+            Question::List(place, selection) => {
+                let mut target = place.clone();
+                if target.group == CUSTOM_METRICS {
+                    self.custom_metrics_version(client).await?.clone_into(&mut target.version);
+                }
+                let options = ListOptions {
+                    namespace: place.namespace.clone(),
+                    labels: selection.labels.clone(),
+                    metric_labels: selection.metric_labels.clone(),
+                    ..ListOptions::default()
+                };
+                let list = client.list_json(target, &options).await?;
+                let items =
+                    list.items.iter().map(|json| read(json)).collect::<Result<Vec<Value>, Status>>()?;
+                Ok(json!({"items": items}))
+            }
+        }
+    }
+
+    /// Concurrent callers share one discovery request.
+    async fn custom_metrics_version(&self, client: &Client) -> Result<&'static str, Status> {
+        let mut cached = self.custom_metrics.lock().await;
+        let now = self.clock.now();
+        let version = match *cached {
+            Some((at, version)) if now.duration_since(at).unsigned_abs() < DISCOVERY_PERIOD => version,
+            _ => {
+                let version = preferred_custom_metrics(&client.discover().await?.into_value());
+                *cached = Some((now, version));
+                version
+            }
+        };
+        version.ok_or_else(|| {
+            Status::new(Reason::NotFound, format!("no custom metrics API ({CUSTOM_METRICS}) registered"))
+        })
+    }
 }
 
-async fn fetch(client: &Client, question: &Question) -> Result<Value, Status> {
-    let read = |json: &[u8]| serde_json::from_slice::<Value>(json).map_err(Status::internal);
-    match question {
-        Question::Get(place) => read(&client.get_json(place.clone()).await?.json),
-        Question::List(place, selection) => {
-            let options = ListOptions {
-                namespace: place.namespace.clone(),
-                labels: selection.labels.clone(),
-                metric_labels: selection.metric_labels.clone(),
-                ..ListOptions::default()
-            };
-            let list = client.list_json(place.clone(), &options).await?;
-            let items = list.items.iter().map(|json| read(json)).collect::<Result<Vec<Value>, Status>>()?;
-            Ok(json!({"items": items}))
+/// The known version of the custom metrics API that aggregated discovery lists first. An available
+/// one wins over a stale one.
+fn preferred_custom_metrics(discovery: &Value) -> Option<&'static str> {
+    let group =
+        discovery["items"].as_array()?.iter().find(|group| group["metadata"]["name"] == CUSTOM_METRICS)?;
+    let known = group["versions"].as_array()?.iter().filter_map(|listed| {
+        let version = CUSTOM_METRICS_VERSIONS.into_iter().find(|version| listed["version"] == *version)?;
+        Some((listed["freshness"] == "Stale", version))
+    });
+    known.min_by_key(|(is_stale, _)| *is_stale).map(|(_, version)| version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_of_custom_metrics_comes_from_discovery() {
+        for (versions, expected) in [
+            (json!([{"version": "v1beta1"}]), Some("v1beta1")),
+            (json!([{"version": "v1beta2"}, {"version": "v1beta1"}]), Some("v1beta2")),
+            (json!([{"version": "v9"}, {"version": "v1beta1"}, {"version": "v1beta2"}]), Some("v1beta1")),
+            (json!([{"version": "v1beta2", "freshness": "Stale"}, {"version": "v1beta1"}]), Some("v1beta1")),
+            (json!([{"version": "v9"}]), None),
+        ] {
+            let discovery = json!({"items": [
+                {"metadata": {"name": "other.example.com"}, "versions": [{"version": "v1beta2"}]},
+                {"metadata": {"name": CUSTOM_METRICS}, "versions": versions},
+            ]});
+            assert_eq!(preferred_custom_metrics(&discovery), expected, "{versions}");
         }
     }
 }
