@@ -22,8 +22,9 @@ use api::types::autoscaling::v2::{CrossVersionObjectReference, HorizontalPodAuto
 use api::{LabelSelector, ObjectKey};
 use client::{Change, Informer, Target};
 use daemon::Clock;
+use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
 use crate::informers::live_queries::{Answer, LiveQueries};
@@ -65,6 +66,21 @@ struct Memory {
     replicas: Option<i32>,
     /// The selector of its target.
     selector: Option<LabelSelector>,
+    /// The size that was last requested, and when.
+    requested: Option<(Timestamp, i32)>,
+}
+
+impl Memory {
+    /// Notes the target's size. A change that was requested here counts against the scaling
+    /// policies, whether or not the HPA's status could be written.
+    fn record_replicas(&mut self, replicas: i32) {
+        let Some(before) = self.replicas.replace(replicas).filter(|before| *before != replicas) else {
+            return;
+        };
+        if let Some((at, _)) = self.requested.take().filter(|(_, requested)| *requested == replicas) {
+            self.history.changes.push((at, replicas - before));
+        }
+    }
 }
 
 /// What a plan is made of.
@@ -202,19 +218,13 @@ impl Autoscalers {
         let memory = memory.entry(key.clone()).or_default();
         if let Ok(scale) = &observed.scale {
             let replicas = scale.number("spec");
-            let status = observed.autoscaler.status.as_ref();
-            let ours = status.filter(|status| status.desired_replicas == replicas);
-            let before = memory.replicas.replace(replicas).filter(|before| *before != replicas);
-            if let (Some(before), Some(status)) = (before, ours) {
-                let at = status.last_scale_time.as_ref().map_or(now, |time| time.0);
-                memory.history.changes.push((at, replicas - before));
-            }
+            memory.record_replicas(replicas);
             if memory.history.recommendations.is_empty() {
                 memory.history.recommendations.push((now, replicas));
             }
         }
         memory.history.recommendations.extend(recommendation.map(|recommendation| (now, recommendation)));
-        let is_recent = |at: jiff::Timestamp| now.duration_since(at).unsigned_abs() <= REMEMBERED;
+        let is_recent = |at: Timestamp| now.duration_since(at).unsigned_abs() <= REMEMBERED;
         memory.history.recommendations.retain(|(at, _)| is_recent(*at));
         memory.history.changes.retain(|(at, _)| is_recent(*at));
         memory.history.clone()
@@ -259,12 +269,20 @@ impl Reconciler for Autoscalers {
             observed.metrics = answers;
         }
         observed.history = self.remember(&observed, key);
+        let now = self.clock.now();
+        if let Some(replicas) = plan::requested_replicas(&observed, now) {
+            self.memory.lock().entry(key.clone()).or_default().requested = Some((now, replicas));
+        }
         Some(Some(observed))
     }
 
     fn plan(&self, observed: &Option<Observed>, moment: &Moment) -> Plan {
-        let mut plan = observed.as_ref().map(|observed| plan::plan(observed, moment)).unwrap_or_default();
-        plan.wake(self.settings.period);
-        plan
+        self.graph(observed, moment).into()
+    }
+
+    fn graph(&self, observed: &Option<Observed>, moment: &Moment) -> ActionGraph {
+        let mut graph = observed.as_ref().map(|observed| plan::plan(observed, moment)).unwrap_or_default();
+        graph.wake(self.settings.period);
+        graph
     }
 }

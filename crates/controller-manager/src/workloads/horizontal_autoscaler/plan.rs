@@ -8,7 +8,7 @@ use api::types::autoscaling::v2::{
 };
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, Moment, Plan};
+use reconcile::{Action, ActionGraph, Moment, Step};
 
 use super::behavior::Question;
 use super::metric::{Unable, propose};
@@ -118,9 +118,9 @@ fn objection(observed: &Observed, scale: &Scale) -> Option<(&'static str, &'stat
     Some(("AmbiguousSelector", "AmbiguousSelector", text.clone(), text))
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     let status = observed.autoscaler.status.clone().unwrap_or_default();
-    let mut sync = Sync { observed, moment, status, plan: Plan::default() };
+    let mut sync = Sync { observed, moment, status, graph: ActionGraph::default() };
     match &observed.scale {
         Ok(scale) => sync.run(scale),
         Err(why) => {
@@ -130,19 +130,28 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
             sync.tell();
         }
     }
-    sync.plan
+    sync.graph
+}
+
+/// The size to which the target is about to be scaled, if that changes it.
+pub(super) fn requested_replicas(observed: &Observed, now: Timestamp) -> Option<i32> {
+    let graph = plan(observed, &Moment::at(now));
+    graph.actions().into_iter().find_map(|action| match action {
+        Action::Update { object, .. } => i32::try_from(object["spec"]["replicas"].as_i64()?).ok(),
+        _ => None,
+    })
 }
 
 struct Sync<'a> {
     observed: &'a Observed,
     moment: &'a Moment,
     status: HorizontalPodAutoscalerStatus,
-    plan: Plan,
+    graph: ActionGraph,
 }
 
 impl Sync<'_> {
     fn warn(&mut self, reason: &str, text: impl Into<String>) {
-        self.plan.actions.push(Action::warning(reference(&*self.observed.autoscaler), reason, text));
+        self.graph.push(Action::warning(reference(&*self.observed.autoscaler), reason, text));
     }
 
     fn say(&mut self, kind: &str, value: &str, reason: &str, message: impl Into<String>) {
@@ -160,9 +169,14 @@ impl Sync<'_> {
         conditions.insert(place.unwrap_or(conditions.len()), condition);
     }
 
-    fn tell(&mut self) {
+    fn status_patch(&self) -> Option<Action> {
         let autoscaler = &*self.observed.autoscaler;
-        self.plan.actions.extend(status::write(autoscaler, autoscaler.status.as_ref(), &self.status));
+        status::write(autoscaler, autoscaler.status.as_ref(), &self.status)
+    }
+
+    fn tell(&mut self) {
+        let patch = self.status_patch();
+        self.graph.extend(patch);
     }
 
     fn run(&mut self, scale: &Scale) {
@@ -269,14 +283,15 @@ impl Sync<'_> {
             // A target's status changes all the time; its size is ours to say.
             metadata.remove("resourceVersion");
         }
-        self.plan.actions.push(Action::Update { target: scale.place.clone(), object });
+        let update = Action::Update { target: scale.place.clone(), object };
         let text = format!("the HPA controller was able to update the target scale to {replicas}");
         self.say(ABLE, "True", "SucceededRescale", text);
         self.status.desired_replicas = replicas;
         self.status.last_scale_time = Some(status::time(self.moment.now));
-        self.tell();
         let text = format!("New size: {replicas}; reason: {why}");
         let about = reference(&*self.observed.autoscaler);
-        self.plan.actions.push(Action::normal(about, "SuccessfulRescale", text));
+        let reports =
+            self.status_patch().into_iter().chain([Action::normal(about, "SuccessfulRescale", text)]);
+        self.graph.push(Step::sequence([Step::from(update), Step::independent(reports)]));
     }
 }

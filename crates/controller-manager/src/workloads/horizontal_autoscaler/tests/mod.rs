@@ -11,12 +11,12 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::autoscaling::v2::HorizontalPodAutoscaler;
 use client::Target;
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, ActionGraph, Failure, Moment, Plan, Step};
 use serde_json::{Value, json};
 
 use super::behavior::History;
 use super::usage::Youth;
-use super::{Observed, Scale, Settings, plan};
+use super::{Memory, Observed, Scale, Settings, plan};
 use crate::informers::trimmed_pod::Pod;
 use crate::testing::{now, object, pod, running, told_status};
 
@@ -88,7 +88,7 @@ fn observed(changes: Value, replicas: i32, usage: i64) -> Observed {
 }
 
 fn plan_of(observed: &Observed) -> Plan {
-    plan::plan(observed, &Moment::at(now()))
+    plan::plan(observed, &Moment::at(now())).into()
 }
 
 /// The new size, and the events: their reasons and texts.
@@ -257,10 +257,36 @@ fn a_target_that_cannot_be_told_is_left_alone() {
 #[test]
 fn a_refused_size_is_told_before_it_is_tried_again() {
     let failure = Some(Failure { verb: "update", message: "no".to_owned(), is_final: false });
-    let plan = plan::plan(&observed(json!({}), 2, 1000), &Moment { failure, ..Moment::at(now()) });
+    let plan =
+        Plan::from(plan::plan(&observed(json!({}), 2, 1000), &Moment { failure, ..Moment::at(now()) }));
     let verbs: Vec<&str> = plan.actions.iter().map(Action::verb).collect();
     assert_eq!(verbs, ["event", "patch", "update", "patch", "event"]);
     assert_eq!(reasons(&plan), ["FailedRescale", "SuccessfulRescale"]);
     assert_eq!(conditions(&plan), "-FailedUpdateScale +ValidMetricFound -DesiredWithinRange");
     assert_eq!(told_status(&plan)["desiredReplicas"], 0, "as it was");
+}
+
+#[test]
+fn a_rejected_status_does_not_stop_scaling() {
+    let failure = Some(Failure { verb: "update", message: "no".to_owned(), is_final: false });
+    let graph = plan::plan(&observed(json!({}), 2, 1000), &Moment { failure, ..Moment::at(now()) });
+    let [warning, failed, update, succeeded, event]: [Action; 5] =
+        Plan::from(graph.clone()).actions.try_into().expect("five actions");
+    let mut expected = ActionGraph::default();
+    expected.extend([warning, failed]);
+    expected.push(Step::sequence([Step::from(update), Step::independent([succeeded, event])]));
+    assert_eq!(graph, expected);
+}
+
+#[test]
+fn only_requested_changes_count_against_the_policies() {
+    let mut memory = Memory::default();
+    memory.record_replicas(2);
+    memory.requested =
+        plan::requested_replicas(&observed(json!({}), 2, 1000), now()).map(|size| (now(), size));
+    // Not applied yet, applied, and then scaled by a user.
+    for replicas in [2, 4, 9] {
+        memory.record_replicas(replicas);
+    }
+    assert_eq!(memory.history.changes, [(now(), 2)]);
 }
