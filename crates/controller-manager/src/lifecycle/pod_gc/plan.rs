@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::types::core::v1::Node;
 use client::verbs::target;
 use jiff::Timestamp;
-use reconcile::{Action, Guard, Plan};
+use reconcile::{Action, ActionGraph, Guard, Step};
 use serde_json::json;
 
 use super::Observed;
@@ -18,38 +18,43 @@ const QUARANTINE: Duration = Duration::from_secs(40);
 /// Time between counts of ended pods.
 const CHECK: Duration = Duration::from_secs(20);
 
-pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
+pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     match observed {
         Observed::Lost { node, since, pods } => lost(node, *since, pods, now),
-        Observed::OutOfService(pods) => Plan::of(pods.iter().flat_map(|pod| fail_and_delete(pod)).collect()),
+        Observed::OutOfService(pods) => {
+            let mut graph = ActionGraph::default();
+            graph.push(Step::parallel(pods.iter().map(|pod| fail_and_delete(pod))));
+            graph
+        }
         Observed::Loose { pods, threshold } => loose(pods, *threshold),
     }
 }
 
-/// Removes a pod that nobody will say the end of.
-fn fail_and_delete(pod: &Pod) -> Vec<Action> {
+/// Deletes a Pod whose end no kubelet will report, after marking it Failed for its owner.
+fn fail_and_delete(pod: &Pod) -> Step {
     let failed = json!({"status": {"phase": "Failed", "observedGeneration": pod.metadata.generation}});
-    let told = (!pods::has_ended(pod)).then(|| Action::patch_status(pod, failed));
-    told.into_iter().chain([Action::delete_now(pod)]).collect()
+    let mark = (!pods::has_ended(pod)).then(|| Action::patch_status(pod, failed));
+    Step::sequence(mark.into_iter().chain([Action::delete_now(pod)]))
 }
 
-fn lost(node: &str, since: Timestamp, pods: &[Arc<Pod>], now: Timestamp) -> Plan {
-    let mut plan = Plan::default();
+fn lost(node: &str, since: Timestamp, pods: &[Arc<Pod>], now: Timestamp) -> ActionGraph {
+    let mut graph = ActionGraph::default();
     let passed = now.duration_since(since).as_secs_f64().max(0.0);
     if passed < QUARANTINE.as_secs_f64() {
-        plan.wake(Duration::from_secs_f64(QUARANTINE.as_secs_f64() - passed));
-        return plan;
+        graph.wake(Duration::from_secs_f64(QUARANTINE.as_secs_f64() - passed));
+        return graph;
     }
-    plan.actions
-        .push(Action::Require(Guard::Absent { target: target::<Node>("", node), uid: String::new() }));
-    for pod in pods {
-        if !pods::has_ended(pod) {
-            let text = "PodGC: node no longer exists";
-            plan.actions.extend(pods::mark_disrupted(pod, "DeletionByPodGC", text, Some("Failed"), now));
-        }
-        plan.actions.push(Action::delete_now(&**pod));
-    }
-    plan
+    let absent = Action::Require(Guard::Absent { target: target::<Node>("", node), uid: String::new() });
+    let deletions = pods.iter().map(|pod| {
+        let text = "PodGC: node no longer exists";
+        let mark = match pods::has_ended(pod) {
+            true => None,
+            false => pods::mark_disrupted(pod, "DeletionByPodGC", text, Some("Failed"), now),
+        };
+        Step::sequence(mark.into_iter().chain([Action::delete_now(&**pod)]))
+    });
+    graph.push(Step::sequence([Step::from(absent), Step::parallel(deletions)]));
+    graph
 }
 
 /// Whether its node drove it away; such pods are of least use.
@@ -58,12 +63,12 @@ fn is_evicted(pod: &Pod) -> bool {
     pods::phase(pod) == "Failed" && reason == Some("Evicted")
 }
 
-fn loose(pods: &[Arc<Pod>], threshold: usize) -> Plan {
-    let mut plan = Plan::default();
-    plan.wake(CHECK);
+fn loose(pods: &[Arc<Pod>], threshold: usize) -> ActionGraph {
+    let mut graph = ActionGraph::default();
+    graph.wake(CHECK);
     let never_bound =
         pods.iter().filter(|pod| pods::is_being_deleted(pod) && pods::node_name(pod).is_empty());
-    plan.actions.extend(never_bound.flat_map(|pod| fail_and_delete(pod)));
+    graph.push(Step::parallel(never_bound.map(|pod| fail_and_delete(pod))));
     let mut ended: Vec<&Arc<Pod>> =
         pods.iter().filter(|pod| pods::has_ended(pod) && !pods::is_being_deleted(pod)).collect();
     if threshold > 0 && ended.len() > threshold {
@@ -72,14 +77,15 @@ fn loose(pods: &[Arc<Pod>], threshold: usize) -> Plan {
             (!is_evicted(pod), created, pods::name(pod).to_owned())
         });
         let surplus = ended.len() - threshold;
-        plan.actions.extend(ended.into_iter().take(surplus).map(|pod| Action::delete_now(&**pod)));
+        graph.push(Step::parallel(ended.into_iter().take(surplus).map(|pod| Action::delete_now(&**pod))));
     }
-    plan
+    graph
 }
 
 #[cfg(test)]
 mod tests {
     use jiff::SignedDuration;
+    use reconcile::Plan;
 
     use super::*;
     use crate::fault_simulation::{Trial, delete};
@@ -108,24 +114,36 @@ mod tests {
     }
 
     /// The pods that a plan marks as failed (`!`) and deletes, in order.
-    fn in_words(plan: &Plan) -> String {
+    fn in_words(graph: &ActionGraph) -> String {
         let word = |action: &Action| match action {
             Action::Patch { target, .. } => Some(format!("!{}", target.name)),
             Action::Delete { target, .. } => Some(target.name.clone()),
             _ => None,
         };
-        plan.actions.iter().filter_map(word).collect::<Vec<_>>().join(" ")
+        graph.actions().into_iter().filter_map(word).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
     fn pods_of_a_lost_node_go_after_the_quarantine() {
         let pods = cast("a:Running b:Failed c:Succeeded");
-        let after = |seconds| lost("gone", now() - SignedDuration::from_secs(seconds), &pods, now());
+        let graph = |seconds| lost("gone", now() - SignedDuration::from_secs(seconds), &pods, now());
+        let after = |seconds| Plan::from(graph(seconds));
         assert_eq!((verbs(&after(10)), after(10).wake_after), (vec![], Some(Duration::from_secs(30))));
-        assert_eq!((after(40).actions[0].verb(), &*in_words(&after(40))), ("require", "!a a b c"));
+        assert_eq!((after(40).actions[0].verb(), &*in_words(&graph(40))), ("require", "!a a b c"));
         let told = told_status(&after(40));
         assert_eq!((&told["phase"], &told["observedGeneration"]), (&json!("Failed"), &json!(3)));
         assert_eq!(told["conditions"][0]["reason"], "DeletionByPodGC");
+    }
+
+    #[test]
+    fn a_pod_waits_only_for_the_guard_and_its_own_status() {
+        let graph = lost("gone", now() - SignedDuration::from_secs(40), &cast("a:Running b:Running"), now());
+        let [guard, mark_a, delete_a, mark_b, delete_b]: [Action; 5] =
+            Plan::from(graph.clone()).actions.try_into().expect("five actions");
+        let pods = Step::parallel([Step::sequence([mark_a, delete_a]), Step::sequence([mark_b, delete_b])]);
+        let mut expected = ActionGraph::default();
+        expected.push(Step::sequence([Step::from(guard), pods]));
+        assert_eq!(graph, expected);
     }
 
     #[test]
