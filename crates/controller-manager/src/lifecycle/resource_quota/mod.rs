@@ -25,8 +25,16 @@ use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
 
-/// The revisions at which amounts were last raised, by quota and name.
-type Raised = Mutex<HashMap<ObjectKey, BTreeMap<String, u64>>>;
+/// What the informer's handler has noted of each quota.
+type Raised = Mutex<HashMap<ObjectKey, Charges>>;
+
+#[derive(Default)]
+struct Charges {
+    /// The quota's last revision that was noted.
+    noted: u64,
+    /// The revisions at which amounts were last raised, by resource name.
+    raised: BTreeMap<String, u64>,
+}
 
 /// The loop's caches.
 pub struct ResourceQuotas {
@@ -130,10 +138,21 @@ fn remember(raised: &Raised, key: &ObjectKey, old: Option<&ResourceQuota>, new: 
     let revision = revision_of(&new.metadata);
     let before = old.map(plan::used).unwrap_or_default();
     let of_quota = raised.entry(key.clone()).or_default();
+    of_quota.noted = revision;
     for (name, amount) in plan::used(new) {
         if before.get(&name).is_none_or(|before| *before < amount) {
-            of_quota.insert(name, revision);
+            of_quota.raised.insert(name, revision);
         }
+    }
+}
+
+/// The revisions at which a quota's amounts were last raised. The cache shows a change before the
+/// handler notes it; until then any amount may have been raised by it.
+fn last_raised(raised: &Raised, key: &ObjectKey, quota: &ResourceQuota) -> BTreeMap<String, u64> {
+    let revision = revision_of(&quota.metadata);
+    match raised.lock().get(key) {
+        Some(charges) if charges.noted >= revision => charges.raised.clone(),
+        _ => plan::used(quota).into_keys().map(|name| (name, revision)).collect(),
     }
 }
 
@@ -181,8 +200,9 @@ impl Reconciler for ResourceQuotas {
     type Observed = Observed;
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
-        let quota = self.quotas.get_key(key).filter(|quota| quota.metadata.deletion_timestamp.is_none())?;
-        let raised = self.raised.lock().get(key).cloned().unwrap_or_default();
+        // A terminating quota is still enforced, so its usage must still go down.
+        let quota = self.quotas.get_key(key)?;
+        let raised = last_raised(&self.raised, key, &quota);
         let sources = vec![
             source(&self.pods, &key.namespace),
             source(&self.services, &key.namespace),
@@ -202,5 +222,50 @@ impl Reconciler for ResourceQuotas {
 
     fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
         plan::plan(observed, moment.now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{context, object};
+
+    fn quota(version: &str, pods: &str) -> ResourceQuota {
+        object(json!({
+            "metadata": {"name": "q", "namespace": "ns", "resourceVersion": version},
+            "status": {"used": {"pods": pods}},
+        }))
+    }
+
+    #[test]
+    fn a_charge_counts_before_the_handler_has_noted_it() {
+        let (raised, key) = (Raised::default(), ObjectKey::new("ns", "q"));
+        let (first, relabelled, charged) = (quota("5", "1"), quota("6", "1"), quota("7", "2"));
+        remember(&raised, &key, None, Some(&first));
+        remember(&raised, &key, Some(&first), Some(&relabelled));
+        assert_eq!(last_raised(&raised, &key, &relabelled)["pods"], 5);
+        assert_eq!(last_raised(&raised, &key, &charged)["pods"], 7);
+    }
+
+    #[test]
+    fn a_terminating_quota_is_recalculated() {
+        let context = context();
+        let caches = &context.caches;
+        let mut terminating = quota("5", "1");
+        terminating.metadata.deletion_timestamp = Some(crate::objects::status::time(crate::testing::now()));
+        caches.resource_quotas().insert(terminating);
+        let controller = ResourceQuotas {
+            quotas: caches.resource_quotas(),
+            pods: caches.pods(),
+            services: caches.services(),
+            claims: caches.claims(),
+            device_claims: caches.resource_claims(),
+            device_classes: caches.device_classes(),
+            inventory: context.inventory(),
+            raised: Arc::default(),
+        };
+        assert!(controller.observe(&ObjectKey::new("ns", "q")).is_some());
     }
 }
