@@ -43,7 +43,10 @@ fn group_of(pod: &Pod) -> Option<&str> {
 
 /// The group that a pod may have left.
 fn left(change: &Change<'_, Pod>) -> Vec<ObjectKey> {
-    if change.new.is_some_and(|pod| !pods::has_ended(pod)) {
+    // After a relist, a Pod that was deleted and created again shows as one update.
+    let is_replaced =
+        change.old.zip(change.new).is_some_and(|(old, new)| old.metadata.uid != new.metadata.uid);
+    if !is_replaced && change.new.is_some_and(|pod| !pods::has_ended(pod)) {
         return Vec::new();
     }
     let name = change.old.or(change.new).and_then(|pod| group_of(pod));
@@ -111,6 +114,17 @@ mod tests {
             let same = api::Object::from_value(serde_json::to_value(&pod).expect("JSON")).expect("an object");
             assert_eq!(member.finds(&same), holds, "{group} {phase}");
         }
+    }
+
+    #[test]
+    fn a_replaced_pod_has_left_its_group() {
+        let old = Arc::new(pod("p", json!({"spec": {"schedulingGroup": {"podGroupName": "g"}}})));
+        let new = Arc::new(pod("p", json!({"metadata": {"uid": "another"}})));
+        let key = ObjectKey::new("ns", "p");
+        assert_eq!(
+            left(&Change { key: &key, old: Some(&old), new: Some(&new) }),
+            [ObjectKey::new("ns", "g")]
+        );
     }
 
     #[test]
