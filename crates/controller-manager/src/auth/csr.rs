@@ -24,6 +24,9 @@ pub const NODES: &str = "system:nodes";
 /// What a node's user name begins with.
 pub const NODE_USER: &str = "system:node:";
 
+/// Corten reads the first common name and Go reads the last, so an approver and an authenticator
+/// could take one certificate for two users.
+pub(crate) const SEVERAL_NAMES: &str = "the subject has more than one common name";
 const NO_NODE: &str = "subject common name does not begin with system:node:";
 
 /// Whom a certificate is asked for.
@@ -79,6 +82,9 @@ pub fn read(pem: &[u8]) -> Result<ParsedCsr, InvalidCsr> {
     let (_, request) = X509CertificationRequest::from_der(&der).map_err(|error| damaged(&error))?;
     request.verify_signature().map_err(|_| InvalidCsr::Signature)?;
     let subject = &request.certification_request_info.subject;
+    if subject.iter_common_name().count() > 1 {
+        return Err(InvalidCsr::Damaged(SEVERAL_NAMES.to_owned()));
+    }
     let text = |value: &x509_parser::x509::AttributeTypeAndValue<'_>| {
         value.as_str().map(str::to_owned).map_err(|error| damaged(&error))
     };

@@ -58,7 +58,11 @@ fn order(
     now: Timestamp,
 ) -> Result<Option<Order>, String> {
     let pem = &request.spec.request.0;
-    let (Ok(der), Ok(asked)) = (requests::der(pem), requests::read(pem)) else { return Ok(None) };
+    let (der, asked) = match (requests::der(pem), requests::read(pem)) {
+        (Ok(der), Ok(asked)) => (der, asked),
+        (_, Err(requests::InvalidCsr::Damaged(why))) if why == requests::SEVERAL_NAMES => return Err(why),
+        _ => return Ok(None),
+    };
     let usages = request.spec.usages.clone().unwrap_or_default();
     match signer {
         requests::KUBELET_CLIENT => requests::check_kubelet_client(&asked, &usages)?,

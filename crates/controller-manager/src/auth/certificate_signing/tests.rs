@@ -211,3 +211,13 @@ fn in_any_order_and_with_faults_a_request_is_signed_once() {
     .endure();
     std::fs::remove_dir_all(&directory).expect("removes");
 }
+
+#[test]
+fn a_subject_with_two_common_names_is_refused() {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "system:node:n1");
+    params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "system:node:n2");
+    params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
+    let request = params.serialize_request(&KeyPair::generate().expect("key")).expect("a request");
+    assert_eq!(refusal(&approved(&request.pem().expect("PEM"), json!({}))), requests::SEVERAL_NAMES);
+}
