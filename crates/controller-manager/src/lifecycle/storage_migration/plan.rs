@@ -2,12 +2,14 @@
 //! nothing need be written anew, then all older objects are written, then it is said to be
 //! done.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::metav1::Condition;
 use api::types::storagemigration::v1beta1::{StorageVersionMigration, StorageVersionMigrationStatus};
 use jiff::Timestamp;
-use reconcile::{Action, Moment, Plan};
+use reconcile::action::Search;
+use reconcile::{Action, Guard, Moment, Plan};
 use serde_json::{Value, json};
 
 use super::Observed;
@@ -50,8 +52,11 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
     };
     let since = migration.status.as_ref().and_then(|status| status.resource_version.as_deref());
     let Some(since) = since.and_then(|text| text.parse::<u64>().ok()) else {
+        // The cache may be behind, but everything older than the migration must be rewritten.
+        let own = migration.metadata.resource_version.as_deref().and_then(|text| text.parse::<u64>().ok());
+        let since = revision.max(own.unwrap_or_default());
         let text = "The migration is running";
-        return Plan::of(say(migration, moment.now, RUNNING, "MigrationRunning", text, Some(revision)));
+        return Plan::of(say(migration, moment.now, RUNNING, "MigrationRunning", text, Some(since)));
     };
     if let Some(refused) = moment.failure.as_ref().filter(|failure| failure.is_final) {
         let text = format!("migration encountered unhandled error: {}", refused.message);
@@ -61,8 +66,28 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
     let old = observed.entries.iter().filter(|entry| is_old(&entry.resource_version));
     let mut actions: Vec<Action> =
         old.map(|entry| Action::Rewrite { target: kind.target(&entry.namespace, &entry.name) }).collect();
+    if revision < since {
+        let search = Arc::new(Unseen { cached: revision, since });
+        actions.insert(0, Action::Require(Guard::NoneOf { target: kind.target("", ""), search }));
+    }
     actions.extend(say(migration, moment.now, SUCCEEDED, "StorageVersionMigrationSucceeded", "", None));
     Plan::of(actions)
+}
+
+/// An object that must be rewritten, but that the cache may not have yet.
+#[derive(Debug)]
+struct Unseen {
+    cached: u64,
+    since: u64,
+}
+
+impl Search for Unseen {
+    fn finds(&self, object: &api::Object) -> bool {
+        object
+            .resource_version()
+            .parse::<u64>()
+            .is_ok_and(|version| self.cached < version && version <= self.since)
+    }
 }
 
 fn condition<'a>(migration: &'a StorageVersionMigration, kind: &str) -> Option<&'a Condition> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::ConfigMap;
 use api::types::storagemigration::v1beta1::StorageVersionMigration;
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, Failure, Guard, Moment, Plan};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -213,4 +213,20 @@ fn in_any_order_and_with_faults_one_migration_follows_the_other() {
         let conditions = &end.objects[&format!("storageversionmigrations//{name}")]["status"]["conditions"];
         assert_eq!((&conditions[0]["type"], &conditions[0]["status"]), (&json!("Succeeded"), &json!("True")));
     }
+}
+
+#[test]
+fn an_object_that_the_cache_lacks_is_not_skipped() {
+    let mut status = json!({"conditions": [{"type": "Running", "status": "True", "reason": "r", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
+    let mut begun = observed(&status, Vec::new(), 1);
+    Arc::make_mut(&mut begun.migration).metadata.resource_version = Some("60".to_owned());
+    carried_out(&mut status, &plan::plan(&begun, &Moment::at(now())));
+    assert_eq!(status["resourceVersion"], "60", "the cache is at 50");
+    let plan = step(&status, Vec::new());
+    let Action::Require(Guard::NoneOf { search, .. }) = &plan.actions[0] else { panic!("{plan:?}") };
+    let finds = |version: &str| {
+        let object = api::Object::from_value(json!({"metadata": {"resourceVersion": version}}));
+        search.finds(&object.expect("an object"))
+    };
+    assert_eq!(["50", "55", "61"].map(finds), [false, true, false]);
 }
