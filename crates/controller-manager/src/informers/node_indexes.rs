@@ -1,4 +1,4 @@
-//! Counts of Ready and not Ready Nodes by zone, so that each failed Node does not scan all others.
+//! Node indexes, so that neither a failed Node nor a volume scans all Nodes.
 
 use api::types::core::v1::Node;
 use client::Informer;
@@ -11,8 +11,14 @@ const NOT_READY: &str = "not ready by zone";
 /// Stands for a zone in [`count`].
 pub(crate) const ALL_ZONES: &str = "";
 
-pub(super) const ALL: [(&str, IndexTerms<Node>); 2] =
-    [(READY, |node| terms(node, true)), (NOT_READY, |node| terms(node, false))];
+/// Nodes by their attached iSCSI and Fibre Channel disks.
+pub(crate) const ATTACHED_DISK: &str = "attached disk";
+
+pub(super) const ALL: [(&str, IndexTerms<Node>); 3] = [
+    (READY, |node| terms(node, true)),
+    (NOT_READY, |node| terms(node, false)),
+    (ATTACHED_DISK, |node| nodes::attached_disks(node).map(str::to_owned).collect()),
+];
 
 /// The Ready and the not Ready Nodes of a zone, without those excluded from disruption checks.
 pub(crate) fn count(nodes: &Informer<Node>, zone: &str) -> [usize; 2] {

@@ -36,6 +36,14 @@ pub fn taints(node: &Node) -> impl Iterator<Item = &Taint> {
     node.spec.iter().flat_map(|spec| spec.taints.iter().flatten())
 }
 
+/// The iSCSI and Fibre Channel disks in its `volumesAttached`, by unique name.
+pub(crate) fn attached_disks(node: &Node) -> impl Iterator<Item = &str> {
+    let attached = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
+    attached
+        .map(|volume| volume.name.as_str())
+        .filter(|name| name.starts_with("kubernetes.io/iscsi/") || name.starts_with("kubernetes.io/fc/"))
+}
+
 /// Whether a Node matches a Pod's node selector and required node affinity.
 #[must_use]
 pub fn satisfies(node: &Node, pod: &PodSpec) -> bool {

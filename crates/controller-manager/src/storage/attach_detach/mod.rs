@@ -1,5 +1,6 @@
-//! The attach/detach controller: manages CSI VolumeAttachments, and leaves those in a Node's
-//! `volumesInUse` attached (upstream: `pkg/controller/volume/attachdetach`).
+//! The attach/detach controller: manages CSI VolumeAttachments, admits Nodes to iSCSI and Fibre Channel
+//! disks, and leaves what is in a Node's `volumesInUse` attached (upstream:
+//! `pkg/controller/volume/attachdetach`).
 
 mod plan;
 #[cfg(test)]
@@ -19,10 +20,11 @@ use parking_lot::Mutex;
 use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::node_indexes::ATTACHED_DISK;
 use crate::informers::pod_indexes::{WITH_CLAIMS, WITH_CLAIMS_ON_NODE};
 use crate::informers::shared::TIED_TO;
 use crate::informers::trimmed_pod::{Pod, Volume};
-use crate::objects::{owners, pods};
+use crate::objects::{nodes, owners, pods};
 use crate::storage::pvc_protection::claims_of;
 use volume_id::VolumeId;
 
@@ -35,7 +37,7 @@ pub struct AttachDetach {
     attachments: Arc<Informer<VolumeAttachment>>,
     drivers: Arc<Informer<CSIDriver>>,
     clock: Arc<dyn Clock>,
-    /// By the name of each Node that has VolumeAttachments.
+    /// By the name of each Node that has attached volumes.
     history: Mutex<HashMap<String, NodeHistory>>,
     /// Whether a mounted volume is detached from a Node that is not Ready, after a timeout.
     may_force: bool,
@@ -45,7 +47,9 @@ pub struct AttachDetach {
 #[derive(Clone, Default)]
 struct NodeHistory {
     last_seen: Option<Arc<Node>>,
-    /// Since when no Pod needs a VolumeAttachment, by its name.
+    /// The unique names of its iSCSI and Fibre Channel disks.
+    disks: BTreeSet<String>,
+    /// Since when no Pod needs an attached volume, by `volume_id::attachment_key`.
     unused_since: HashMap<String, Timestamp>,
 }
 
@@ -53,7 +57,7 @@ struct NodeHistory {
 pub struct Use {
     volume: Arc<PersistentVolume>,
     pods: Vec<Arc<Pod>>,
-    /// Whether another Node's VolumeAttachment keeps it from being attached to this one.
+    /// Whether only one Node may have it, and another does.
     is_attached_elsewhere: bool,
     /// The Pods that use it on that Node.
     pods_elsewhere: Vec<Arc<Pod>>,
@@ -65,11 +69,13 @@ pub struct Observed {
     node: Option<Arc<Node>>,
     /// The last known state of a Node that is gone.
     deleted_node: Option<Arc<Node>>,
-    /// The attachable volumes that its Pods use, by the name of the VolumeAttachment they need.
+    /// The attachable volumes that its Pods use, by `volume_id::attachment_key`.
     uses: BTreeMap<String, Use>,
     /// Its VolumeAttachments, each with its PersistentVolume if that exists.
     attachments: Vec<(Arc<VolumeAttachment>, Option<Arc<PersistentVolume>>)>,
-    /// Since when no Pod needs a VolumeAttachment, by its name; empty if detaching is never forced.
+    /// Whether it has iSCSI or Fibre Channel disks.
+    holds_disks: bool,
+    /// Since when no Pod needs an attached volume; empty if detaching is never forced.
     unused_since: HashMap<String, Timestamp>,
 }
 
@@ -77,9 +83,9 @@ pub struct Observed {
 pub fn start(context: &Context) -> Loop {
     let caches = &context.caches;
     let reconciler = Arc::new(AttachDetach::new(context));
-    let [by_driver, by_claim, by_volume, by_attachment] = [(); 4].map(|()| Arc::clone(&reconciler));
+    let [by_node, by_driver, by_claim, by_volume, by_attachment] = [(); 5].map(|()| Arc::clone(&reconciler));
     Loop::new(Shared(reconciler), 10)
-        .own(&caches.nodes())
+        .mapped(&caches.nodes(), move |change| by_node.nodes_for_node(change))
         .mapped_updates(&caches.csi_drivers(), move |change| by_driver.nodes_for_driver(change))
         .mapped(&caches.pods(), |change| {
             let both = [change.old, change.new].into_iter().flatten();
@@ -143,6 +149,20 @@ impl AttachDetach {
         reference.map(|one| self.users(&text(&one.namespace), &text(&one.name))).unwrap_or_default()
     }
 
+    /// A Node, and those that may wait for a disk that it has lost.
+    fn nodes_for_node(&self, change: &Change<'_, Node>) -> Vec<ObjectKey> {
+        let [old, new]: [BTreeSet<&str>; 2] = [change.old, change.new]
+            .map(|node| node.into_iter().flat_map(|node| nodes::attached_disks(node)).collect());
+        let mut all = vec![change.key.clone()];
+        for disk in old.difference(&new) {
+            let volumes = self.volumes.list();
+            let freed =
+                volumes.iter().filter(|volume| volume_id::disk_name(volume).as_deref() == Some(*disk));
+            all.extend(freed.flat_map(|volume| self.users_of(volume)));
+        }
+        all
+    }
+
     /// Every Node, if a driver starts or stops requiring attachments.
     fn nodes_for_driver(&self, change: &Change<'_, CSIDriver>) -> Vec<ObjectKey> {
         let [old, new] = [change.old, change.new].map(|driver| requires_attach(driver.map(|one| &**one)));
@@ -162,7 +182,7 @@ impl AttachDetach {
         all
     }
 
-    /// The PersistentVolume behind a Pod's volume, if a driver has to attach it.
+    /// The PersistentVolume behind a Pod's volume, unless its driver needs no attachments.
     fn attachable(&self, pod: &Pod, source: &Volume) -> Option<Arc<PersistentVolume>> {
         let namespace = owners::namespace(pod);
         let claim = if let Some(named) = &source.persistent_volume_claim {
@@ -174,7 +194,7 @@ impl AttachDetach {
         let volume = self.volumes.get("", claim.spec.as_ref()?.volume_name.as_deref()?)?;
         let reference = volume.spec.as_ref()?.claim_ref.as_ref()?;
         let is_bound = reference.uid.as_deref() == Some(owners::uid(&*claim));
-        let driver = self.drivers.get("", VolumeId::of(&volume)?.driver);
+        let driver = VolumeId::of(&volume).and_then(|id| self.drivers.get("", id.driver));
         (is_bound && requires_attach(driver.as_deref())).then_some(volume)
     }
 
@@ -183,7 +203,7 @@ impl AttachDetach {
         for pod in self.pods.indexed(WITH_CLAIMS_ON_NODE, node).into_iter().filter(|pod| !is_over(pod)) {
             for source in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
                 let Some(volume) = self.attachable(&pod, source) else { continue };
-                let Some(name) = VolumeId::of(&volume).map(|id| id.attachment_name(node)) else { continue };
+                let Some(name) = volume_id::attachment_key(&volume, node) else { continue };
                 let entry = uses.entry(name).or_insert_with(|| Use {
                     volume,
                     pods: Vec::new(),
@@ -200,14 +220,32 @@ impl AttachDetach {
 
     /// Looks for other Nodes that have a volume. One that is being detached still counts.
     fn find_other_users(&self, node: &str, wanted: &mut Use) {
-        let Some(id) = VolumeId::of(&wanted.volume) else { return };
-        let attachments = self.attachments.list();
-        let of_volume = attachments.iter().filter(|one| volume_id::attaches(one, &wanted.volume));
-        let others: BTreeSet<&str> =
-            of_volume.map(|one| one.spec.node_name.as_str()).filter(|other| *other != node).collect();
+        let mut others = match volume_id::disk_name(&wanted.volume) {
+            Some(disk) => self.nodes_with_disk(&disk),
+            None => {
+                let attachments = self.attachments.list();
+                let of_volume = attachments.iter().filter(|one| volume_id::attaches(one, &wanted.volume));
+                of_volume.map(|one| one.spec.node_name.clone()).collect()
+            }
+        };
+        others.remove(node);
         wanted.is_attached_elsewhere = !others.is_empty();
-        let uses = others.into_iter().filter_map(|other| self.uses(other).remove(&id.attachment_name(other)));
-        wanted.pods_elsewhere = uses.flat_map(|other| other.pods).collect();
+        let uses = others
+            .iter()
+            .filter_map(|other| self.uses(other).remove(&volume_id::attachment_key(&wanted.volume, other)?));
+        let pods: Vec<Arc<Pod>> = uses.flat_map(|other| other.pods).collect();
+        wanted.pods_elsewhere = pods;
+    }
+
+    /// The Nodes that have a disk, including deleted ones that may still have it mounted.
+    fn nodes_with_disk(&self, disk: &str) -> BTreeSet<String> {
+        let listing = self.nodes.indexed(ATTACHED_DISK, disk);
+        let mut names: BTreeSet<String> =
+            listing.iter().map(|node| owners::name(&**node).to_owned()).collect();
+        let history = self.history.lock();
+        let holders = history.iter().filter(|(_, node)| node.disks.contains(disk)).map(|(name, _)| name);
+        names.extend(holders.filter(|name| self.nodes.get("", name).is_none()).cloned());
+        names
     }
 
     /// Updates a Node's history, and returns it.
@@ -218,14 +256,33 @@ impl AttachDetach {
         attachments: &[Arc<VolumeAttachment>],
         uses: &BTreeMap<String, Use>,
     ) -> NodeHistory {
+        let now = self.clock.now();
         let mut history = self.history.lock();
         let before = history.remove(name).unwrap_or_default();
-        let unused =
-            attachments.iter().map(|one| owners::name(&**one)).filter(|one| !uses.contains_key(*one));
-        let since = |one: &str| before.unused_since.get(one).copied().unwrap_or_else(|| self.clock.now());
-        let unused_since = unused.map(|one| (one.to_owned(), since(one))).collect();
-        let updated = NodeHistory { last_seen: node.cloned().or(before.last_seen), unused_since };
-        if !attachments.is_empty() {
+        let since = |key: &str| before.unused_since.get(key).copied().unwrap_or(now);
+        let may_be_mounted = |disk: &str| {
+            let has_timed_out = self.may_force && plan::unmount_time_left(since(disk), now).is_zero();
+            before.last_seen.as_deref().is_some_and(|last| {
+                !nodes::is_out_of_service(last)
+                    && !has_timed_out
+                    && plan::volumes_in_use(last).any(|one| one == disk)
+            })
+        };
+        let disks: BTreeSet<String> = match node {
+            Some(node) => nodes::attached_disks(node).map(str::to_owned).collect(),
+            None => before
+                .disks
+                .iter()
+                .filter(|disk| uses.contains_key(*disk) || may_be_mounted(disk.as_str()))
+                .cloned()
+                .collect(),
+        };
+        let keys = attachments.iter().map(|one| owners::name(&**one)).chain(disks.iter().map(String::as_str));
+        let unused = keys.filter(|key| !uses.contains_key(*key));
+        let unused_since = unused.map(|key| (key.to_owned(), since(key))).collect();
+        let updated =
+            NodeHistory { last_seen: node.or(before.last_seen.as_ref()).cloned(), disks, unused_since };
+        if !attachments.is_empty() || !updated.disks.is_empty() {
             history.insert(name.to_owned(), updated.clone());
         }
         updated
@@ -247,7 +304,8 @@ impl Reconciler for Shared {
         let attachments = caches.attachments.indexed(TIED_TO, &key.name);
         let mut uses = caches.uses(&key.name);
         for (name, wanted) in &mut uses {
-            let exists = attachments.iter().any(|one| owners::name(&**one) == name.as_str());
+            let exists = attachments.iter().any(|one| owners::name(&**one) == name.as_str())
+                || node.iter().flat_map(|node| nodes::attached_disks(node)).any(|disk| disk == name.as_str());
             if !exists && !plan::allows_multi_attach(&wanted.volume) {
                 caches.find_other_users(&key.name, wanted);
             }
@@ -259,6 +317,7 @@ impl Reconciler for Shared {
         Some(Observed {
             name: key.name.clone(),
             deleted_node: history.last_seen.filter(|_| node.is_none()),
+            holds_disks: !history.disks.is_empty(),
             node,
             uses,
             attachments: attachments.into_iter().map(|one| (Arc::clone(&one), volume(&one))).collect(),

@@ -28,6 +28,8 @@ use crate::objects::{nodes, owners, pods};
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 /// How long a Node that is not Ready has to unmount a volume that no Pod needs.
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(360);
+/// How often a disk is checked that a deleted Node may hold, as no event tells of its release.
+const DISK_RECHECK: Duration = Duration::from_secs(30);
 
 pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     let mut graph = ActionGraph::default();
@@ -44,8 +46,12 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
         }
     }
     if let Some(node) = observed.node.as_deref().filter(|node| is_managed(node)) {
+        attached.extend(disks(observed, node, now, &mut graph));
         graph.extend(report_attached(observed, node, &attached));
         observed.uses.values().for_each(|wanted| attach(observed, wanted, &mut graph));
+    }
+    if observed.node.is_none() && observed.holds_disks {
+        graph.wake(DISK_RECHECK);
     }
     graph.push(Step::parallel(detaches));
     graph
@@ -66,7 +72,7 @@ fn volumes_attached(node: &Node) -> impl Iterator<Item = &str> {
     all.map(|volume| volume.name.as_str())
 }
 
-fn volumes_in_use(node: &Node) -> impl Iterator<Item = &str> {
+pub(super) fn volumes_in_use(node: &Node) -> impl Iterator<Item = &str> {
     node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten()).map(String::as_str)
 }
 
@@ -82,6 +88,58 @@ fn unique_name(
     of_volumes.chain(listed).find(|id| id.is_attached_by(attachment)).map(VolumeId::unique_name)
 }
 
+/// How much of the unmount timeout is left for a volume that no Pod needs.
+pub(super) fn unmount_time_left(unused_since: Timestamp, now: Timestamp) -> Duration {
+    UNMOUNT_TIMEOUT.saturating_sub(Duration::try_from(now.duration_since(unused_since)).unwrap_or_default())
+}
+
+fn is_detach_forced(node: &Node, has_timed_out: bool) -> bool {
+    nodes::is_out_of_service(node) || has_timed_out && !nodes::is_ready(node)
+}
+
+/// The iSCSI and Fibre Channel disks that `volumesAttached` is to list.
+fn disks(observed: &Observed, node: &Node, now: Timestamp, graph: &mut ActionGraph) -> BTreeSet<String> {
+    let mut attached = BTreeSet::new();
+    for name in nodes::attached_disks(node) {
+        let time_left = observed.unused_since.get(name).map(|since| unmount_time_left(*since, now));
+        let is_forced = is_detach_forced(node, time_left == Some(Duration::ZERO));
+        if observed.uses.contains_key(name) || !is_forced && volumes_in_use(node).any(|one| one == name) {
+            attached.insert(name.to_owned());
+            if let Some(time_left) = time_left.filter(|left| !left.is_zero()) {
+                graph.wake(time_left);
+            }
+        }
+    }
+    for (name, wanted) in &observed.uses {
+        if VolumeId::of(&wanted.volume).is_some() || attached.contains(name) {
+            continue;
+        }
+        if acquire(wanted, name, graph) {
+            attached.insert(name.clone());
+        } else {
+            graph.wake(DISK_RECHECK);
+        }
+    }
+    attached
+}
+
+/// Whether a volume may be attached. Takes its lock if only one Node may have it.
+fn acquire(wanted: &Use, unique_name: &str, graph: &mut ActionGraph) -> bool {
+    if wanted.is_attached_elsewhere {
+        graph.extend(waiting_pods(wanted).map(|pod| attach_failed(pod, multi_attach_error(wanted, pod))));
+        return false;
+    }
+    if !allows_multi_attach(&wanted.volume) {
+        // Other Nodes are planned at the same time, from the same cache.
+        graph.lock(format!("volume/{unique_name}"));
+    }
+    true
+}
+
+fn attach_failed(pod: &Pod, message: String) -> Action {
+    Action::warning(reference(pod), "FailedAttachVolume", message)
+}
+
 /// Deletes a VolumeAttachment that no Pod needs, once that is safe.
 fn detach(
     observed: &Observed,
@@ -93,9 +151,7 @@ fn detach(
     if observed.uses.contains_key(name) || !volume_id::is_managed(attachment) {
         return None;
     }
-    let time_left = observed.unused_since.get(name).map(|since| {
-        UNMOUNT_TIMEOUT.saturating_sub(Duration::try_from(now.duration_since(*since)).unwrap_or_default())
-    });
+    let time_left = observed.unused_since.get(name).map(|since| unmount_time_left(*since, now));
     let check = DetachCheck {
         node: observed.name.clone(),
         attachment: name.to_owned(),
@@ -140,8 +196,7 @@ impl DetachCheck {
     }
 
     fn must_wait_for_unmount(&self, node: &Node) -> bool {
-        let is_forced = nodes::is_out_of_service(node) || self.has_timed_out && !nodes::is_ready(node);
-        !is_forced && self.is_among(volumes_in_use(node))
+        !is_detach_forced(node, self.has_timed_out) && self.is_among(volumes_in_use(node))
     }
 }
 
@@ -166,7 +221,7 @@ fn report_attached(observed: &Observed, node: &Node, attached: &BTreeSet<String>
     });
     let mut actions = vec![Action::patch_status(node, patch)];
     for wanted in observed.uses.values() {
-        let name = VolumeId::of(&wanted.volume).map(VolumeId::unique_name).unwrap_or_default();
+        let name = volume_id::unique_name(&wanted.volume).unwrap_or_default();
         if attached.contains(&name) && !listed.contains(&name) {
             let text =
                 format!("AttachVolume.Attach succeeded for volume {:?} ", owners::name(&*wanted.volume));
@@ -180,23 +235,17 @@ fn report_attached(observed: &Observed, node: &Node, attached: &BTreeSet<String>
 fn attach(observed: &Observed, wanted: &Use, graph: &mut ActionGraph) {
     let Some(id) = VolumeId::of(&wanted.volume) else { return };
     let (volume, name) = (owners::name(&*wanted.volume), id.attachment_name(&observed.name));
-    let warning = |pod: &Pod, text: String| Action::warning(reference(pod), "FailedAttachVolume", text);
     let failure = |why: &str| format!("AttachVolume.Attach failed for volume {volume:?} : {why}");
     if let Some((present, _)) = observed.attachments.iter().find(|(one, _)| owners::name(&**one) == name) {
         let error =
             present.status.as_ref().and_then(|status| status.attach_error.as_ref()?.message.as_deref());
         if let Some(why) = error {
-            graph.extend(waiting_pods(wanted).map(|pod| warning(pod, failure(why))));
+            graph.extend(waiting_pods(wanted).map(|pod| attach_failed(pod, failure(why))));
         }
         return;
     }
-    if !allows_multi_attach(&wanted.volume) {
-        if wanted.is_attached_elsewhere {
-            graph.extend(waiting_pods(wanted).map(|pod| warning(pod, multi_attach_error(wanted, pod))));
-            return;
-        }
-        // Other Nodes are planned at the same time, from the same cache.
-        graph.lock(format!("volume/{}", id.unique_name()));
+    if !acquire(wanted, &id.unique_name(), graph) {
+        return;
     }
     graph.push(Action::create(&VolumeAttachment {
         metadata: ObjectMeta { name: Some(name), ..ObjectMeta::default() },

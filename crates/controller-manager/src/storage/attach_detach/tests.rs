@@ -75,7 +75,7 @@ fn bind(caches: &AttachDetach, namespace: &str, name: &str, changes: Value) {
     let metadata = json!({"name": name, "namespace": namespace, "uid": name});
     caches.claims.insert(object(json!({"metadata": metadata, "spec": {"volumeName": name}})));
     let bound = json!({"metadata": {"name": name}, "spec": {"claimRef": metadata}});
-    caches.volumes.insert(Arc::unwrap_or_clone(volume(merged(bound, changes))));
+    caches.volumes.insert(object(merged(json!(*volume(bound)), changes)));
 }
 
 fn schedule(caches: &AttachDetach, namespace: &str, claim: &str, node: &str) {
@@ -194,6 +194,61 @@ fn a_mounted_volume_outlives_its_persistent_volume_and_its_node_object() {
     caches.nodes.remove(&ObjectKey::new("", "a"));
     assert_eq!(verbs(&plan_after(&caches, 5)), [""; 0]);
     assert_eq!(verbs(&plan_after(&caches, 6)), ["require", "delete"]);
+}
+
+const DISK: &str = "kubernetes.io/iscsi/10.0.0.9:3260:iqn.2026-01.example:t:1";
+
+fn iscsi() -> Value {
+    json!({"spec": {"csi": null, "iscsi": {"targetPortal": "10.0.0.9:3260", "iqn": "iqn.2026-01.example:t", "lun": 1}}})
+}
+
+fn with_disk(is_in_use: bool) -> Value {
+    let in_use = if is_in_use { vec![DISK] } else { vec![] };
+    json!({"status": {"volumesAttached": [{"name": DISK, "devicePath": ""}], "volumesInUse": in_use}})
+}
+
+#[test]
+fn disks_have_upstreams_unique_names() {
+    let fc = |source: Value| json!({"spec": {"csi": null, "fc": source}});
+    for (changes, expected) in [
+        (iscsi(), DISK),
+        (fc(json!({"targetWWNs": ["a", "b"], "lun": 2})), "kubernetes.io/fc/[a b]:2"),
+        (fc(json!({"wwids": ["w"]})), "kubernetes.io/fc/[w]"),
+    ] {
+        assert_eq!(super::volume_id::unique_name(&volume(changes)).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn a_read_write_once_disk_is_listed_by_one_node_until_it_is_unmounted() {
+    let caches = caches();
+    bind(&caches, "ns", "v", iscsi());
+    schedule(&caches, "ns", "v", "a");
+    caches.nodes.insert(managed_node("b", with_disk(false)));
+    assert!(mentions(&plan_after(&caches, 0), "Multi-Attach error"));
+    caches.nodes.insert(managed_node("b", json!({})));
+    let attaches = plan_after(&caches, 0);
+    assert_eq!(verbs(&attaches), ["patch", "event"]);
+    assert!(mentions(&attaches, &format!("volume/{DISK}")), "under the disk's lock");
+    caches.pods.remove(&ObjectKey::new("ns", "on-a"));
+    caches.nodes.insert(managed_node("a", with_disk(true)));
+    assert_eq!(verbs(&plan_after(&caches, 60)), [""; 0]);
+    caches.nodes.insert(managed_node("a", with_disk(false)));
+    assert_eq!(verbs(&plan_after(&caches, 0)), ["patch"]);
+}
+
+#[test]
+fn a_deleted_node_keeps_a_mounted_disk_until_the_unmount_timeout() {
+    let clock = Arc::new(SetClock(now().into()));
+    let caches = Arc::new(AttachDetach::new(&context_at(Arc::clone(&clock) as Arc<dyn daemon::Clock>)));
+    caches.nodes.insert(managed_node("a", with_disk(true)));
+    plan_after(&caches, 0);
+    caches.nodes.remove(&ObjectKey::new("", "a"));
+    assert!(plan_after(&caches, 0).wake_after().is_some());
+    assert!(caches.nodes_with_disk(DISK).contains("a"));
+    *clock.0.lock() = now() + Duration::from_mins(6);
+    plan_after(&caches, 6);
+    assert!(caches.nodes_with_disk(DISK).is_empty());
 }
 
 #[test]

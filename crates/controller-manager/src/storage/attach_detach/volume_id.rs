@@ -1,4 +1,4 @@
-//! The identity of a CSI volume. Several PersistentVolumes may name one volume, and a
+//! The identity of a volume. Several PersistentVolumes may name one volume, and a
 //! PersistentVolume may be gone while its volume is attached.
 
 use api::types::core::v1::PersistentVolume;
@@ -45,6 +45,30 @@ impl<'a> VolumeId<'a> {
         attachment.spec.attacher == self.driver
             && owners::name(attachment) == self.attachment_name(&attachment.spec.node_name)
     }
+}
+
+/// The name of an attachable volume in a Node's `volumesAttached` and `volumesInUse`.
+pub(super) fn unique_name(volume: &PersistentVolume) -> Option<String> {
+    VolumeId::of(volume).map(VolumeId::unique_name).or_else(|| disk_name(volume))
+}
+
+/// The unique name of an iSCSI or Fibre Channel disk. Such a disk has no VolumeAttachment: it is
+/// attached to the Nodes whose `volumesAttached` lists it.
+pub(super) fn disk_name(volume: &PersistentVolume) -> Option<String> {
+    let spec = volume.spec.as_ref()?;
+    if let Some(iscsi) = &spec.iscsi {
+        return Some(format!("kubernetes.io/iscsi/{}:{}:{}", iscsi.target_portal, iscsi.iqn, iscsi.lun));
+    }
+    let fc = spec.fc.as_ref()?;
+    Some(match (fc.target_wwns.as_deref().unwrap_or_default(), fc.lun) {
+        (targets @ [_, ..], Some(lun)) => format!("kubernetes.io/fc/[{}]:{lun}", targets.join(" ")),
+        _ => format!("kubernetes.io/fc/[{}]", fc.wwids.as_deref().unwrap_or_default().join(" ")),
+    })
+}
+
+/// The name of a volume's VolumeAttachment to a Node, or the unique name of a disk.
+pub(super) fn attachment_key(volume: &PersistentVolume, node: &str) -> Option<String> {
+    VolumeId::of(volume).map(|id| id.attachment_name(node)).or_else(|| disk_name(volume))
 }
 
 /// Whether this controller may have created a VolumeAttachment. Others are left to their creators.
