@@ -371,6 +371,7 @@ impl VolumeManager {
         }
         container_runtime::fs::mounts::unmount_below(&volumes).map_err(io)?;
         self.disks.release(uid).await;
+        self.csi.release_disks(uid).map_err(io)?;
         self.metrics.removed(uid);
         discard(volumes).await.map_err(io)?;
         discard(directory.join("tokens")).await.map_err(io)

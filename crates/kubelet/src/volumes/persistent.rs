@@ -58,6 +58,9 @@ impl VolumeManager {
         }
         if let Some(mut wanted) = disks::Wanted::of_persistent(&name, &spec) {
             wanted.is_read_only |= is_read_only;
+            let is_mounted = mounts::is_mounted(&self.directory(&uid, wanted.kind(), &name));
+            let unique_name = disks::unique_name(&spec).unwrap_or_default();
+            self.csi.acquire_disk(&uid, &name, &unique_name, is_mounted).await?;
             return self.disk(pod, &name, &wanted, claimed.is_block(), &options).await;
         }
         Err(unsupported(&volume.name))

@@ -11,14 +11,20 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::types::core::v1::Node;
+use container_runtime::fs::{durable, tree};
 use serde_json::json;
 
 use super::plan::VolumeRecord;
 use super::{Csi, state};
 use crate::cluster::ClusterError;
+use crate::volumes::VolumeError;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const CONFLICT_RETRIES: usize = 5;
+/// In a Pod's directory: a subdirectory for each iSCSI or Fibre Channel PersistentVolume.
+const DISKS: &str = "attached-disks";
+/// In such a subdirectory: the disk's unique name.
+const DISK_NAME: &str = "name";
 
 impl Csi {
     /// The unique names of the volumes that must not be detached; empty if the records cannot be read.
@@ -47,6 +53,42 @@ impl Csi {
         self.released.notified().await;
     }
 
+    /// Records that a Pod uses an iSCSI or Fibre Channel PersistentVolume. Unless that is mounted
+    /// already, fails until the attach/detach controller has admitted this Node to it.
+    pub(in crate::volumes) async fn acquire_disk(
+        &self,
+        uid: &str,
+        volume: &str,
+        unique_name: &str,
+        is_mounted: bool,
+    ) -> Result<(), VolumeError> {
+        let directory = self.root.join("pods").join(uid).join(DISKS).join(volume);
+        let file = directory.join(DISK_NAME);
+        if !file.exists() {
+            std::fs::create_dir_all(&directory)
+                .and_then(|()| durable::write(&file, unique_name.as_bytes()))
+                .map_err(|source| VolumeError::Io { volume: volume.to_owned(), source })?;
+        }
+        if is_mounted {
+            return Ok(());
+        }
+        match self.report_in_use().await {
+            Ok(node) if is_reported_attached(&node, unique_name) => Ok(()),
+            Ok(_) => Err(not_reported_attached(volume.to_owned())),
+            Err(source) => Err(VolumeError::Object { volume: volume.to_owned(), source }),
+        }
+    }
+
+    /// Forgets the disks of a Pod that has none of them mounted any more.
+    pub(in crate::volumes) fn release_disks(&self, uid: &str) -> io::Result<()> {
+        let directory = self.root.join("pods").join(uid).join(DISKS);
+        if directory.exists() {
+            tree::remove(&directory)?;
+            self.released.notify_one();
+        }
+        Ok(())
+    }
+
     async fn try_report_in_use(&self) -> Result<Node, ClusterError> {
         let node = self.cluster.node(&self.node).await?;
         let in_use = self
@@ -66,7 +108,15 @@ impl Csi {
     fn read_in_use(&self) -> io::Result<Vec<String>> {
         let records = self.published()?.into_iter().chain(self.staged()?);
         let persistent = records.filter(|record| record.volume_lifecycle_mode != "Ephemeral");
-        let names: BTreeSet<String> = persistent.map(|record| record.unique_name()).collect();
+        let mut names: BTreeSet<String> = persistent.map(|record| record.unique_name()).collect();
+        for pod in entries(&self.root.join("pods"))? {
+            for disk in entries(&pod.join(DISKS))? {
+                match std::fs::read_to_string(disk.join(DISK_NAME)) {
+                    Err(error) if is_absent(&error) => {}
+                    name => names.extend([name?]),
+                }
+            }
+        }
         Ok(names.into_iter().collect())
     }
 
@@ -86,6 +136,10 @@ impl Csi {
 pub(super) fn is_reported_attached(node: &Node, unique_name: &str) -> bool {
     let mut attached = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
     attached.any(|volume| volume.name == unique_name)
+}
+
+pub(super) fn not_reported_attached(volume: String) -> VolumeError {
+    VolumeError::Detached { volume, why: "it is not in the Node's volumesAttached".to_owned() }
 }
 
 /// `None` if the directory has no valid record.

@@ -22,7 +22,7 @@ use container_runtime::keyed_locks::KeyedLocks;
 use container_runtime::pod;
 use drivers::{Driver, Drivers, LIMIT};
 use expansion::growth;
-use in_use::{is_reported_attached, read_record};
+use in_use::{is_reported_attached, not_reported_attached, read_record};
 use plan::{MountRequest, VolumeRecord, staging};
 use serde_json::{Value, json};
 use state::TrackedMount;
@@ -193,10 +193,7 @@ impl Csi {
             });
         }
         if !may_mount {
-            return Err(VolumeError::Detached {
-                volume,
-                why: "it is not in the Node's volumesAttached".to_owned(),
-            });
+            return Err(not_reported_attached(volume));
         }
         Ok(status.attachment_metadata.into_iter().flatten().collect())
     }

@@ -308,6 +308,20 @@ async fn nothing_is_mounted_while_volumes_in_use_cannot_be_reported() {
 }
 
 #[tokio::test]
+async fn a_disk_waits_for_the_attach_detach_controller_too() {
+    let world = World::new().await;
+    world.claim(true);
+    let spec = json!({"claimRef": {"uid": "c"}, "fc": {"targetWWNs": ["a", "b"], "lun": 2}});
+    world.cluster.put("persistentvolumes", json!({"metadata": {"name": "pv"}, "spec": spec}));
+    let pod = pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}}));
+    let error = world.volumes.prepare(&pod).await.expect_err("not admitted").to_string();
+    assert!(error.contains("volumesAttached"), "{error}");
+    assert_eq!(world.volumes_in_use(), json!(["kubernetes.io/fc/[a b]:2"]));
+    world.restarted().remove("a").await.expect("removed");
+    assert!(world.volumes.csi().in_use().is_empty());
+}
+
+#[tokio::test]
 async fn a_claim_that_has_grown_grows_the_file_system() {
     let world = World::new().await;
     world.claim(true);

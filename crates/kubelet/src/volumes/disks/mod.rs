@@ -117,6 +117,18 @@ impl Wanted {
     }
 }
 
+/// The name of a PersistentVolume's disk in a Node's `volumesAttached` and `volumesInUse`.
+pub(super) fn unique_name(spec: &PersistentVolumeSpec) -> Option<String> {
+    if let Some(iscsi) = &spec.iscsi {
+        return Some(format!("kubernetes.io/iscsi/{}:{}:{}", iscsi.target_portal, iscsi.iqn, iscsi.lun));
+    }
+    let fc = spec.fc.as_ref()?;
+    Some(match (fc.target_wwns.as_deref().unwrap_or_default(), fc.lun) {
+        (targets @ [_, ..], Some(lun)) => format!("kubernetes.io/fc/[{}]:{lun}", targets.join(" ")),
+        _ => format!("kubernetes.io/fc/[{}]", fc.wwids.as_deref().unwrap_or_default().join(" ")),
+    })
+}
+
 /// The disks that pods of this node use.
 #[derive(Clone, Debug)]
 pub(super) struct Disks {
