@@ -153,3 +153,26 @@ async fn policies_are_asked_again_for_what_others_did() {
     // The first sees what the second did, and the second is not asked twice.
     assert_eq!(made.json()["data"], json!({"k": "v", "a": "13", "b": "2"}));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn admission_sees_a_scale_and_not_its_deployment() {
+    let (_plane, rest) = plane().await;
+    create(&rest, DEPLOYMENTS, deployment("web")).await;
+    let label = apply("Object{metadata: Object.metadata{labels: {'seen': 'yes'}}}");
+    bind(&rest, "deployments", &[label], json!({})).await;
+    let rule = json!({
+        "apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["deployments/scale"],
+    });
+    let cap =
+        patch("[JSONPatch{op: 'replace', path: '/spec/replicas', value: object.kind == 'Scale' ? 3 : 0}]");
+    bind(&rest, "scales", &[cap], json!({"matchConstraints": {"resourceRules": [rule]}})).await;
+
+    let scale = format!("{DEPLOYMENTS}/web/scale");
+    let scaled = rest.merge(&scale, &json!({"spec": {"replicas": 9}})).await.expect("answers");
+    assert_eq!(scaled.json()["spec"]["replicas"], 3, "{}", scaled.json());
+    let web = rest.get(&format!("{DEPLOYMENTS}/web")).await.expect("answers").json();
+    assert_eq!((&web["spec"]["replicas"], &web["metadata"]["labels"]["seen"]), (&json!(3), &Value::Null));
+
+    let other = json!({"metadata": {"name": "web", "uid": "other"}, "spec": {"replicas": 1}});
+    assert_eq!(rest.put(&scale, &other).await.expect("answers").code, 409);
+}

@@ -120,6 +120,18 @@ impl Request<'_> {
         self.kind.group == group && self.kind.resource == resource && self.subresource == subresource
     }
 
+    /// Prunes and defaults an object that a webhook or a policy has changed; returns the unknown
+    /// fields. A Scale, a Binding or an Eviction is not of the resource's kind, and stays as it is.
+    fn normalize(&self, object: &mut Object) -> Result<Vec<String>, String> {
+        let part = self.kind.subresource(self.subresource);
+        if part.is_some_and(|part| part.group_version.is_some() || part.kind != self.kind.kind) {
+            return Ok(Vec::new());
+        }
+        let conformed = self.kind.conform(object).map_err(|error| error.to_string())?;
+        self.kind.strategy.default(object);
+        Ok(conformed.unknown)
+    }
+
     /// The status for a refusal.
     #[must_use]
     pub fn forbidden(&self, why: &str) -> Status {

@@ -15,6 +15,7 @@ use crate::filters::authz::UpdateAuthorizer;
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
+use crate::subresources::scale;
 
 /// Tries of a write that does not name a resource version. Each lost race is another writer's
 /// success, so this many concurrent writers of one object all succeed.
@@ -193,6 +194,7 @@ impl Registry {
         };
         let options = UpdateOptions { owners: FieldManagement::Settled, ..options.clone() };
         if !through.subresource.is_empty() {
+            let part = if through.subresource == "scale" { scale::PART } else { part };
             return self.change(caller, &address, part, &options, &settled).await;
         }
         let new = || match config.uid() {
@@ -244,7 +246,8 @@ impl Registry {
         transform: Transform<'_>,
         (current, attempt): (&Stored, u32),
     ) -> Result<Option<Written>, Status> {
-        let kind = &address.kind;
+        let (kind, subresource) = (&address.kind, Through::of(part, FieldManagement::Track).subresource);
+        let part = if part == scale::PART { Part::Main } else { part };
         let mut old = self.decode_stored(kind, current).await?;
         if part == Part::Main {
             // Admission may have stored values that defaulting rounds. That is no change by the user.
@@ -255,7 +258,6 @@ impl Registry {
         keep_system_fields(&mut new, &old);
         kind.strategy.default(&mut new);
         kind.strategy.prepare_update(part, &mut new, &old);
-        let subresource = Through::of(part, FieldManagement::Track).subresource;
         match options.owners {
             FieldManagement::Track => self.track(kind, caller, subresource, Some(&old), &mut new),
             FieldManagement::TrackAs(name) => self.track(kind, caller, name, Some(&old), &mut new),
@@ -324,11 +326,27 @@ impl Registry {
     }
 
     async fn mutate(&self, request: &mut Request<'_>, options: &UpdateOptions) -> Result<(), Status> {
-        if options.is_admitted { Ok(()) } else { self.admission.mutate(request).await }
+        if options.is_admitted {
+            return Ok(());
+        }
+        let hidden = scale::show_to_admission(request);
+        self.admission.mutate(request).await?;
+        if let Some(hidden) = hidden {
+            hidden.restore(request);
+        }
+        Ok(())
     }
 
     async fn judge(&self, request: &mut Request<'_>, options: &UpdateOptions) -> Result<(), Status> {
-        if options.is_admitted { Ok(()) } else { self.admission.validate(request).await }
+        if options.is_admitted {
+            return Ok(());
+        }
+        let hidden = scale::show_to_admission(request);
+        self.admission.validate(request).await?;
+        if let Some(hidden) = hidden {
+            hidden.restore(request);
+        }
+        Ok(())
     }
 
     /// The object now, from the cache or, if it is not there, from the store.

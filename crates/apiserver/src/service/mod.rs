@@ -486,7 +486,7 @@ impl ApiService {
         };
         let options = UpdateOptions { owners: FieldManagement::TrackAs("scale"), ..options.clone() };
         let written =
-            self.registry.change(caller, &allowed.address, Part::Main, &options, &transform).await?;
+            self.registry.change(caller, &allowed.address, scale::PART, &options, &transform).await?;
         scale_of(written, paths)
     }
 

@@ -2,11 +2,45 @@
 
 use api::patch::{json_patch, merge_patch};
 use api::{Object, Status};
+use resources::Part;
 use resources::descriptor::ScalePaths;
 use serde_json::{Value, json};
 
+use crate::admission::Request;
 use crate::registry::PatchKind;
 use crate::request::Address;
+
+/// A write of the main resource that admission sees as an update of a Scale.
+pub(crate) const PART: Part<'static> = Part::Other("scale");
+
+/// The objects of a request, while admission sees their Scales.
+pub(crate) struct Hidden<'a> {
+    new: Object,
+    old: Object,
+    paths: &'a ScalePaths,
+}
+
+/// Replaces the objects of an update through `scale` by their Scales.
+pub(crate) fn show_to_admission<'a>(request: &mut Request<'a>) -> Option<Hidden<'a>> {
+    let kind = request.kind;
+    let paths = kind.subresource(request.subresource)?.scale.as_ref()?;
+    let (new, old) = (request.object.take()?, request.old.take()?);
+    (request.object, request.old) = (Some(of(&new, paths)), Some(of(&old, paths)));
+    Some(Hidden { new, old, paths })
+}
+
+impl Hidden<'_> {
+    /// Puts the objects back, with the replicas that admission left in the Scale.
+    pub(crate) fn restore(mut self, request: &mut Request<'_>) {
+        let admitted = request.object.as_ref().and_then(|scale| scale.integer(&["spec", "replicas"]));
+        let requested = at(&self.new, &self.paths.spec_replicas).and_then(Value::as_i64);
+        if admitted.unwrap_or(0) != requested.unwrap_or(0) {
+            let path: Vec<&str> = self.paths.spec_replicas.iter().map(String::as_str).collect();
+            self.new.set_at(&path, admitted.unwrap_or(0));
+        }
+        (request.object, request.old) = (Some(self.new), Some(self.old));
+    }
+}
 
 fn at<'a>(object: &'a Object, path: &[String]) -> Option<&'a Value> {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
@@ -89,7 +123,7 @@ pub(crate) fn config(address: &Address, scale: &[u8], paths: &ScalePaths) -> Res
 /// The object with the replicas that a scale wants.
 ///
 /// # Errors
-/// A negative number, or a stale resource version.
+/// A negative number, a stale resource version, or the UID of another object.
 pub(crate) fn apply(
     address: &Address,
     object: &Object,
@@ -99,6 +133,13 @@ pub(crate) fn apply(
     let version = wanted.resource_version();
     if !version.is_empty() && version != object.resource_version() {
         return Err(address.conflict(Status::MODIFIED));
+    }
+    if !wanted.uid().is_empty() && wanted.uid() != object.uid() {
+        return Err(address.conflict(&format!(
+            "Precondition failed: UID in precondition: {}, UID in object meta: {}",
+            wanted.uid(),
+            object.uid()
+        )));
     }
     let replicas = wanted.integer(&["spec", "replicas"]).unwrap_or(0);
     if replicas < 0 {

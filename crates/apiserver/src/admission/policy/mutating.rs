@@ -123,14 +123,11 @@ impl MutatingPolicies {
             if let Some(object) = &request.object
                 && let Some(mut new) = apply(mutation, request, object, made)?
             {
-                let decoded = request.kind.conform(&mut new).map_err(|error| error.to_string())?;
+                let unknown = request.normalize(&mut new)?;
                 // A custom resource's unknown fields are pruned.
-                if let Some(path) =
-                    decoded.unknown.first().filter(|_| request.kind.strategy.document().is_none())
-                {
+                if let Some(path) = unknown.first().filter(|_| request.kind.strategy.document().is_none()) {
                     return Err(format!("strict decoding error: unknown field {path:?}"));
                 }
-                request.kind.strategy.default(&mut new);
                 request.object = Some(new);
             }
         }

@@ -227,8 +227,7 @@ impl Webhooks {
         let mut value = object.into_value();
         api::patch::json_patch(&mut value, patch).map_err(|error| failed(error.to_string()))?;
         let mut object = Object::from_value(value).map_err(|error| failed(error.to_string()))?;
-        request.kind.conform(&mut object).map_err(|error| failed(error.to_string()))?;
-        request.kind.strategy.default(&mut object);
+        request.normalize(&mut object).map_err(failed)?;
         request.object = Some(object);
         request.late.is_changed = true;
         Ok(())
