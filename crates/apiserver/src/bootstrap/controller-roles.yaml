@@ -4,6 +4,7 @@
 attachdetach-controller:
   rules:
     - {verbs: [create, delete], groups: [storage.k8s.io], resources: [volumeattachments]}
+    - {verbs: [get], groups: [""], resources: [nodes]}
     - {verbs: [patch], groups: [""], resources: [nodes/status]}
 bootstrap-signer:
   namespace: kube-public
@@ -82,6 +83,8 @@ legacy-service-account-token-cleaner:
 local-path-provisioner:
   rules:
     - {verbs: [create, delete], groups: [""], resources: [persistentvolumes, pods]}
+    - {verbs: [get], groups: [""], resources: [nodes, persistentvolumes]}
+    - {verbs: [get, patch], groups: [""], resources: [persistentvolumeclaims]}
     - {verbs: [update], groups: [""], resources: [persistentvolumes/finalizers]}
 namespace-controller:
   rules:
@@ -129,7 +132,7 @@ replication-controller:
     - {verbs: [create, delete, patch], groups: [""], resources: [pods]}
 resource-claim-controller:
   rules:
-    - {verbs: [create, delete, patch], groups: [resource.k8s.io], resources: [resourceclaims]}
+    - {verbs: [create, delete, get, patch], groups: [resource.k8s.io], resources: [resourceclaims]}
     - {verbs: [patch], groups: [resource.k8s.io], resources: [resourceclaims/binding, resourceclaims/status]}
     - {verbs: [get], groups: [""], resources: [pods]}
     - {verbs: [patch], groups: [""], resources: [pods/status]}
@@ -159,7 +162,7 @@ statefulset-controller:
     - {verbs: [update], groups: [""], resources: [pods/finalizers]}
 storage-version-migrator-controller:
   rules:
-    - {verbs: [patch], groups: ["*"], resources: ["*"]}
+    - {verbs: [list, patch], groups: ["*"], resources: ["*"]}
 token-cleaner:
   namespace: kube-system
   rules:
