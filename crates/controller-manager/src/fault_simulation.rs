@@ -125,7 +125,8 @@ impl Trial {
         first.expect("there are seeds").0
     }
 
-    fn begin(self: &Arc<Self>, seed: u64) -> Simulation {
+    /// A simulation of the controllers, before its first step.
+    pub(crate) fn begin(self: &Arc<Self>, seed: u64) -> Simulation {
         let mut world = World::at(now());
         world.clerk = self.clerk;
         world.discovery = crate::testing::discovery_document(&self.kinds);

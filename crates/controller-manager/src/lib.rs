@@ -5,6 +5,8 @@
 
 mod app;
 pub mod auth;
+#[cfg(test)]
+mod cluster_simulation;
 pub mod context;
 pub mod controllers;
 #[cfg(test)]
