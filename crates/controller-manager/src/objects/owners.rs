@@ -142,7 +142,7 @@ where
 
 /// Rereads an owner before it adopts (upstream: `RecheckDeletionTimestamp`). With a stale cache it
 /// would take back what `--cascade=orphan` has just released, and the garbage collector would delete that.
-fn require_live<O: Resource + Metadata<Ty = ObjectMeta>>(owner: &O) -> Action {
+pub(crate) fn require_live<O: Resource + Metadata<Ty = ObjectMeta>>(owner: &O) -> Action {
     let target = client::verbs::target::<O>(namespace(owner), name(owner));
     Action::Require(Guard::NoneOf {
         target,

@@ -164,10 +164,12 @@ impl Sync<'_> {
             .filter(|(ordinal, _)| !wanted.contains(ordinal))
             .map(|(ordinal, pod)| (*ordinal, Arc::clone(pod)))
             .collect();
+        let mut retentions = Vec::new();
         for (ordinal, pod) in &condemned {
             self.retain(*ordinal, pod);
+            retentions.push(Step::sequence(self.take_actions()));
         }
-        phases.push(Step::independent(self.take_actions()));
+        phases.push(Step::independent(retentions));
         let are_removed = self.remove(&condemned, ordered);
         phases.push(Step::parallel(self.take_actions()));
         if are_removed && rollout::is_rolling(self.set) {
@@ -273,6 +275,10 @@ impl Sync<'_> {
                     "PersistentVolumeClaim {name} has another controller among its owners; the retention policy is ignored for it"
                 );
                 self.push(Action::warning(reference(self.set), "ConflictingController", text));
+            }
+            if wanted.iter().any(|owner| owner.uid == owners::uid(self.set)) {
+                // `--cascade=orphan` may have released the claim before the cache shows the deletion.
+                self.push(owners::require_live(self.set));
             }
             let patch = json!({"metadata": {"ownerReferences": wanted}});
             self.push(Action::patch_unchanged(&**claim, patch));

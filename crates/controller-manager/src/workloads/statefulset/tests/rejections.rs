@@ -51,3 +51,14 @@ fn the_claim_of_a_pending_pod_is_patched_once() {
     let writes = super::shape(&super::flat(&observed));
     assert_eq!(writes.iter().filter(|write| *write == "patch data-web-0").count(), 1);
 }
+
+#[test]
+fn a_set_that_is_only_left_in_the_cache_takes_no_claim_back() {
+    for replicas in [0, 1] {
+        let policy = json!({"whenDeleted": "Delete"});
+        let spec = json!({"replicas": replicas, "persistentVolumeClaimRetentionPolicy": policy});
+        let set = with_claims(json!({"spec": spec}));
+        let observed = observed(&set, vec![up(0, NEW)], vec![claim("data-web-0", &[])]);
+        assert_eq!(sync(&mut World::at(now()), &observed, &[]), [STATUS], "{replicas} replicas");
+    }
+}
