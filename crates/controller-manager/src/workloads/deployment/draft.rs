@@ -28,11 +28,6 @@ impl Draft {
         status.and_then(|status| status.available_replicas).unwrap_or_default().min(self.replicas)
     }
 
-    /// The Pods that it has or will have, not counting terminating ones.
-    pub(super) fn max_pods(&self) -> i32 {
-        self.set.status.as_ref().map_or(0, |status| status.replicas).max(self.replicas)
-    }
-
     pub(super) fn scale(&mut self, replicas: i32, limits: Limits) {
         self.replicas = replicas;
         let has = self.set.metadata.annotations.as_ref();

@@ -193,11 +193,8 @@ impl<'a> Rollout<'a> {
         if !is_rolling(self.deployment) {
             return self.limits.replicas;
         }
-        // A ReplicaSet that has not observed its scale-down may still be creating Pods.
-        if !self.old.iter().all(Draft::is_observed) {
-            return now;
-        }
-        let room = self.limits.most() - self.old.iter().map(Draft::max_pods).fold(now, i32::saturating_add);
+        // Only `spec.replicas` counts: an old Pod that cannot be deleted must not hold back new ones.
+        let room = self.limits.most() - self.total();
         if room <= 0 { now } else { now + room.min(self.limits.replicas - now) }
     }
 
@@ -233,7 +230,7 @@ impl<'a> Rollout<'a> {
             return false;
         }
         // A status of an earlier generation may count Pods that have been deleted since.
-        if self.all().any(|draft| draft.replicas > 0 && !draft.is_observed()) {
+        if self.all().any(|draft| draft.available() > 0 && !draft.is_observed()) {
             return false;
         }
         let new_unavailable = self.new.as_ref().map_or(0, |new| new.replicas - new.available());

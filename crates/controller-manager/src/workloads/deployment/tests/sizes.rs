@@ -86,16 +86,16 @@ fn a_rollout_surges_and_keeps_enough_available() {
 }
 
 #[test]
-fn a_lagging_replica_set_status_breaks_neither_limit() {
+fn a_lagging_replica_set_status_neither_breaks_the_floor_nor_stalls() {
     // The last ReplicaSet's `status.replicas`, and whether it has observed its spec.
     let table = [
         ("surplus Pods are not available", (2, 0), "new=4/2 v2=8/10", 10, true, "new=4 v2=8"),
         ("nor with some left to scale down", (2, 0), "new=4/3 v2=8/10", 10, true, "new=4 v2=7"),
         ("nor those of an empty ReplicaSet", (2, 0), "new=4/2 v2=8 v1=0/2", 2, true, "new=4 v2=8 v1=0"),
         ("an outdated status allows no scale-down", (2, 0), "v2=10 new=2", 2, false, "v2=10 new=2"),
-        ("surplus Pods count against the surge", (2, 0), "new=2 v2=8", 10, true, "new=2 v2=8"),
-        ("until they are deleted", (2, 0), "new=2 v2=8", 9, true, "new=3 v2=8"),
-        ("an outdated status allows no scale-up", (2, 0), "new=2 v2=8", 8, false, "new=2 v2=8"),
+        ("unless it counts no Pod", (2, 0), "new=10 v2=2/0", 0, false, "new=10 v2=0"),
+        ("an undeletable Pod blocks no scale-up", (0, 1), "new=0 v2=9", 10, true, "new=1 v2=9"),
+        ("nor does an outdated status", (2, 0), "new=2 v2=8 v1=0", 0, false, "new=4 v2=8 v1=0"),
     ];
     for (name, (surge, unavailable), sets, pods, is_observed, expected) in table {
         let deployment = rolling(10, surge, unavailable);
