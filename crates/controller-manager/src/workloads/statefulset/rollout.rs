@@ -60,5 +60,10 @@ pub(super) fn next<'a>(
     let replicas = i32::try_from(row.len()).unwrap_or(i32::MAX);
     let limit = usize::try_from(resolve(Some(limit), replicas, false)).unwrap_or_default().max(1);
     let unavailable = row.iter().filter(|place| !serves(place)).count();
+    let is_settled = |place: &Option<&Pod>| serves(place) || place.is_some_and(|pod| is_old(&pod));
+    if unavailable >= limit && row[partition..].iter().all(is_settled) {
+        // Broken old Pods may only recover by the update. Replacing one costs no availability.
+        return targets.filter(|place| !serves(place)).flatten().copied().take(1).collect();
+    }
     targets.filter_map(|place| place.filter(is_old)).take(limit.saturating_sub(unavailable)).collect()
 }

@@ -377,3 +377,18 @@ fn a_terminating_set_creates_no_revision() {
     observed.revisions.clear();
     assert_eq!(flat(&observed), Plan::default());
 }
+
+#[test]
+fn broken_old_pods_that_exhaust_max_unavailable_are_replaced_one_at_a_time() {
+    let strategy = json!({"rollingUpdate": {"maxUnavailable": 1}});
+    let set = set(json!({"spec": {"podManagementPolicy": "Parallel", "updateStrategy": strategy}}));
+    let table = [
+        (vec![up(0, NEW), up(1, NEW), down(2, OLD)], vec!["delete web-2"]),
+        (vec![down(0, OLD), down(1, OLD), up(2, OLD)], vec!["delete web-1"]),
+        (vec![down(0, OLD), leaving(1, OLD), up(2, OLD)], vec![]),
+        (vec![down(0, OLD), down(1, NEW), up(2, OLD)], vec![]),
+    ];
+    for (pods, expected) in table {
+        assert_eq!(shape(&plan_of(&set, pods)), expected);
+    }
+}
