@@ -97,7 +97,8 @@ impl Versioned for StatefulSet {
     }
 
     fn collisions(&self) -> Option<i32> {
-        self.status.as_ref()?.collision_count
+        // The first status sets it to 0, which must not change the name of the revision.
+        Some(self.status.as_ref().and_then(|status| status.collision_count).unwrap_or_default())
     }
 
     fn history_limit(&self) -> Option<i32> {

@@ -392,3 +392,10 @@ fn broken_old_pods_that_exhaust_max_unavailable_are_replaced_one_at_a_time() {
         assert_eq!(shape(&plan_of(&set, pods)), expected);
     }
 }
+
+#[test]
+fn the_name_of_a_revision_changes_only_with_a_collision() {
+    let name = |status: Value| revisions::new_name(&set(json!({"status": status})));
+    assert_eq!(name(Value::Null), name(json!({"collisionCount": 0})));
+    assert_ne!(name(Value::Null), name(json!({"collisionCount": 1})));
+}
