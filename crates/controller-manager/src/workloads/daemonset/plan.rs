@@ -263,10 +263,13 @@ impl Sync<'_> {
             current += 1;
             ready += usize::from(pods::is_ready(first));
             updated += usize::from(self.present.made(first));
-            match pods::until_available(first, min_ready, self.moment.now) {
-                Some(Duration::ZERO) => available += 1,
-                Some(left) => self.graph.wake(left),
-                None => {}
+            available += usize::from(pods::is_available(first, min_ready, self.moment.now));
+        }
+        // A rolling update also waits for Pods that the status does not count, such as surge Pods.
+        for pod in self.by_node.values().flatten() {
+            let left = pods::until_available(pod, min_ready, self.moment.now);
+            if let Some(left) = left.filter(|left| !left.is_zero()) {
+                self.graph.wake(left);
             }
         }
         let before = self.set.status.clone().unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Rolling updates: what goes, what starts, what is remembered.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::types::apps::v1::ControllerRevision;
 use serde_json::{Value, json};
@@ -130,4 +131,13 @@ fn former_revisions_are_kept_up_to_a_limit_and_while_pods_have_them() {
         let names: Vec<&str> = gone.iter().filter_map(|action| Some(&*action.target()?.name)).collect();
         assert_eq!(names, expected, "{limit} {carried}");
     }
+}
+
+#[test]
+fn the_set_is_requeued_when_a_surge_pod_becomes_available() {
+    let mut changes = rolling(json!(0), json!(1));
+    changes["spec"]["minReadySeconds"] = json!(30);
+    let set = set(changes);
+    let plan = plan_of(&set, cast(&set, "a:old a:new/fresh b:old"), nodes("a b"));
+    assert_eq!(plan.wake_after, Some(Duration::from_secs(20)));
 }
