@@ -52,7 +52,10 @@ impl Count {
         let is_new = |pod: &&Arc<Pod>, known: &[String]| {
             is_tracked(pod) && is_valid(job, pod) && !known.iter().any(|uid| *uid == owners::uid(&***pod))
         };
-        let ended_well = |pod: &&Arc<Pod>| pods::phase(pod) == "Succeeded";
+        // A terminating Pod that was recorded as failed may succeed before it loses its finalizer.
+        let ended_well = |pod: &&Arc<Pod>| {
+            pods::phase(pod) == "Succeeded" && !waiting.1.iter().any(|uid| *uid == owners::uid(&***pod))
+        };
         let new_succeeded = pods.iter().filter(|pod| ended_well(pod) && is_new(pod, &waiting.0)).count();
         let new_failed = pods
             .iter()

@@ -13,7 +13,7 @@ use super::ends::{actor, check, spec};
 use super::{indexed, job, owned, plan_of, started};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::status;
-use crate::testing::{now, pod};
+use crate::testing::{now, pod, told_status};
 
 fn container(name: &str, state: &Value) -> Value {
     json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state})
@@ -416,4 +416,20 @@ fn failures_come_before_a_success_policy() {
         ),
     ];
     check(indexed, &table);
+}
+
+#[test]
+fn a_pod_that_is_recorded_as_failed_does_not_succeed_too() {
+    let status = json!({"uncountedTerminatedPods": {"failed": ["uid-a"]}});
+    let single = job(json!({"spec": {"completions": 1}, "status": status}));
+    let plan = plan_of(&single, vec![owned("a", "Succeeded", true)]);
+    assert_eq!(told_status(&plan)["conditions"][0], Value::Null, "it goes on");
+
+    let mut changes = once_each(json!({}));
+    changes["status"] = status;
+    changes["status"]["failedIndexes"] = json!("0");
+    let mut late = actor("a", "Succeeded@0^1");
+    own(&mut late);
+    let told = told_status(&plan_of(&indexed(changes), vec![late]));
+    assert_eq!((told["failedIndexes"].as_str(), told.get("completedIndexes")), (Some("0"), None));
 }
