@@ -126,6 +126,7 @@ where
             None if !selected || owner_ends || metadata.deletion_timestamp.is_some() => {}
             None => {
                 let mut owners = metadata.owner_references.clone().unwrap_or_default();
+                owners.retain(|reference| reference.uid != uid(owner));
                 owners.push(controller_reference(owner));
                 let mut patch = json!({"metadata": {"ownerReferences": owners}});
                 if let Some(finalizer) = finalizer {

@@ -314,3 +314,16 @@ fn pods_that_became_ready_within_seconds_have_one_deletion_order() {
         super::plan::ranked(&pods.iter().collect::<Vec<_>>(), &std::collections::HashMap::new(), now);
     assert!(ranked.is_sorted_by_key(|pod| &pod.metadata.uid));
 }
+
+#[test]
+fn adoption_replaces_a_reference_that_does_not_control() {
+    let set = set(1, json!({}));
+    let weak = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "uid-set"});
+    let orphan = Arc::new(pod("a", json!({"metadata": {"ownerReferences": [weak]}})));
+    let expected = json!([crate::objects::owners::controller_reference(&*set)]);
+    let plan = plan_of(set, vec![orphan], None);
+    let reconcile::Action::Patch { patch: client::Patch::Merge(patch), .. } = &plan.actions[1] else {
+        panic!("{plan:?}")
+    };
+    assert_eq!(patch["metadata"]["ownerReferences"], expected);
+}
