@@ -394,7 +394,7 @@ impl Sync<'_> {
         };
         let wanted = self.set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
         let all = [told.replicas, told.ready_replicas.unwrap_or_default(), at(update)];
-        if rollout::is_rolling(self.set) && all.iter().all(|count| *count == wanted) {
+        if all.iter().all(|count| *count == wanted) {
             told.current_replicas = told.updated_replicas;
             told.current_revision.clone_from(&told.update_revision);
         }

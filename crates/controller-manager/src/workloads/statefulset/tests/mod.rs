@@ -399,3 +399,12 @@ fn the_name_of_a_revision_changes_only_with_a_collision() {
     assert_eq!(name(Value::Null), name(json!({"collisionCount": 0})));
     assert_ne!(name(Value::Null), name(json!({"collisionCount": 1})));
 }
+
+#[test]
+fn an_update_by_deletion_becomes_current_too() {
+    let set = set(json!({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}));
+    for (first, expected) in [(OLD, OLD), (NEW, NEW)] {
+        let plan = plan_of(&set, vec![up(0, first), up(1, NEW), up(2, NEW)]);
+        assert_eq!(told_status(&plan)["currentRevision"], expected);
+    }
+}
