@@ -7,6 +7,8 @@ use super::VolumeError;
 use crate::cluster::{self, Cluster};
 use crate::resource_managers::allocation::admission::{NodeFacts, matches_term};
 
+const PVC_PROTECTION: &str = "kubernetes.io/pvc-protection";
+
 /// A persistent volume that a pod uses through a claim.
 #[derive(Clone, Debug)]
 pub struct Claimed {
@@ -80,7 +82,9 @@ fn check_claim(pod: &Pod, volume: &Volume, claim: &PersistentVolumeClaim) -> Res
             ));
         }
     }
-    if claim.metadata.deletion_timestamp.is_some() {
+    // A protected claim outlives its Pods, which need it again after a restart of the kubelet.
+    let is_protected = claim.metadata.finalizers.iter().flatten().any(|one| one == PVC_PROTECTION);
+    if claim.metadata.deletion_timestamp.is_some() && !is_protected {
         return Err("PVC is being deleted".to_owned());
     }
     let is_bound = claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Bound");
@@ -143,6 +147,19 @@ mod tests {
         assert!(
             check_claim(&pod, &own, &claim(|claim| claim["metadata"]["ownerReferences"] = owner)).is_ok()
         );
+    }
+
+    #[test]
+    fn a_terminating_claim_is_usable_while_it_is_protected() {
+        let pod: Pod = serde_json::from_value(json!({"metadata": {"name": "p", "uid": "u"}})).expect("a pod");
+        let volume: Volume = serde_json::from_value(json!({"name": "data"})).expect("a volume");
+        for (finalizer, is_usable) in [(PVC_PROTECTION, true), ("example.com/backup", false)] {
+            let terminating = claim(|claim| {
+                claim["metadata"]["deletionTimestamp"] = "2026-11-23T11:00:00Z".into();
+                claim["metadata"]["finalizers"] = json!([finalizer]);
+            });
+            assert_eq!(check_claim(&pod, &volume, &terminating).is_ok(), is_usable, "{finalizer}");
+        }
     }
 
     #[test]
