@@ -49,6 +49,9 @@ struct NodeHistory {
     last_seen: Option<Arc<Node>>,
     /// The unique names of its iSCSI and Fibre Channel disks.
     disks: BTreeSet<String>,
+    /// The UIDs of the Pods that need a volume, by `volume_id::attachment_key`. A Pod still does after
+    /// its claim or PersistentVolume was removed by force.
+    users: HashMap<String, BTreeSet<String>>,
     /// Since when no Pod needs an attached volume, by `volume_id::attachment_key`.
     unused_since: HashMap<String, Timestamp>,
 }
@@ -257,8 +260,16 @@ impl AttachDetach {
         uses: &BTreeMap<String, Use>,
     ) -> NodeHistory {
         let now = self.clock.now();
+        let on_node = self.pods.indexed(WITH_CLAIMS_ON_NODE, name);
+        let active: BTreeSet<&str> =
+            on_node.iter().filter(|pod| !is_over(pod)).map(|pod| owners::uid(&**pod)).collect();
         let mut history = self.history.lock();
-        let before = history.remove(name).unwrap_or_default();
+        let mut before = history.remove(name).unwrap_or_default();
+        let mut users = std::mem::take(&mut before.users);
+        users.retain(|_, uids| uids.iter().any(|uid| active.contains(uid.as_str())));
+        for (key, wanted) in uses {
+            users.insert(key.clone(), wanted.pods.iter().map(|pod| owners::uid(&**pod).to_owned()).collect());
+        }
         let since = |key: &str| before.unused_since.get(key).copied().unwrap_or(now);
         let may_be_mounted = |disk: &str| {
             let has_timed_out = self.may_force && plan::unmount_time_left(since(disk), now).is_zero();
@@ -278,10 +289,14 @@ impl AttachDetach {
                 .collect(),
         };
         let keys = attachments.iter().map(|one| owners::name(&**one)).chain(disks.iter().map(String::as_str));
-        let unused = keys.filter(|key| !uses.contains_key(*key));
+        let unused = keys.filter(|key| !users.contains_key(*key));
         let unused_since = unused.map(|key| (key.to_owned(), since(key))).collect();
-        let updated =
-            NodeHistory { last_seen: node.or(before.last_seen.as_ref()).cloned(), disks, unused_since };
+        let updated = NodeHistory {
+            last_seen: node.or(before.last_seen.as_ref()).cloned(),
+            disks,
+            users,
+            unused_since,
+        };
         if !attachments.is_empty() || !updated.disks.is_empty() {
             history.insert(name.to_owned(), updated.clone());
         }

@@ -196,6 +196,18 @@ fn a_mounted_volume_outlives_its_persistent_volume_and_its_node_object() {
     assert_eq!(verbs(&plan_after(&caches, 6)), ["require", "delete"]);
 }
 
+#[test]
+fn the_unmount_timeout_does_not_run_while_a_pod_has_a_volume_whose_objects_are_gone() {
+    let caches = unused(mounted("Unknown"));
+    schedule(&caches, "ns", "v", "a");
+    plan_after(&caches, 0);
+    caches.volumes.remove(&ObjectKey::new("", "v"));
+    caches.claims.remove(&ObjectKey::new("ns", "v"));
+    assert_eq!(verbs(&plan_after(&caches, 60)), [""; 0]);
+    caches.pods.remove(&ObjectKey::new("ns", "on-a"));
+    assert_eq!(verbs(&plan_after(&caches, 6)), DETACH);
+}
+
 const DISK: &str = "kubernetes.io/iscsi/10.0.0.9:3260:iqn.2026-01.example:t:1";
 
 fn iscsi() -> Value {
