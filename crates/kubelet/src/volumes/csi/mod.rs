@@ -284,12 +284,16 @@ impl Csi {
         };
         let record = mount.record.clone();
         let unfit = |why: String| VolumeError::Unfit { volume: record.name.clone(), why };
-        let driver = self.drivers.get(&record.driver_name).ok_or_else(|| {
-            unfit(format!(
+        let Some(driver) = self.drivers.get(&record.driver_name) else {
+            if mount.is_unmounted() {
+                // If the volume is staged, `sweep` unstages it when the driver is back.
+                return mount.remove().map_err(io);
+            }
+            return Err(unfit(format!(
                 "driver name {} not found in the list of registered CSI drivers",
                 record.driver_name
-            ))
-        })?;
+            )));
+        };
         if mount.begin_undo() {
             let target = &mount.target;
             let request = pb::NodeUnpublishVolumeRequest {

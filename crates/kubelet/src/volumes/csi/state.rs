@@ -94,6 +94,11 @@ impl TrackedMount {
         matches!(self.state, MountState::Mounted | MountState::MountedInPlace)
     }
 
+    /// Whether the driver certainly has nothing to undo.
+    pub(super) const fn is_unmounted(&self) -> bool {
+        matches!(self.state, MountState::Unmounted)
+    }
+
     /// Call before a request to stage or publish.
     pub(super) fn begin(&mut self) -> io::Result<()> {
         self.set(MountState::Uncertain)

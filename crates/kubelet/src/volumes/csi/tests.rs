@@ -454,3 +454,17 @@ async fn a_newer_state_version_is_refused_and_the_oldest_is_read() {
     world.volumes.remove_pod("a").await.expect("removed");
     assert_eq!(world.driver.take(), ["unpublish a", "unstage staging"]);
 }
+
+#[tokio::test]
+async fn a_volume_that_was_never_published_is_removed_without_its_driver() {
+    let world = World::new().await;
+    world.claim(false);
+    let pod = pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}}));
+    world.volumes.prepare(&pod).await.expect_err("not attached");
+    assert_eq!(world.volumes.csi().in_use(), [UNIQUE_NAME]);
+    let (root, drivers) = (world.dir.path().to_owned(), Drivers::new(world.cluster.clone(), "node"));
+    let csi = Csi::new(root.clone(), "node", world.cluster.clone(), drivers);
+    let without_driver = VolumeManager::new(root, world.cluster.clone(), Arc::default(), csi);
+    without_driver.remove_pod("a").await.expect("removed");
+    assert!(world.volumes.csi().in_use().is_empty());
+}
