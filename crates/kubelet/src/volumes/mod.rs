@@ -366,9 +366,13 @@ impl VolumeManager {
         discard(subpaths).await.map_err(io)?;
         let volumes = directory.join("volumes");
         let of_drivers = std::fs::read_dir(volumes.join("kubernetes.io~csi")).into_iter().flatten().flatten();
+        // One failing driver must not keep the other volumes attached to this Node.
+        let mut unpublished = Ok(());
         for volume in of_drivers.map(|entry| entry.path()).collect::<Vec<_>>() {
-            self.csi.unpublish(&volume).await?;
+            let result = self.csi.unpublish(&volume).await;
+            unpublished = unpublished.and(result);
         }
+        unpublished?;
         container_runtime::fs::mounts::unmount_below(&volumes).map_err(io)?;
         self.disks.release(uid).await;
         self.csi.release_disks(uid).map_err(io)?;

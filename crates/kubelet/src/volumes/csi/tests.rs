@@ -468,3 +468,20 @@ async fn a_volume_that_was_never_published_is_removed_without_its_driver() {
     without_driver.remove_pod("a").await.expect("removed");
     assert!(world.volumes.csi().in_use().is_empty());
 }
+
+#[tokio::test]
+async fn a_failing_unpublish_keeps_no_other_volume_of_the_pod() {
+    let world = World::new().await;
+    world.claim(true);
+    let pod = pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}}));
+    world.volumes.prepare(&pod).await.expect("published");
+    // Several, because the order of a directory's entries is arbitrary.
+    for number in 0..16 {
+        let directory = world.published("a").join(format!("other-{number}"));
+        std::fs::create_dir(&directory).expect("mkdir");
+        let record = r#"{"driverName": "away", "volumeHandle": "x"}"#;
+        std::fs::write(directory.join("vol_data.json"), record).expect("write");
+    }
+    world.volumes.remove("a").await.expect_err("a driver is away");
+    assert_eq!(world.driver.take(), ["stage staging", "publish a", "unpublish a", "unstage staging"]);
+}
