@@ -390,6 +390,10 @@ impl Csi {
         wanted: &MountRequest,
         path: &Path,
     ) -> Result<(), VolumeError> {
+        // A read-only file system cannot grow, and the failure would keep the Pod from starting.
+        if claimed.is_read_only {
+            return Ok(());
+        }
         let Some(size) = growth(&claimed.claim, &claimed.volume) else { return Ok(()) };
         let Some(driver) = self.drivers.get(&wanted.driver).filter(|driver| driver.can.expands) else {
             return Ok(());

@@ -328,12 +328,15 @@ async fn a_claim_that_has_grown_grows_the_file_system() {
     let mut claim = world.cluster.find("persistentvolumeclaims", "n", "c").expect("the claim");
     claim["status"]["conditions"] = json!([{"type": "FileSystemResizePending", "status": "True"}]);
     world.cluster.put("persistentvolumeclaims", claim);
+    let reader = pod("r", json!({"persistentVolumeClaim": {"claimName": "c", "readOnly": true}}));
+    world.volumes.prepare(&reader).await.expect("published");
+    assert_eq!(world.driver.take(), ["stage staging", "publish r"], "not through a read-only mount");
     world
         .volumes
         .prepare(&pod("a", json!({"persistentVolumeClaim": {"claimName": "c"}})))
         .await
         .expect("published");
-    assert_eq!(world.driver.take(), ["stage staging", "publish a", "expand a"]);
+    assert_eq!(world.driver.take(), ["publish a", "expand a"]);
     let claim = world.cluster.find("persistentvolumeclaims", "n", "c").expect("the claim");
     assert_eq!(
         (&claim["status"]["capacity"]["storage"], &claim["status"]["conditions"]),
