@@ -66,7 +66,25 @@ pub(super) async fn resolve(
     let bound = check_claim(pod, volume, &claim).map_err(unfit)?;
     let found: PersistentVolume = cluster::get(cluster, "", &bound).await.map_err(object)?;
     check_volume(&claim, &found, node).map_err(unfit)?;
-    Ok(Claimed { claim, volume: found, is_read_only })
+    let claimed = Claimed { claim, volume: found, is_read_only };
+    check_volume_mode(pod, &volume.name, claimed.is_block()).map_err(unfit)?;
+    Ok(claimed)
+}
+
+/// Whether the containers use a volume as what it is. Otherwise a disk that they expect raw could be
+/// formatted.
+fn check_volume_mode(pod: &Pod, name: &str, is_block: bool) -> Result<(), String> {
+    for (_, container) in pod::containers(pod) {
+        if is_block && container.volume_mounts.iter().flatten().any(|mount| mount.name == name) {
+            return Err(format!("volume {name} has volumeMode Block, but is specified in volumeMounts"));
+        }
+        if !is_block && container.volume_devices.iter().flatten().any(|device| device.name == name) {
+            return Err(format!(
+                "volume {name} has volumeMode Filesystem, but is specified in volumeDevices"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The name of the volume that a claim is bound to.
@@ -159,6 +177,21 @@ mod tests {
                 claim["metadata"]["finalizers"] = json!([finalizer]);
             });
             assert_eq!(check_claim(&pod, &volume, &terminating).is_ok(), is_usable, "{finalizer}");
+        }
+    }
+
+    #[test]
+    fn a_volume_is_used_according_to_its_volume_mode() {
+        let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [{
+            "name": "c",
+            "volumeMounts": [{"name": "files", "mountPath": "/f"}],
+            "volumeDevices": [{"name": "raw", "devicePath": "/r"}],
+        }]}}))
+        .expect("a pod");
+        for (name, is_block, is_allowed) in
+            [("files", false, true), ("files", true, false), ("raw", true, true), ("raw", false, false)]
+        {
+            assert_eq!(check_volume_mode(&pod, name, is_block).is_ok(), is_allowed, "{name} {is_block}");
         }
     }
 
