@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::{ObjectKey, Quantity};
-use client::Informer;
 use client::events::reference;
+use client::{Change, Informer};
 use reconcile::{Action, Loop, Moment, Plan, Reconciler};
 use serde_json::json;
 
@@ -15,6 +15,8 @@ use crate::storage::csi_migration;
 
 /// Who is to make a claim's volume larger.
 const RESIZER: &str = "volume.kubernetes.io/storage-resizer";
+/// Marks a PersistentVolume that has grown while its file system has not.
+const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 
 /// The loop's caches.
 pub struct VolumeExpander {
@@ -32,13 +34,23 @@ pub struct Observed {
 pub fn start(context: &Context) -> Loop {
     let (claims, volumes) = (context.caches.claims(), context.caches.volumes());
     let reconciler = VolumeExpander { claims: Arc::clone(&claims), volumes: Arc::clone(&volumes) };
-    Loop::new(reconciler, 10).reads(&volumes).mapped(&claims, |change| {
+    Loop::new(reconciler, 10).mapped(&volumes, newly_bound_claim).mapped(&claims, |change| {
         let grew = |size: fn(&PersistentVolumeClaim) -> Option<Quantity>| {
             change.old.is_none_or(|old| change.new.is_some_and(|new| size(new) > size(old)))
         };
         let is_news = change.new.is_some_and(|claim| is_bound(claim)) && (grew(requested) || grew(capacity));
         is_news.then(|| change.key.clone()).into_iter().collect()
     })
+}
+
+/// The claim of a volume that has just appeared or been bound. The cache may show the claim first.
+fn newly_bound_claim(change: &Change<'_, PersistentVolume>) -> Vec<ObjectKey> {
+    let [old, new] =
+        [change.old, change.new].map(|volume| volume.and_then(|one| one.spec.as_ref()?.claim_ref.clone()));
+    new.filter(|claim| old.as_ref() != Some(claim))
+        .map(|claim| ObjectKey::new(claim.namespace.unwrap_or_default(), claim.name.unwrap_or_default()))
+        .into_iter()
+        .collect()
 }
 
 fn is_bound(claim: &PersistentVolumeClaim) -> bool {
@@ -60,7 +72,7 @@ impl Reconciler for VolumeExpander {
     type Observed = Observed;
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
-        let claim = self.claims.get_key(key)?;
+        let claim = self.claims.get_key(key).filter(|claim| is_bound(claim))?;
         let volume = self.volumes.get("", claim.spec.as_ref()?.volume_name.as_deref()?)?;
         Some(Observed { claim, volume })
     }
@@ -75,7 +87,9 @@ fn plan(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Plan {
     let is_its = claimed.is_some_and(|claimed| {
         claimed.uid == claim.metadata.uid && claimed.namespace == claim.metadata.namespace
     });
-    if !is_its || requested(claim) <= capacity(claim) {
+    let is_resizing =
+        volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(PRE_RESIZE_CAPACITY));
+    if !is_its || requested(claim) <= capacity(claim) && !is_resizing {
         return Plan::default();
     }
     let tell = |text: String| Action::normal(reference(claim), "ExternalExpanding", text);
@@ -135,6 +149,19 @@ mod tests {
         assert_eq!(verbs(&claim("2Gi", "1Gi".into(), json!({})), spec.clone()), ["event", "patch"]);
         let named = json!({RESIZER: "pd.csi.storage.gke.io"});
         assert_eq!(verbs(&claim("2Gi", "1Gi".into(), named), spec), ["event"]);
+    }
+
+    #[test]
+    fn an_unfinished_expansion_of_the_volume_counts_too() {
+        let volume: Arc<PersistentVolume> = Arc::new(object(json!({
+            "metadata": {"name": "v", "annotations": {PRE_RESIZE_CAPACITY: "1Gi"}},
+            "spec": {"claimRef": {"uid": "u", "namespace": "ns", "name": "c"}},
+        })));
+        assert_eq!(plan(&claim("1Gi", "1Gi".into(), json!({})), &volume).actions.len(), 1);
+        let key = ObjectKey::new("", "v");
+        let added = Change { key: &key, old: None, new: Some(&volume) };
+        assert_eq!(newly_bound_claim(&added), [ObjectKey::new("ns", "c")]);
+        assert!(newly_bound_claim(&Change { key: &key, old: Some(&volume), new: Some(&volume) }).is_empty());
     }
 
     #[test]
