@@ -15,6 +15,7 @@ use client::Informer;
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
+use crate::informers::shared::UNBOUND;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::owners;
 use crate::storage::cleanup_pods::NAMESPACE;
@@ -54,7 +55,10 @@ pub fn start(context: &Context) -> Loop {
         volumes: Arc::clone(&volumes),
         root: context.flags.local_path_root.clone(),
     };
-    Loop::new(reconciler, 1).own(&claims).reads(&classes).reads(&nodes).reads(&volumes)
+    let by_class = Arc::clone(&claims);
+    Loop::new(reconciler, 1).own(&claims).reads(&nodes).reads(&volumes).mapped(&classes, move |_| {
+        by_class.indexed(UNBOUND, "").iter().map(|claim| ObjectKey::of(&**claim)).collect()
+    })
 }
 
 impl Reconciler for Provisioner {
@@ -67,7 +71,7 @@ impl Reconciler for Provisioner {
             // It is made, and about to be bound.
             return None;
         }
-        let class = self.classes.get("", claim.spec.as_ref()?.storage_class_name.as_deref()?)?;
+        let class = self.classes.get("", provision::class_name(&claim)?)?;
         let node = provision::selected_node(&claim).and_then(|name| self.nodes.get("", name));
         Some(PendingClaim { claim, class, node, root: self.root.clone() })
     }

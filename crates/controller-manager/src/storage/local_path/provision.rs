@@ -16,6 +16,7 @@ use crate::objects::owners;
 /// The label that holds a node's host name.
 pub(super) const HOST: &str = "kubernetes.io/hostname";
 const WANTED_OF: &str = "volume.kubernetes.io/storage-provisioner";
+const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The longest file name. Object names are ASCII.
 const NAME_MAX: usize = 255;
@@ -30,6 +31,11 @@ pub(super) fn is_ours(claim: &PersistentVolumeClaim) -> bool {
     annotation(claim, WANTED_OF) == Some(PROVISIONER)
         && named.is_empty()
         && claim.metadata.deletion_timestamp.is_none()
+}
+
+/// The name of a claim's StorageClass. The deprecated annotation takes precedence.
+pub(super) fn class_name(claim: &PersistentVolumeClaim) -> Option<&str> {
+    annotation(claim, BETA_CLASS).or_else(|| claim.spec.as_ref()?.storage_class_name.as_deref())
 }
 
 /// The node that the scheduler chose for a claim.

@@ -195,3 +195,33 @@ fn in_any_order_and_with_faults_a_claim_has_one_volume_and_it_goes_after_it() {
     let claim = left.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()?.name.clone());
     assert_eq!(claim.as_deref(), Some("stays"));
 }
+
+#[test]
+fn a_claim_is_provisioned_once_the_class_in_its_annotation_exists() {
+    let end = Trial {
+        loops: vec![super::start],
+        given: |world| {
+            world.put(&node("n", json!({})));
+            let annotations = json!({
+                "volume.kubernetes.io/storage-provisioner": PROVISIONER,
+                "volume.kubernetes.io/selected-node": "n",
+                "volume.beta.kubernetes.io/storage-class": "local",
+            });
+            let metadata = json!({"name": "c", "namespace": "ns", "annotations": annotations});
+            put::<PersistentVolumeClaim>(
+                world,
+                json!({"metadata": metadata, "spec": {"accessModes": ["ReadWriteOnce"]}}),
+            );
+        },
+        deeds: vec![|world| {
+            put::<StorageClass>(
+                world,
+                json!({"metadata": {"name": "local"}, "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer"}),
+            );
+            true
+        }],
+        ..Trial::default()
+    }
+    .endure();
+    assert_eq!(end.names("persistentvolumes").len(), 1);
+}
