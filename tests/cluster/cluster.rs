@@ -30,6 +30,8 @@ pub(crate) struct Cluster {
     name: String,
     port: u16,
     folder: tempfile::TempDir,
+    /// Records every change from the start to [`Self::end`].
+    invariants: Option<invariants::Recorder>,
     /// Further flags of `kubeadm dev up`.
     pub(crate) flags: &'static [&'static str],
 }
@@ -66,9 +68,14 @@ fn free_port() -> u16 {
 impl Cluster {
     pub(crate) fn start(flags: &'static [&'static str]) -> Self {
         let folder = tempfile::tempdir().expect("temporary folder");
-        let cluster = Self { name: format!("t{}", std::process::id()), port: free_port(), folder, flags };
+        let name = format!("t{}", std::process::id());
+        let mut cluster = Self { name, port: free_port(), folder, invariants: None, flags };
         make_image("docker.io/library/busybox:latest", &cluster.images().join("busybox.tar"));
         cluster.up().expect("the cluster comes up");
+        daemon::tls::install_crypto();
+        let kubeconfig = client::Kubeconfig::load(&cluster.kubeconfig()).expect("a kubeconfig");
+        let session = kubeconfig.session(None).expect("a session");
+        cluster.invariants = Some(invariants::Recorder::start(&session).expect("the watches start"));
         cluster
     }
 
@@ -153,8 +160,10 @@ impl Cluster {
         Some(Kubectl { program, kubeconfig: self.kubeconfig(), transport: "auto" })
     }
 
-    /// Removes the cluster, and checks that nothing of it is left.
-    pub(crate) fn end(self) {
+    /// Checks the invariants, removes the cluster, and checks that nothing of it is left.
+    pub(crate) fn end(mut self) {
+        let events = self.invariants.take().expect("a recorder").finish().expect("the invariants hold");
+        println!("the invariants held at {events} watch events");
         let state = self.state().display().to_string();
         let name = self.name.clone();
         drop(self);

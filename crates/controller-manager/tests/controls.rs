@@ -1,5 +1,8 @@
 //! The controllers against a real API server; the test plays the kubelet.
 
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use api::types::apps::v1::{DaemonSet, Deployment, ReplicaSet};
 use api::types::batch::v1::Job;
 use api::types::core::v1::{
@@ -15,6 +18,8 @@ use reconcile::Metrics;
 use serde_json::{Value, json};
 use testkit::{ControlPlane, eventually};
 
+static NEXT_ADDRESS: AtomicU32 = AtomicU32::new(Ipv4Addr::new(10, 244, 0, 1).to_bits());
+
 pub(crate) fn object<K: serde::de::DeserializeOwned>(value: Value) -> K {
     serde_json::from_value(value).expect("a valid object")
 }
@@ -26,7 +31,7 @@ pub(crate) fn all(labels: &str) -> ListOptions {
 /// Runs each pod that waits; those of jobs end at once.
 pub(crate) async fn play_kubelet(client: &Client) {
     let pods = client.list::<Pod>(&all("")).await.map(|list| list.items).unwrap_or_default();
-    for (number, pod) in pods.iter().enumerate() {
+    for pod in &pods {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         if pod.metadata.deletion_timestamp.is_some() {
@@ -34,7 +39,7 @@ pub(crate) async fn play_kubelet(client: &Client) {
             // It may be gone by now.
             let _ = client.delete::<Pod>("default", name, &now).await;
         } else if phase.is_none_or(|phase| phase == "Pending") {
-            let address = format!("10.244.0.{}", number + 1);
+            let address = Ipv4Addr::from(NEXT_ADDRESS.fetch_add(1, Ordering::Relaxed));
             let is_job = pod.metadata.labels.iter().flatten().any(|(key, _)| key == "job-name");
             let status = json!({"status": {
                 "phase": if is_job { "Succeeded" } else { "Running" },
@@ -305,12 +310,14 @@ async fn objects_become_what_they_say() -> anyhow::Result<()> {
         controller_manager::control(flags, "PEM".into(), user, &inner, Metrics::default(), ends).await;
     });
 
+    let invariants = invariants::Recorder::start(&plane.session("admin", &["system:masters"])?)?;
     furnishes(&client).await?;
     rolls_out(&client).await?;
     runs_jobs_and_daemons(&client).await?;
     recounts_quotas(&client).await?;
     protects_storage(&client).await?;
     cleans_up(&client).await?;
+    invariants.finish()?;
 
     shell.shutdown.begin();
     running.await?;

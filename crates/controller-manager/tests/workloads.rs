@@ -258,6 +258,7 @@ async fn workloads_are_kept_counted_and_scaled() -> anyhow::Result<()> {
         client.get::<api::types::core::v1::ServiceAccount>("default", "default").await.is_ok()
     })
     .await?;
+    let invariants = invariants::Recorder::start(&plane.session("admin", &["system:masters"])?)?;
     keeps_a_row(&client).await?;
     runs_on_time(&client).await?;
     counts_and_scales(&client).await?;
@@ -265,6 +266,7 @@ async fn workloads_are_kept_counted_and_scaled() -> anyhow::Result<()> {
     provides_directories(&client).await?;
     makes_resource_claims(&client).await?;
     scaled_once(&client).await?;
+    invariants.finish()?;
 
     shell.shutdown.begin();
     running.await?;
