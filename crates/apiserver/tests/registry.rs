@@ -47,6 +47,18 @@ async fn a_paginated_list_at_a_resource_version_is_exact() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_list_of_an_informer_is_not_paginated() {
+    let (_plane, rest) = plane().await;
+    for name in ["a", "b"] {
+        create(&rest, MAPS, &json!({"metadata": {"name": name}})).await;
+    }
+    for (query, count) in [("limit=1", 1), ("limit=1&resourceVersion=0", 2)] {
+        let list = rest.get(&format!("{MAPS}?{query}")).await.expect("answers").json();
+        assert_eq!(list["items"].as_array().map(Vec::len), Some(count), "{query}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stale_update_does_not_bring_a_deleted_object_back() {
     let (_plane, rest) = plane().await;
     let leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases";

@@ -234,7 +234,10 @@ impl Registry {
             }
         }
         let revision = self.freshness(version).await?;
-        Ok(self.cached_page(address, &selected, query.limit, revision, ""))
+        // A client-go informer whose first list is paginated relists with a limit, which is exact. It
+        // would get the state from which its watch has just expired, again and again.
+        let limit = if version == Some(0) { 0 } else { query.limit };
+        Ok(self.cached_page(address, &selected, limit, revision, ""))
     }
 
     /// A page from the watch cache; of a later revision if `revision` is no longer there.
