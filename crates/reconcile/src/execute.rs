@@ -65,6 +65,13 @@ impl<'t> Execution<'t> {
                     let _permit = self.in_flight.acquire().await;
                     (action.verb(), Box::pin(self.perform(action)).await)
                 }
+                Node::Tolerant(action, is_tolerated) => {
+                    let _permit = self.in_flight.acquire().await;
+                    match Box::pin(self.perform(action)).await {
+                        Err(status) if is_tolerated(&status) => return true,
+                        result => (action.verb(), result),
+                    }
+                }
                 Node::Discovery(differs) => {
                     ("require", precondition::check_discovery(self.transport, &**differs).await)
                 }

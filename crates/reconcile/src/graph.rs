@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Status;
+
 use crate::action::{Action, Predicate};
 
 /// A plan with dependencies. Its steps run one after another, and each runs whether or not the
@@ -37,6 +39,7 @@ pub struct Step(pub(crate) Node);
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     Action(Box<Action>),
+    Tolerant(Box<Action>, fn(&Status) -> bool),
     Discovery(Arc<dyn Predicate>),
     Group(Order, Vec<Step>),
 }
@@ -106,6 +109,13 @@ impl Step {
         Self::group(Order::SlowStart, steps)
     }
 
+    /// An action that also succeeds with an error that `is_tolerated` accepts. An unmet precondition
+    /// is a Conflict.
+    #[must_use]
+    pub fn tolerating(action: Action, is_tolerated: fn(&Status) -> bool) -> Self {
+        Self(Node::Tolerant(Box::new(action), is_tolerated))
+    }
+
     /// Reads API discovery, and fails like an unmet precondition if `differs` matches the document.
     #[must_use]
     pub fn require_discovery(differs: Arc<dyn Predicate>) -> Self {
@@ -118,7 +128,7 @@ impl Step {
 
     fn collect<'a>(&'a self, actions: &mut Vec<&'a Action>) {
         match &self.0 {
-            Node::Action(action) => actions.push(action),
+            Node::Action(action) | Node::Tolerant(action, _) => actions.push(action),
             Node::Discovery(_) => {}
             Node::Group(_, steps) => steps.iter().for_each(|step| step.collect(actions)),
         }

@@ -62,6 +62,11 @@ impl Kind {
         !is_events && ["list", "watch", "delete"].iter().all(|verb| self.can(verb))
     }
 
+    /// Whether a CRD or an aggregated API may serve this resource. Their groups have a dot.
+    pub(crate) fn may_be_extension(&self) -> bool {
+        self.group.contains('.')
+    }
+
     /// Whether both are the same resource, in any version.
     pub(crate) fn is_same_resource(&self, other: &Self) -> bool {
         self.group == other.group && self.resource == other.resource

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Object;
 use api::metav1::{OwnerReference, Preconditions};
 use api::types::core::v1::ObjectReference;
+use api::{Object, Reason};
 use client::{DeleteOptions, Patch};
 use jiff::Timestamp;
 use reconcile::action::Predicate;
@@ -86,7 +86,13 @@ fn orphan_dependents(observed: &Observed) -> ActionGraph {
     });
     let has_none = |kind: &Arc<Kind>| {
         let (target, search) = (kind.target(&item.namespace, ""), Arc::clone(&is_owned));
-        Action::Require(Precondition::NoneOf { target, search })
+        let check = Action::Require(Precondition::NoneOf { target, search });
+        if kind.may_be_extension() {
+            // A broken conversion webhook or aggregated API must not block unrelated deletions.
+            Step::tolerating(check, |status| status.reason != Reason::Conflict)
+        } else {
+            Step::from(check)
+        }
     };
     let mut graph = ActionGraph::default();
     graph.wake(ORPHAN_RETRY);

@@ -272,3 +272,21 @@ fn an_orphan_deletion_waits_for_a_dependent_that_no_informer_has_yet() {
     );
     assert!(!is_released(&mut world));
 }
+
+#[test]
+fn an_orphan_deletion_does_not_wait_for_a_custom_resource_that_cannot_be_listed() {
+    let owner = entry("o", &[], &["orphan"], true);
+    let broken = api::Status::internal("conversion webhook failed");
+    let found = api::Status::new(api::Reason::Conflict, "a dependent exists");
+    for (group, error, is_released) in
+        [("example.com", &broken, true), ("example.com", &found, false), ("apps", &broken, false)]
+    {
+        let mut kind = of_core("widgets", "Widget");
+        Arc::make_mut(&mut kind).group = group.into();
+        let discovery = Discovery { kinds: vec![kind], unavailable: Vec::new() };
+        let graph = plan::plan(&Observed { discovery, ..observed(&owner) }, now());
+        let attempted =
+            World::at(now()).execute(&graph, |action| (action.verb() == "require").then(|| error.clone()));
+        assert_eq!(attempted.iter().any(|one| one.verb() == "patch"), is_released, "{group}: {error}");
+    }
+}
