@@ -1,7 +1,7 @@
 //! Executes an [`ActionGraph`]. Every request that is sent is awaited.
 
 use api::{Reason, Status};
-use client::{DeleteOptions, Patch, Target};
+use client::{DeleteOptions, ListOptions, Patch, Target};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -140,12 +140,7 @@ impl<'t> Execution<'t> {
                 self.record(announce.as_ref(), result.as_ref().map(|()| target.name.clone()));
                 result
             }
-            Action::DeleteCollection { target } => {
-                // Some kinds orphan their dependents by default.
-                let propagation_policy = Some("Background".to_owned());
-                let options = DeleteOptions { propagation_policy, ..DeleteOptions::default() };
-                self.transport.send(Request::DeleteCollection(target.clone(), options)).await.map(drop)
-            }
+            Action::DeleteCollection { target } => self.delete_collection(target).await,
             Action::Ask { target, question, then } => {
                 let answer = match question {
                     Some(review) => {
@@ -163,6 +158,28 @@ impl<'t> Execution<'t> {
                 Ok(())
             }
         }
+    }
+
+    /// Lists the objects and deletes each if the server has no `deletecollection` for them.
+    async fn delete_collection(&self, target: &Target) -> Result<(), Status> {
+        // Some kinds orphan their dependents by default.
+        let propagation_policy = Some("Background".to_owned());
+        let options = DeleteOptions { propagation_policy, ..DeleteOptions::default() };
+        match self.transport.send(Request::DeleteCollection(target.clone(), options.clone())).await {
+            Err(status) if matches!(status.code, 404 | 405) => {}
+            result => return result.map(drop),
+        }
+        let list = self.transport.send(Request::List(target.clone(), ListOptions::default())).await?;
+        for json in &list.items {
+            let object = precondition::decode(json)?;
+            let (namespace, name) = (object.namespace().to_owned(), object.name().to_owned());
+            let request = Request::Delete(Target { namespace, name, ..target.clone() }, options.clone());
+            match self.transport.send(request).await {
+                Err(status) if status.code != 404 => return Err(status),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     async fn modify(&self, target: &Target, request: Request) -> Result<(), Status> {

@@ -7,9 +7,13 @@ use api::types::core::v1::{ConfigMap, Secret};
 use api::{ObjectKey, Reason, Status};
 use client::Informer;
 use client::verbs::target;
+use futures::future::BoxFuture;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use crate::execute::execute_action;
+use crate::request::{Request, Response, Transport, encode};
 use crate::simulation::{FakeWatch, Replica, Simulation, World};
 use crate::{Action, ActionGraph, Controller, Plan, Precondition, Reconciler, Step, SyncContext};
 
@@ -70,6 +74,34 @@ fn an_unserved_version_proves_no_absence() {
         world.unserved.insert((String::new(), "v1".into()));
         assert_eq!(world.act(&action), Err(Status::no_such_resource()));
     }
+}
+
+/// An aggregated API without `deletecollection`, which records what is deleted.
+#[derive(Default)]
+struct SingleDeletes(Mutex<Vec<String>>);
+
+impl Transport for SingleDeletes {
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Status>> {
+        let item = |name: &str| encode(&json!({"metadata": {"namespace": "ns", "name": name}}));
+        Box::pin(std::future::ready(match request {
+            Request::List(..) => Ok(Response { items: vec![item("a"), item("b")], ..Response::default() }),
+            Request::Delete(target, _) => {
+                self.0.lock().push(format!("{}/{}", target.namespace, target.name));
+                Err(Status::not_found("", "secrets", &target.name))
+            }
+            _ => Err(Status::method_not_supported("", "secrets", "deletecollection")),
+        }))
+    }
+
+    fn record(&self, _: crate::EventRecord) {}
+}
+
+#[test]
+fn a_collection_is_deleted_object_by_object_where_it_must_be() {
+    let (server, action) =
+        (SingleDeletes::default(), Action::DeleteCollection { target: target::<Secret>("ns", "") });
+    assert_eq!(futures::executor::block_on(execute_action(&server, &action)), Ok(()));
+    assert_eq!(server.0.into_inner(), ["ns/a", "ns/b"]);
 }
 
 /// Each ConfigMap wants to own the only Secret.

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Object;
 use api::types::core::v1::{Namespace, Pod};
+use api::{Object, Status};
 use client::DeleteOptions;
 use client::verbs::target;
 use reconcile::action::Predicate;
@@ -20,6 +20,9 @@ use crate::objects::{owners, status};
 const FINALIZER: &str = "kubernetes";
 /// The delay before a Namespace is checked again although none of its objects went away.
 const RESYNC: Duration = Duration::from_secs(5);
+/// After this time of terminating, the API server is asked whether objects that an informer still
+/// has exist. The watch of a custom resource or of an aggregated API can stay broken.
+const STALE_CONTENT: Duration = Duration::from_secs(60);
 
 pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
     let namespace = &*observed.namespace;
@@ -42,39 +45,63 @@ pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
         vec![Action::Require(is_same).into(), Action::DeleteCollection { target: pods.clone() }.into()];
     if !observed.content.iter().any(|entry| is_pods(&entry.kind)) {
         steps.push(Action::Require(Precondition::Empty(vec![pods])).into());
-        steps.extend(delete_other_content(observed));
+        steps.extend(delete_other_content(observed, context));
     }
     graph.push(Step::sequence(steps));
     graph
 }
 
 /// The steps after the last Pod, each depending on those before it.
-fn delete_other_content(observed: &Observed) -> Vec<Step> {
+fn delete_other_content(observed: &Observed, context: &SyncContext) -> Vec<Step> {
     let (namespace, discovery) = (&*observed.namespace, &observed.discovery);
     let kinds: Vec<Arc<Kind>> = deletable(discovery).cloned().collect();
     let collection = |kind: &Arc<Kind>| kind.target(owners::name(namespace), "");
-    let collections = kinds.iter().filter(|kind| kind.can("deletecollection") && !is_pods(kind));
+    // Without an informer to name the objects, the action lists them and deletes each.
+    let collections = kinds
+        .iter()
+        .filter(|kind| {
+            !is_pods(kind) && (kind.can("deletecollection") || (kind.can("list") && !kind.is_watched()))
+        })
+        .map(|kind| Step::tolerating(Action::DeleteCollection { target: collection(kind) }, is_unsupported));
     let singles =
         observed.content.iter().filter(|entry| !entry.kind.can("deletecollection") && !entry.deleting);
-    let deletes = collections.map(|kind| Action::DeleteCollection { target: collection(kind) }).chain(
-        singles.map(|entry| {
-            let propagation_policy = Some("Background".to_owned());
-            let options = DeleteOptions { propagation_policy, ..DeleteOptions::of_uid(entry.uid.clone()) };
-            Action::Delete { target: entry.target(), options, announce: None }
-        }),
-    );
+    let deletes = collections.chain(singles.map(|entry| {
+        let propagation_policy = Some("Background".to_owned());
+        let options = DeleteOptions { propagation_policy, ..DeleteOptions::of_uid(entry.uid.clone()) };
+        Step::tolerating(Action::Delete { target: entry.target(), options, announce: None }, is_unsupported)
+    }));
     let mut steps = vec![Step::parallel(deletes)];
-    if observed.content.is_empty() && discovery.unavailable.is_empty() {
-        steps.push(Action::Require(Precondition::Empty(kinds.iter().map(collection).collect())).into());
+    if may_be_empty(observed, context) && discovery.unavailable.is_empty() {
+        let (extensions, built_in): (Vec<&Arc<Kind>>, Vec<&Arc<Kind>>) =
+            kinds.iter().filter(|kind| kind.can("list")).partition(|kind| kind.may_be_extension());
+        steps.push(
+            Action::Require(Precondition::Empty(built_in.into_iter().map(collection).collect())).into(),
+        );
+        // If a version is no longer served, the check of discovery fails.
+        steps.extend(extensions.into_iter().map(|kind| {
+            Step::tolerating(Action::Require(Precondition::Empty(vec![collection(kind)])), is_unsupported)
+        }));
         steps.push(Step::require_discovery(Arc::new(HasOtherKinds(kinds))));
         steps.push(finalize(namespace).into());
     }
     steps
 }
 
+/// Whether to ask the API server. Not after a failure, which only a plan that succeeds clears.
+fn may_be_empty(observed: &Observed, context: &SyncContext) -> bool {
+    let since = observed.namespace.metadata.deletion_timestamp.as_ref().map_or(context.now, |time| time.0);
+    let is_overdue = context.now.duration_since(since).unsigned_abs() > STALE_CONTENT;
+    observed.content.is_empty() || (is_overdue && context.failure.is_none())
+}
+
+/// Whether an API lacks a resource or a verb that it announces in discovery.
+const fn is_unsupported(status: &Status) -> bool {
+    matches!(status.code, 404 | 405)
+}
+
 fn deletable(discovery: &Discovery) -> impl Iterator<Item = &Arc<Kind>> {
     let kinds = discovery.kinds.iter().filter(|kind| !discovery.is_unavailable(kind));
-    kinds.filter(|kind| kind.namespaced && kind.can("delete") && kind.can("list"))
+    kinds.filter(|kind| kind.namespaced && kind.can("delete"))
 }
 
 fn is_pods(kind: &Kind) -> bool {

@@ -124,6 +124,44 @@ fn a_namespace_stays_while_it_may_have_content() {
 }
 
 #[test]
+fn an_api_that_announces_more_than_it_serves_does_not_keep_a_namespace() {
+    for (announced, expected) in [("v1", (0, 0)), ("v2", (1, 0))] {
+        let (mut world, mut observed) = terminating(&["pods", "configmaps"]);
+        let widgets = |version: &str| {
+            Arc::new(Kind {
+                group: "example.com".into(),
+                version: version.into(),
+                ..(*kind("widgets")).clone()
+            })
+        };
+        world.discovery = discovery_document(&[kind("pods"), kind("configmaps"), widgets(announced)]);
+        world.unserved.insert(("example.com".into(), "v1".into()));
+        observed.discovery.kinds.push(widgets("v1"));
+        assert_eq!(left_after(&mut world, &observed, ""), expected, "{announced}");
+    }
+}
+
+#[test]
+fn resources_without_an_informer_are_emptied() {
+    let kinds = vec![
+        kind_with("unwatched", true, &["delete", "list"]),
+        kind_with("unlisted", true, &["delete", "deletecollection"]),
+        kind_with("unknowable", true, &["delete"]),
+    ];
+    let plan = flat(&observed(json!({}), Vec::new(), kinds), &Moment::at(now()));
+    assert_eq!(emptied(&plan), ["pods", "unwatched", "unlisted"]);
+}
+
+#[test]
+fn an_informer_that_is_stuck_does_not_keep_a_namespace() {
+    let later = Moment::at(now() + std::time::Duration::from_secs(600));
+    for (moment, is_finalized) in [(Moment::at(now()), false), (later, true)] {
+        let plan = plan_at(&[("configmaps", &[])], &moment);
+        assert_eq!(plan.actions.iter().any(|action| action.verb() == "update"), is_finalized);
+    }
+}
+
+#[test]
 fn a_stale_informer_deletes_nothing_too_early() {
     let (mut world, observed) = terminating(&["pods", "configmaps"]);
     world.take::<Namespace>(&api::ObjectKey::new("", "web"));
@@ -178,7 +216,7 @@ fn pods_go_first_then_all_else_then_the_namespace() {
 
 #[test]
 fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
-    let singly = kind_with("widgets", true, &["delete", "list"]);
+    let singly = kind_with("widgets", true, &["delete", "list", "watch"]);
     let kinds = vec![
         kind("configmaps"),
         Arc::clone(&singly),
