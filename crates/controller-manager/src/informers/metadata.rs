@@ -253,7 +253,12 @@ impl MetadataInformer {
     pub fn kind_of(&self, owner: &OwnerReference) -> Option<Arc<Kind>> {
         let group = owner.api_version.rsplit_once('/').map_or("", |(group, _)| group);
         let state = self.state.read();
-        state.discovery.kinds.iter().find(|kind| kind.group == group && kind.kind == owner.kind).cloned()
+        // Upstream's REST mapper also knows each kind in lower case.
+        let is_lower_case = !owner.kind.contains(char::is_uppercase);
+        let is_named = |kind: &Kind| {
+            kind.kind == owner.kind || (is_lower_case && kind.kind.eq_ignore_ascii_case(&owner.kind))
+        };
+        state.discovery.kinds.iter().find(|kind| kind.group == group && is_named(kind)).cloned()
     }
 
     /// An object.

@@ -63,3 +63,16 @@ fn a_deleted_owner_is_remembered_while_it_has_dependents() {
     informer.take(&kind, Step::Deleted { json: widget("dependent", Some("owner")), revision: 3 });
     assert!(informer.state.read().deleted_owners.is_empty());
 }
+
+#[test]
+fn an_owner_reference_may_name_its_kind_in_lower_case() {
+    let (informer, _) = filled();
+    for (kind, is_known) in [("Widget", true), ("widget", true), ("WIDGET", false)] {
+        let owner = OwnerReference {
+            api_version: "example.com/v1".into(),
+            kind: kind.into(),
+            ..OwnerReference::default()
+        };
+        assert_eq!(informer.kind_of(&owner).is_some(), is_known, "{kind}");
+    }
+}
