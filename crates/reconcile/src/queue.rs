@@ -12,6 +12,8 @@ use api::ObjectKey;
 pub const FIRST_BACKOFF: Duration = Duration::from_millis(5);
 /// The longest delay after failures.
 pub const LONGEST_BACKOFF: Duration = Duration::from_secs(1000);
+/// Keeps a failing key whose timer is always due from retrying without a pause.
+const TIMER_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A de-duplicating, rate-limited work queue, like client-go's.
 #[derive(Debug, Default)]
@@ -53,11 +55,12 @@ impl Queue {
         self.by_time.insert((at, key));
     }
 
-    /// [`Self::wake_at`], unless an earlier run is scheduled.
-    pub(crate) fn wake_no_later_than(&mut self, key: &ObjectKey, at: Duration) {
-        if self.wakes.get(key).is_none_or(|scheduled| at < *scheduled) {
-            self.wake_at(key.clone(), at);
-        }
+    /// Schedules the run after a failure. An earlier timer shortens the backoff, but only down to
+    /// [`TIMER_BACKOFF`].
+    pub(crate) fn retry(&mut self, key: &ObjectKey, now: Duration, backoff: Duration) {
+        let (earliest, latest) = (now + backoff.min(TIMER_BACKOFF), now + backoff);
+        let at = self.wakes.get(key).copied().map_or(latest, |timer| timer.clamp(earliest, latest));
+        self.wake_at(key.clone(), at);
     }
 
     /// Wants no run by time any more.
@@ -176,6 +179,16 @@ mod tests {
         assert_eq!(queue.pop(second * 2), Some(key("b")));
         queue.forget_wake(&key("a"));
         assert_eq!(queue.pop(second * 9), None);
+    }
+
+    #[test]
+    fn a_timer_shortens_a_backoff_but_does_not_remove_it() {
+        for (timer, expected) in [(0, 1), (5, 5), (90, 60)] {
+            let mut queue = Queue::default();
+            queue.wake_at(key("a"), Duration::from_secs(timer));
+            queue.retry(&key("a"), ZERO, Duration::from_mins(1));
+            assert_eq!(queue.next_wake(), Some(Duration::from_secs(expected)), "{timer}");
+        }
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl Controller {
         };
         if let Some(backoff) = backoff {
             // A long backoff must not postpone a deadline or a schedule.
-            queue.wake_no_later_than(key, elapsed + backoff);
+            queue.retry(key, elapsed, backoff);
         }
         queue.done(key);
         drop(queue);
