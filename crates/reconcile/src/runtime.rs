@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::ObjectKey;
+use api::{ObjectKey, Reason, Status};
 use client::{Client, Recorder};
 use daemon::panics::{Panicked, contain_future};
 use jiff::Timestamp;
@@ -27,6 +27,8 @@ use crate::writes::{Expectation, UncertainWrite};
 const SLOW_INFORMER: Duration = Duration::from_secs(30);
 /// The delay between attempts to find out whether a write was applied.
 const RESOLVE_RETRY: Duration = Duration::from_secs(1);
+/// Rejected attempts after which that stays unknown. A starting API server may reject a few.
+const RESOLVE_REJECTIONS: u32 = 30;
 
 /// What all loops of a process share.
 #[derive(Clone)]
@@ -215,13 +217,13 @@ impl Active {
     async fn resolve(&self, key: &ObjectKey, write: &UncertainWrite) -> Option<Expectation> {
         let (client, recorder) = (self.runtime.client.clone(), self.transport.recorder.clone());
         let transport = GrpcTransport { client, recorder };
+        let mut rejections = 0;
         loop {
             match write.resolve(&transport).await {
                 Ok(expectation) => return Some(expectation),
-                // No retry makes an invalid selector valid, and its object was not created either.
-                Err(status) if status.reason == api::Reason::BadRequest => return None,
-                Err(status) if is_rejection(&status) => {
+                Err(status) if gives_up(&status, &mut rejections) => {
                     tracing::warn!(controller = self.control.name, %key, error = %status, "cannot confirm a write");
+                    return None;
                 }
                 Err(_) => {}
             }
@@ -244,6 +246,14 @@ impl Active {
             Some(Outcome::Succeeded) | None => {}
         }
     }
+}
+
+/// Counts a failed attempt to resolve a write, and returns whether to stop. A resource that is no
+/// longer served, or may not be listed, must not hold a key and its locks for ever.
+fn gives_up(status: &Status, rejections: &mut u32) -> bool {
+    *rejections += u32::from(is_rejection(status) && status.reason != Reason::TooManyRequests);
+    // No retry makes an invalid selector valid, and its object was not created either.
+    status.reason == Reason::BadRequest || *rejections >= RESOLVE_REJECTIONS
 }
 
 /// A key that panicked is retried with backoff, like any other failure.
@@ -274,6 +284,20 @@ mod tests {
             let failure = moment.failure.as_ref().expect(&key.name);
             self.0.send(failure.message.clone()).expect("the test listens");
             Plan { actions: Vec::new(), wake_after: Some(Duration::MAX) }
+        }
+    }
+
+    #[test]
+    fn a_write_stays_unresolved_only_after_repeated_rejections() {
+        for (reason, expected) in [
+            (Reason::BadRequest, Some(1)),
+            (Reason::NotFound, Some(RESOLVE_REJECTIONS)),
+            (Reason::Forbidden, Some(RESOLVE_REJECTIONS)),
+            (Reason::TooManyRequests, None),
+            (Reason::ServiceUnavailable, None),
+        ] {
+            let (status, mut rejections) = (Status::new(reason, "failed"), 0);
+            assert_eq!((1..100).find(|_| gives_up(&status, &mut rejections)), expected, "{status:?}");
         }
     }
 
