@@ -13,7 +13,7 @@ pub use devices::{as_resources, paid_by_pod, pod_of};
 pub use scopes::covers;
 
 use crate::json::Fields as _;
-use crate::pod_resources::{PodResources, is_extended, raise};
+use crate::pod_resources::{ContainerRole, PodResources, is_extended, raise};
 pub use crate::pod_resources::{ResourceList as Amounts, add, list_from_json as amounts};
 use crate::{Object, Quantity};
 
@@ -69,7 +69,7 @@ pub fn usage(group: &str, resource: &str, object: &Object, now: Timestamp) -> Am
     used.extend(named_count(group, resource).map(|name| (name.to_owned(), one)));
     match (group, resource) {
         ("", "pods") if is_charged(object, now) => {
-            let resources = PodResources::from_json(object.field("spec"));
+            let resources = charged_resources(object);
             used.insert("pods".to_owned(), one);
             used.extend(compute(&resources.requests(), &resources.limits()));
         }
@@ -79,6 +79,35 @@ pub fn usage(group: &str, resource: &str, object: &Object, now: Timestamp) -> Am
         _ => {}
     }
     used
+}
+
+/// A Pod's resources, which during an in-place resize are the larger of each container's spec and
+/// status. The spec of an infeasible resize does not count.
+fn charged_resources(pod: &Object) -> PodResources {
+    let (spec, status) = (pod.field("spec"), pod.field("status"));
+    let mut conditions = status.list("conditions").iter();
+    let is_infeasible =
+        conditions.any(|one| one["type"] == "PodResizePending" && one["reason"] == "Infeasible");
+    let mut resources = PodResources::from_json(spec);
+    let containers = spec.list("containers").iter().chain(spec.list("initContainers"));
+    for ((role, charged), container) in resources.containers.iter_mut().zip(containers) {
+        let mut statuses =
+            status.list("containerStatuses").iter().chain(status.list("initContainerStatuses"));
+        let Some(actual) = statuses.find(|one| one["name"] == container["name"]) else { continue };
+        if *role == ContainerRole::Init || actual["resources"].is_null() {
+            continue;
+        }
+        if is_infeasible {
+            for resizable in ["cpu", "memory"] {
+                charged.requests.remove(resizable);
+                charged.limits.remove(resizable);
+            }
+        }
+        raise(&mut charged.requests, &amounts(&actual["resources"]["requests"]));
+        raise(&mut charged.requests, &amounts(&actual["allocatedResources"]));
+        raise(&mut charged.limits, &amounts(&actual["resources"]["limits"]));
+    }
+    resources
 }
 
 /// Whether a pod has not ended, nor outlived the time that its deletion gives it.

@@ -47,6 +47,26 @@ fn a_pod_uses_what_its_containers_need_at_most() {
 }
 
 #[test]
+fn a_pod_that_is_resized_uses_the_larger_of_spec_and_status() {
+    let resources = |cpu: &str| json!({"requests": {"cpu": cpu}, "limits": {"cpu": cpu}});
+    for (spec, allocated, reason, request, limit) in [
+        ("1", "1", "", 2, 2),
+        ("1", "3", "", 3, 2),
+        ("4", "2", "Deferred", 4, 4),
+        ("4", "2", "Infeasible", 2, 2),
+    ] {
+        let actual =
+            json!({"name": "c", "resources": resources("2"), "allocatedResources": {"cpu": allocated}});
+        let pod = json!({
+            "spec": {"containers": [{"name": "c", "resources": resources(spec)}]},
+            "status": {"containerStatuses": [actual], "conditions": [{"type": "PodResizePending", "reason": reason}]},
+        });
+        let expected = format!("count/pods=1,cpu={request},limits.cpu={limit},pods=1,requests.cpu={request}");
+        assert_eq!(used("pods", pod), expected, "{spec} {allocated} {reason}");
+    }
+}
+
+#[test]
 fn services_use_ports_and_claims_storage() {
     let service =
         |kind: &str| json!({"spec": {"type": kind, "ports": [{"port": 1}, {"port": 2, "nodePort": 30000}]}});

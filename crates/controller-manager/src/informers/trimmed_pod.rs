@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 /// A pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "WirePod")]
 pub struct Pod {
     pub metadata: ObjectMeta,
     pub spec: Option<PodSpec>,
@@ -125,6 +125,99 @@ pub struct ContainerState {
 pub struct ContainerStateTerminated {
     pub exit_code: i32,
     pub finished_at: Option<Time>,
+}
+
+/// An annotation that exists only in the cache: the JSON list of those container statuses whose
+/// resources differ from the spec. Few Pods have any. The API server rejects this key.
+pub(crate) const RESIZE_STATUS: &str = "resize status";
+
+/// A Pod as it is decoded, before the resources in its status are dropped.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WirePod {
+    metadata: ObjectMeta,
+    spec: Option<PodSpec>,
+    status: Option<WireStatus>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct WireStatus {
+    conditions: Option<Vec<PodCondition>>,
+    container_statuses: Option<Vec<WireContainerStatus>>,
+    extended_resource_claim_status: Option<PodExtendedResourceClaimStatus>,
+    init_container_statuses: Option<Vec<WireContainerStatus>>,
+    phase: Option<String>,
+    #[serde(rename = "podIP")]
+    pod_ip: Option<String>,
+    #[serde(rename = "podIPs")]
+    pod_ips: Option<Vec<PodIP>>,
+    reason: Option<String>,
+    resource_claim_statuses: Option<Vec<PodResourceClaimStatus>>,
+    start_time: Option<Time>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct WireContainerStatus {
+    name: String,
+    #[serde(skip_serializing)]
+    restart_count: i32,
+    #[serde(skip_serializing)]
+    state: Option<ContainerState>,
+    resources: Option<ResourceRequirements>,
+    allocated_resources: Option<BTreeMap<String, Quantity>>,
+}
+
+impl WireContainerStatus {
+    fn differs_from(&self, spec: &PodSpec) -> bool {
+        let Some(actual) = &self.resources else { return false };
+        let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+        let desired = containers.find(|one| one.name == self.name).and_then(|one| one.resources.as_ref());
+        actual.requests.as_ref() != desired.and_then(|desired| desired.requests.as_ref())
+            || actual.limits.as_ref() != desired.and_then(|desired| desired.limits.as_ref())
+            || (self.allocated_resources.is_some() && self.allocated_resources != actual.requests)
+    }
+}
+
+impl From<WirePod> for Pod {
+    fn from(WirePod { mut metadata, spec, status }: WirePod) -> Self {
+        if let (Some(spec), Some(status)) = (&spec, &status) {
+            let all = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+            let resized: Vec<&WireContainerStatus> = all.filter(|one| one.differs_from(spec)).collect();
+            if !resized.is_empty() {
+                let json = serde_json::json!(resized).to_string();
+                metadata.annotations.get_or_insert_default().insert(RESIZE_STATUS.to_owned(), json);
+            }
+        }
+        Self { metadata, spec, status: status.map(PodStatus::from) }
+    }
+}
+
+impl From<WireStatus> for PodStatus {
+    fn from(status: WireStatus) -> Self {
+        let trim = |all: Vec<WireContainerStatus>| -> Vec<ContainerStatus> {
+            all.into_iter()
+                .map(|one| ContainerStatus {
+                    name: one.name,
+                    restart_count: one.restart_count,
+                    state: one.state,
+                })
+                .collect()
+        };
+        Self {
+            conditions: status.conditions,
+            container_statuses: status.container_statuses.map(trim),
+            extended_resource_claim_status: status.extended_resource_claim_status,
+            init_container_statuses: status.init_container_statuses.map(trim),
+            phase: status.phase,
+            pod_ip: status.pod_ip,
+            pod_ips: status.pod_ips,
+            reason: status.reason,
+            resource_claim_statuses: status.resource_claim_statuses,
+            start_time: status.start_time,
+        }
+    }
 }
 
 impl Resource for Pod {

@@ -18,11 +18,12 @@ use client::Informer;
 use client::informer::Cached;
 use parking_lot::Mutex;
 use reconcile::{Loop, Moment, Plan, Reconciler};
+use serde_json::Value;
 
 use crate::context::Context;
 use crate::informers::metadata::MetadataInformer;
 use crate::informers::shared::NAMESPACE;
-use crate::informers::trimmed_pod::Pod;
+use crate::informers::trimmed_pod::{Pod, RESIZE_STATUS};
 use crate::objects::pods;
 
 /// What the informer's handler has noted of each quota.
@@ -104,11 +105,7 @@ pub fn start(context: &Context) -> Loop {
             vec![change.key.clone()]
         })
         .mapped(&pods, move |change| {
-            let frees = change.old.is_some_and(|old| {
-                change
-                    .new
-                    .is_none_or(|new| old.spec != new.spec || pods::has_ended(old) != pods::has_ended(new))
-            });
+            let frees = change.old.is_some_and(|old| change.new.is_none_or(|new| changes_usage(old, new)));
             if frees { of_pod(&change.key.namespace) } else { Vec::new() }
         })
         .mapped(&services, move |change| {
@@ -126,6 +123,24 @@ pub fn start(context: &Context) -> Loop {
         }
     });
     control
+}
+
+fn changes_usage(old: &Pod, new: &Pod) -> bool {
+    let is_resized =
+        |pod: &Pod| pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(RESIZE_STATUS));
+    old.spec != new.spec || pods::has_ended(old) != pods::has_ended(new) || is_resized(old) || is_resized(new)
+}
+
+/// The Pods of a namespace, with the status resources of the containers that are being resized.
+fn pod_source(cache: &Informer<Pod>, namespace: &str) -> Source {
+    let mut found = source(cache, namespace);
+    for pod in &mut found.objects {
+        let resized = pod.annotation(RESIZE_STATUS).and_then(|json| serde_json::from_str::<Value>(json).ok());
+        if let Some(statuses) = resized {
+            pod.set_at(&["status", "containerStatuses"], statuses);
+        }
+    }
+    found
 }
 
 /// Notes which amounts a change of a quota raised.
@@ -204,7 +219,7 @@ impl Reconciler for ResourceQuotas {
         let quota = self.quotas.get_key(key)?;
         let raised = last_raised(&self.raised, key, &quota);
         let sources = vec![
-            source(&self.pods, &key.namespace),
+            pod_source(&self.pods, &key.namespace),
             source(&self.services, &key.namespace),
             source(&self.claims, &key.namespace),
             source(&self.device_claims, &key.namespace),
@@ -247,6 +262,26 @@ mod tests {
         remember(&raised, &key, Some(&first), Some(&relabelled));
         assert_eq!(last_raised(&raised, &key, &relabelled)["pods"], 5);
         assert_eq!(last_raised(&raised, &key, &charged)["pods"], 7);
+    }
+
+    #[test]
+    fn a_pod_is_charged_until_it_has_shrunk() {
+        let pod = |actual: &str| -> Pod {
+            let container = |cpu: &str| json!([{"name": "c", "resources": {"requests": {"cpu": cpu}}}]);
+            object(json!({
+                "metadata": {"name": "p", "namespace": "ns"},
+                "spec": {"containers": container("1")},
+                "status": {"containerStatuses": container(actual)},
+            }))
+        };
+        assert!(changes_usage(&pod("2"), &pod("1")) && !changes_usage(&pod("1"), &pod("1")));
+        let cache = context().caches.pods();
+        for actual in ["2", "1"] {
+            cache.insert(pod(actual));
+            let used =
+                api::quota::usage("", "pods", &pod_source(&cache, "ns").objects[0], crate::testing::now());
+            assert_eq!(used["requests.cpu"].to_string(), actual);
+        }
     }
 
     #[test]
