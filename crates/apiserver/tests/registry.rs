@@ -151,3 +151,14 @@ async fn a_deleted_ip_address_is_restored_while_its_service_exists() {
     .await
     .expect("in time");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_deletion_does_not_change_a_terminating_namespace() {
+    let (_plane, rest) = plane().await;
+    create(&rest, "/api/v1/namespaces", &json!({"metadata": {"name": "n"}})).await;
+    for policy in ["Orphan", "Background"] {
+        let path = format!("/api/v1/namespaces/n?propagationPolicy={policy}");
+        let namespace = rest.delete(&path).await.expect("answers").json();
+        assert_eq!(namespace["metadata"]["finalizers"], json!(["orphan"]), "{policy}");
+    }
+}

@@ -192,7 +192,8 @@ impl Registry {
             return Err(unmet);
         }
         let old = self.decode_stored(kind, current).await?;
-        if is_grace_pending(&old, options) {
+        // A Namespace that is being emptied keeps the propagation policy of its first deletion.
+        if is_grace_pending(&old, options) || (old.is_terminating() && kind.strategy.is_held(&old)) {
             return self.unchanged(address, current).await;
         }
         let (old, warnings) = match is_admitted {
