@@ -261,6 +261,16 @@ impl MetadataInformer {
         state.discovery.kinds.iter().find(|kind| kind.group == group && is_named(kind)).cloned()
     }
 
+    /// [`Self::kind_of`] for the garbage collector. As upstream, it looks for no owner by a reference
+    /// whose version is not served, and so keeps the dependent.
+    pub(crate) fn kind_of_owner(&self, owner: &OwnerReference) -> Option<Arc<Kind>> {
+        let kind = self.kind_of(owner)?;
+        let version = owner.api_version.rsplit('/').next().unwrap_or_default();
+        let state = self.state.read();
+        (state.entries.contains_key(owner.uid.as_str()) || state.discovery.serves(&kind, version))
+            .then_some(kind)
+    }
+
     /// An object.
     #[must_use]
     pub fn get(&self, uid: &str) -> Option<Arc<Entry>> {

@@ -26,6 +26,8 @@ pub(crate) struct Discovery {
     pub(crate) kinds: Vec<Arc<Kind>>,
     /// The groups and versions whose resources are unknown, because their APIService is down.
     pub(crate) unavailable: Vec<(String, String)>,
+    /// The group, resource and version of each resource in its further versions.
+    pub(crate) other_versions: Vec<(String, String, String)>,
 }
 
 /// The parts of `apidiscovery.k8s.io/v2` that are read.
@@ -74,9 +76,11 @@ impl Discovery {
                     discovery.unavailable.push((group.clone(), version));
                     continue;
                 }
-                let new =
-                    resources.into_iter().filter(|one| seen.insert((group.clone(), one.resource.clone())));
-                discovery.kinds.extend(new.map(|one| {
+                let (new, known): (Vec<Resource>, Vec<Resource>) =
+                    resources.into_iter().partition(|one| seen.insert((group.clone(), one.resource.clone())));
+                let known = known.into_iter().map(|one| (group.clone(), one.resource, version.clone()));
+                discovery.other_versions.extend(known);
+                discovery.kinds.extend(new.into_iter().map(|one| {
                     Arc::new(Kind {
                         group: group.clone(),
                         version: version.clone(),
@@ -89,6 +93,14 @@ impl Discovery {
             }
         }
         Ok(discovery)
+    }
+
+    /// Whether a resource is served in a version.
+    pub(super) fn serves(&self, kind: &Kind, version: &str) -> bool {
+        kind.version == version
+            || self.other_versions.iter().any(|(group, resource, other)| {
+                *group == kind.group && *resource == kind.resource && other == version
+            })
     }
 
     /// Whether the API of a resource is down.

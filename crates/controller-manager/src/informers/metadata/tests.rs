@@ -76,3 +76,20 @@ fn an_owner_reference_may_name_its_kind_in_lower_case() {
         assert_eq!(informer.kind_of(&owner).is_some(), is_known, "{kind}");
     }
 }
+
+#[test]
+fn an_unknown_owner_is_looked_for_only_if_its_version_is_served() {
+    let (informer, _) = filled();
+    informer.set_discovery(discovery(&[("v2", "Current"), ("v1", "Current")]));
+    for (version, uid, is_resolved) in
+        [("v2", "x", true), ("v1", "x", true), ("v0", "x", false), ("v0", "owner", true)]
+    {
+        let owner = OwnerReference {
+            api_version: format!("example.com/{version}"),
+            kind: "Widget".into(),
+            uid: uid.into(),
+            ..OwnerReference::default()
+        };
+        assert_eq!(informer.kind_of_owner(&owner).is_some(), is_resolved, "{version} {uid}");
+    }
+}

@@ -87,7 +87,7 @@ impl Reconciler for GarbageCollector {
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
         let item = self.inventory.get(&key.name)?;
         let owner = |reference: &OwnerReference| Owner {
-            kind: self.inventory.kind_of(reference),
+            kind: self.inventory.kind_of_owner(reference),
             entry: self.inventory.get(&reference.uid),
             deleted: self.inventory.deleted_owner(&reference.uid),
             reference: reference.clone(),

@@ -142,8 +142,12 @@ fn classify(item: &Entry, owner: &Owner) -> OwnerState {
     let is_named = |entry: &&Arc<Entry>| entry.name == *name && !is_elsewhere(item, entry);
     let Some(kind) = &owner.kind else {
         // The objects of a deleted CRD cannot be read any more, but their deletion was watched.
-        let deleted =
-            owner.deleted.iter().filter(is_named).any(|entry| entry.kind.kind == owner.reference.kind);
+        let group = owner.reference.api_version.rsplit_once('/').map_or("", |(group, _)| group);
+        let deleted = owner
+            .deleted
+            .iter()
+            .filter(is_named)
+            .any(|entry| entry.kind.group == group && entry.kind.kind == owner.reference.kind);
         return if deleted { OwnerState::Dangling(None) } else { OwnerState::Unknown };
     };
     if kind.namespaced && item.namespace.is_empty() {

@@ -50,7 +50,7 @@ fn observed(changes: Value, content: Vec<Arc<Entry>>, kinds: Vec<Arc<Kind>>) -> 
     Observed {
         namespace: Arc::new(object(namespace)),
         content,
-        discovery: Discovery { kinds, unavailable: Vec::new() },
+        discovery: Discovery { kinds, ..Discovery::default() },
     }
 }
 

@@ -259,7 +259,7 @@ fn an_owner_in_a_replaced_version_still_exists() {
 #[test]
 fn an_orphan_deletion_waits_for_a_dependent_that_no_informer_has_yet() {
     let owner = entry("o", &[], &["orphan"], true);
-    let discovery = Discovery { kinds: vec![Arc::clone(&owner.kind)], unavailable: Vec::new() };
+    let discovery = Discovery { kinds: vec![Arc::clone(&owner.kind)], ..Discovery::default() };
     let graph = plan::plan(&Observed { discovery, ..observed(&owner) }, now());
     let mut world = World::at(now());
     let is_released =
@@ -283,10 +283,19 @@ fn an_orphan_deletion_does_not_wait_for_a_custom_resource_that_cannot_be_listed(
     {
         let mut kind = of_core("widgets", "Widget");
         Arc::make_mut(&mut kind).group = group.into();
-        let discovery = Discovery { kinds: vec![kind], unavailable: Vec::new() };
+        let discovery = Discovery { kinds: vec![kind], ..Discovery::default() };
         let graph = plan::plan(&Observed { discovery, ..observed(&owner) }, now());
         let attempted =
             World::at(now()).execute(&graph, |action| (action.verb() == "require").then(|| error.clone()));
         assert_eq!(attempted.iter().any(|one| one.verb() == "patch"), is_released, "{group}: {error}");
     }
+}
+
+#[test]
+fn a_reference_to_a_group_that_is_not_served_outlives_its_owner() {
+    let item =
+        but(&entry("c", &["o"], &[], false), |one| one.owners[0].api_version = "extensions/v1beta1".into());
+    let deleted = Some(entry("o", &[], &[], true));
+    let owners = vec![Owner { reference: item.owners[0].clone(), kind: None, entry: None, deleted }];
+    assert!(plan::plan(&Observed { owners, ..observed(&item) }, now()).actions().is_empty());
 }
