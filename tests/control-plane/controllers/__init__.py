@@ -1,0 +1,1 @@
+"""The differential suite of the controllers. Start with case.py, which scenarios/ are written against."""
