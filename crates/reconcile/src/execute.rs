@@ -1,5 +1,7 @@
 //! Executes an [`ActionGraph`]. Every request that is sent is awaited.
 
+use std::collections::BTreeSet;
+
 use api::{Reason, Status};
 use client::{DeleteOptions, ListOptions, Patch, Target};
 use futures::StreamExt as _;
@@ -12,7 +14,8 @@ use crate::action::{Action, EventRecord, EventType, ResultEvents};
 use crate::graph::{ActionGraph, Node, Order, Step};
 use crate::precondition;
 use crate::request::{Request, Response, Transport, encode, is_rejection, proves_absence};
-use crate::writes::{Expectation, UncertainWrite};
+use crate::wiring::ResourceName;
+use crate::writes::{Expectation, UncertainWrite, resource_of};
 
 /// Actions of one graph that are in flight at once.
 const MAX_IN_FLIGHT: usize = 16;
@@ -32,6 +35,8 @@ pub(crate) struct Report {
     pub(crate) outcome: Outcome,
     pub(crate) written: Vec<Expectation>,
     pub(crate) uncertain: Vec<UncertainWrite>,
+    /// The resources of which an object was created.
+    pub(crate) created: BTreeSet<ResourceName>,
 }
 
 pub(crate) async fn execute(transport: &dyn Transport, graph: &ActionGraph) -> Report {
@@ -110,6 +115,9 @@ impl<'t> Execution<'t> {
             Action::Create { target, object, announce } => {
                 let request = Request::Create(target.clone(), encode(object));
                 let result = self.write(target, request, || UncertainWrite::of_create(target, object)).await;
+                if result.is_ok() && target.subresource.is_empty() {
+                    self.report.lock().created.insert(resource_of(target));
+                }
                 self.record(announce.as_ref(), result.as_ref().map(|created| name_in(&created.json)));
                 result.map(drop)
             }
@@ -192,8 +200,13 @@ impl<'t> Execution<'t> {
         request: Request,
         uncertain: impl FnOnce() -> UncertainWrite + Send,
     ) -> Result<Response, Status> {
+        let is_delete = matches!(request, Request::Delete(..));
         let result = self.transport.send(request).await;
         match &result {
+            // The Status that answers some deletes has no revision.
+            Ok(response) if response.revision == 0 && is_delete => {
+                self.report.lock().uncertain.push(uncertain())
+            }
             Ok(response) => self.report.lock().written.push(Expectation::of_write(target, response.revision)),
             Err(status) if is_rejection(status) => {}
             Err(_) => self.report.lock().uncertain.push(uncertain()),

@@ -178,6 +178,7 @@ impl Active {
         let (graph, locks) = self.control.begin_sync(key, &self.locks, now, self.started.elapsed())?;
         self.metrics.runs.inc();
         let report = Box::pin(execute(&self.transport, &graph)).await;
+        self.control.requeue_creator(key, &report);
         if !report.written.is_empty() {
             tracing::debug!(controller = self.control.name, %key, writes = report.written.len(), "applied a plan");
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use jiff::Timestamp;
 
-use crate::execute::Outcome;
+use crate::execute::{Outcome, Report};
 use crate::locks::{LockGuard, Locks};
 use crate::writes::Expectation;
 use crate::{ActionGraph, Controller, SyncContext};
@@ -43,6 +43,16 @@ impl Controller {
     /// Whether the informers show a write. One of a resource that is not cached needs no wait.
     pub(crate) fn shows(&self, write: &Expectation) -> bool {
         self.caches.get(&write.resource).is_none_or(|cache| write.is_met_by(&**cache))
+    }
+
+    /// Runs a key once more after a create. If the object is deleted at once and the informer
+    /// relists, no event would ever tell.
+    pub(crate) fn requeue_creator(&self, key: &ObjectKey, report: &Report) {
+        if matches!(report.outcome, Outcome::Succeeded)
+            && report.created.iter().any(|resource| self.caches.contains_key(resource))
+        {
+            self.waker().wake(key.clone());
+        }
     }
 
     /// Lets the key run again, and returns its backoff if it failed. Without an outcome it only

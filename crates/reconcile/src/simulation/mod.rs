@@ -317,9 +317,9 @@ impl Simulation {
     fn resume(&mut self, active: ActiveKey, mut execution: Execution) {
         let report = execution.poll();
         self.world.events.append(&mut execution.transport.events.lock());
-        let Some(Report { outcome, mut written, uncertain }) = report else {
-            return self.executing.push((active, execution));
-        };
+        let Some(report) = report else { return self.executing.push((active, execution)) };
+        self.replica.loops[active.controller].requeue_creator(&active.key, &report);
+        let Report { outcome, mut written, uncertain, .. } = report;
         written.extend(uncertain.iter().filter_map(|write| self.world.resolve(write)));
         self.waiting.push((active, outcome, written));
         self.release();

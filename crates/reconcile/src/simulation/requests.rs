@@ -184,7 +184,9 @@ impl World {
         if object != old {
             self.store(id.clone(), object, old.get("spec"));
         }
-        Ok(self.written(&id))
+        // Like the API server, it answers the removal of most kinds with a Status.
+        let is_status = target.resource != "pods" && !self.objects.contains_key(&id);
+        Ok(if is_status { Response::default() } else { self.written(&id) })
     }
 }
 
