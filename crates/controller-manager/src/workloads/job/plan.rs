@@ -23,6 +23,8 @@ use crate::objects::{owners, pods, status};
 pub(super) const FAILED: &str = "Failed";
 pub(super) const COMPLETE: &str = "Complete";
 const SUSPENDED: &str = "Suspended";
+/// Marks a Pod that lost its tracking finalizer to be deleted, not because it was counted.
+const SURPLUS: &str = "corten.dev/surplus";
 
 /// The selector; one that cannot be read selects nothing.
 pub(super) fn selector(job: &Job) -> LabelSelector {
@@ -73,16 +75,32 @@ fn say(status: &mut JobStatus, now: Timestamp, kind: &str, value: &str, why: (&s
 /// Removes the tracking finalizer. The resourceVersion keeps the result of a Pod that has finished
 /// meanwhile from being lost.
 fn release(pod: &Pod) -> Action {
-    let rest: Vec<&String> =
-        pod.metadata.finalizers.iter().flatten().filter(|one| *one != TRACKING).collect();
-    Action::patch_unchanged(pod, json!({"metadata": {"finalizers": rest}}))
+    Action::patch_unchanged(pod, json!({"metadata": {"finalizers": other_finalizers(pod)}}))
+}
+
+/// [`release`] before a Pod is deleted without being counted.
+fn release_surplus(pod: &Pod) -> Action {
+    let metadata = json!({"finalizers": other_finalizers(pod), "annotations": {SURPLUS: "true"}});
+    Action::patch_unchanged(pod, json!({"metadata": metadata}))
 }
 
 /// Restores the tracking finalizer.
 fn track(pod: &Pod) -> Action {
-    let present = pod.metadata.finalizers.iter().flatten().map(String::as_str);
-    let finalizers: Vec<&str> = present.chain([TRACKING]).collect();
-    Action::patch_unchanged(pod, json!({"metadata": {"finalizers": finalizers}}))
+    let finalizers = [other_finalizers(pod), vec![TRACKING]].concat();
+    Action::patch_unchanged(
+        pod,
+        json!({"metadata": {"finalizers": finalizers, "annotations": {SURPLUS: null}}}),
+    )
+}
+
+fn other_finalizers(pod: &Pod) -> Vec<&str> {
+    pod.metadata.finalizers.iter().flatten().map(String::as_str).filter(|one| *one != TRACKING).collect()
+}
+
+/// Whether a surplus Pod has succeeded instead of being deleted.
+fn is_uncounted_success(pod: &Pod) -> bool {
+    let is_surplus = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(SURPLUS));
+    is_surplus && pods::phase(pod) == "Succeeded" && !pods::is_being_deleted(pod)
 }
 
 pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
@@ -109,6 +127,12 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     if !claimed.actions.is_empty() {
         // An adopted Pod only counts once it has the finalizer; its update requeues the Job.
         graph.push(owners::claim_step(claimed.actions));
+        return graph;
+    }
+    let uncounted: Vec<_> = claimed.objects.iter().filter(|pod| is_uncounted_success(pod)).collect();
+    if !uncounted.is_empty() {
+        // Their work is done, and must be counted before other Pods are started for it.
+        graph.push(Step::parallel(uncounted.into_iter().map(|pod| track(pod))));
         return graph;
     }
     let mut sync = Sync {
@@ -247,7 +271,7 @@ impl Sync<'_> {
         let counted = books.counted.iter().filter(|pod| !is_uncounted(pod));
         let finalizers = Step::parallel(counted.map(|pod| release(pod)));
         let delete = |pod: &Arc<Pod>| {
-            let finalizer = (is_tracked(pod) && is_uncounted(pod)).then(|| release(pod));
+            let finalizer = (is_tracked(pod) && is_uncounted(pod)).then(|| release_surplus(pod));
             Step::sequence(finalizer.into_iter().chain([delete_pod(self.job, pod)]))
         };
         let create = |index: &Option<i32>| {

@@ -224,6 +224,14 @@ fn an_interrupted_deletion_is_finished_or_undone() {
 }
 
 #[test]
+fn a_surplus_pod_that_succeeds_before_its_deletion_is_counted() {
+    let mut pod = owned("a", "Succeeded", false);
+    pod.metadata.annotations = Some([("corten.dev/surplus".to_owned(), "true".to_owned())].into());
+    let plan = plan_of(&job(json!({"spec": {"completions": 1}})), vec![pod]);
+    assert_eq!((verbs(&plan), kept_by(&plan)), (vec!["patch"], vec![("a", &json!([TRACKING]))]));
+}
+
+#[test]
 fn jobs_of_other_managers_are_left_alone() {
     let orphan = || {
         let mut pod = owned("a", "Running", false);
