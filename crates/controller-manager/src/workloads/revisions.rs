@@ -102,13 +102,23 @@ pub fn current<O: Versioned>(
     revisions: &[Arc<ControllerRevision>],
     namesake: Option<&ControllerRevision>,
 ) -> Current {
+    current_by_pods(owner, revisions, namesake, |_| 0)
+}
+
+/// As [`current`]. Of duplicates with one revision number, it takes the one with the most Pods.
+pub(crate) fn current_by_pods<O: Versioned>(
+    owner: &O,
+    revisions: &[Arc<ControllerRevision>],
+    namesake: Option<&ControllerRevision>,
+    count_pods: impl Fn(&ControllerRevision) -> usize,
+) -> Current {
     let data = data(owner);
     let newest = revisions.iter().map(|one| one.revision).max().unwrap_or_default();
     let same = |one: &&Arc<ControllerRevision>| keeps_present(one, owner, &data);
     // Ties must not depend on the cache's order: another choice would replace the Pods.
     let rank = |one: &&Arc<ControllerRevision>| {
         let is_namesake = namesake.is_some_and(|namesake| namesake.metadata.name == one.metadata.name);
-        (one.revision, is_namesake, one.metadata.name.clone())
+        (one.revision, count_pods(one), is_namesake, one.metadata.name.clone())
     };
     if let Some(found) = revisions.iter().filter(same).max_by_key(rank) {
         let mut actions = Vec::new();

@@ -40,7 +40,10 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     let adoption = owners::claim_step(claimed.actions.into_iter().chain(history.actions).collect());
     let mut graph = ActionGraph::default();
     let is_deleted = set.metadata.deletion_timestamp.is_some();
-    let update = revisions::current(set, &history.objects, observed.namesake.as_deref());
+    let count_pods = |revision: &ControllerRevision| {
+        claimed.objects.iter().filter(|pod| identity::revision(pod) == owners::name(revision)).count()
+    };
+    let update = revisions::current_by_pods(set, &history.objects, observed.namesake.as_deref(), count_pods);
     let Some(update_revision) = update.revision.filter(|_| update.actions.is_empty()) else {
         // Pods carry the revision's name: it must be there before them. A terminating set needs none,
         // and the garbage collector would orphan or delete it again.

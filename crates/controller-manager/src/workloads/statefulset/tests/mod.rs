@@ -408,3 +408,22 @@ fn an_update_by_deletion_becomes_current_too() {
         assert_eq!(told_status(&plan)["currentRevision"], expected);
     }
 }
+
+#[test]
+fn of_duplicate_revisions_the_one_of_the_pods_is_kept() {
+    let set = set(json!({}));
+    let names = ["web-a", "web-b", "web-c"];
+    for name in names {
+        let mut observed = observed(&set, vec![up(0, name), up(1, name), up(2, name)], vec![]);
+        let duplicate = |name: &str| {
+            let mut revision = (*history(&set)[1]).clone();
+            revision.metadata.name = Some(name.to_owned());
+            Arc::new(revision)
+        };
+        observed.revisions = names.into_iter().map(duplicate).collect();
+        observed.namesake = observed.revisions.first().cloned();
+        let plan = flat(&observed);
+        assert_eq!(shape(&plan), [""; 0], "{name}");
+        assert_eq!(told_status(&plan)["updateRevision"], name);
+    }
+}
