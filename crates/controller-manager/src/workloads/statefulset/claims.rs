@@ -77,6 +77,12 @@ fn goes(set: &StatefulSet) -> (bool, bool) {
     })
 }
 
+/// Whether the policy is `whenDeleted: Retain`.
+pub(super) fn outlive_set(set: &StatefulSet) -> bool {
+    let (when_deleted, _) = goes(set);
+    !when_deleted
+}
+
 /// Whether a reference names an object, of whatever uid.
 fn names<K: Resource + Metadata<Ty = ObjectMeta>>(reference: &OwnerReference, name: &str) -> bool {
     reference.api_version == K::API_VERSION && reference.kind == K::KIND && reference.name == name

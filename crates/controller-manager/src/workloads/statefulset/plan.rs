@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::LabelSelector;
+use api::metav1::ObjectMeta;
 use api::types::apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
 use api::types::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use client::events::reference;
@@ -216,6 +217,7 @@ impl Sync<'_> {
         if own.any(|claim| claims::is_stale(self.set, claim, &name)) {
             return Progress::Waits;
         }
+        self.release_claims(ordinal, &name);
         let text = format!("Pod {name} in StatefulSet {}", owners::name(self.set));
         if let Err(why) = self.claim(ordinal, &name) {
             let text = format!("Create {text} failed error: {why}");
@@ -234,6 +236,16 @@ impl Sync<'_> {
             failure: Some(("FailedCreate", format!("Create {text} failed error: {{error}}"))),
         }));
         if self.is_ordered() { Progress::Waits } else { Progress::Done }
+    }
+
+    /// Applies `whenDeleted: Retain` to the claims of a missing Pod. The patches and the Pod's
+    /// create do not depend on each other, because either may be rejected.
+    fn release_claims(&mut self, ordinal: i32, name: &str) {
+        let metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };
+        if claims::outlive_set(self.set) && self.retain(ordinal, &Pod { metadata, ..Pod::default() }) {
+            let patches = self.take_actions();
+            self.graph.push(Step::independent(patches));
+        }
     }
 
     /// Creates the claims that a pod lacks. Fails, in words, where one must go before it can be had.

@@ -62,3 +62,17 @@ fn a_set_that_is_only_left_in_the_cache_takes_no_claim_back() {
         assert_eq!(sync(&mut World::at(now()), &observed, &[]), [STATUS], "{replicas} replicas");
     }
 }
+
+#[test]
+fn a_claim_is_retained_although_its_pod_cannot_be_created() {
+    let (patch, create) = ("patch persistentvolumeclaims data-web-0", "create pods web-0");
+    for (when_deleted, expected) in
+        [("Retain", vec![patch, create, STATUS]), ("Delete", vec![create, STATUS])]
+    {
+        let policy = json!({"whenDeleted": when_deleted});
+        let set = with_claims(json!({"spec": {"persistentVolumeClaimRetentionPolicy": policy}}));
+        let owned = claim("data-web-0", &[("StatefulSet", "web", "uid-set")]);
+        let observed = observed(&set, vec![], vec![owned]);
+        assert_eq!(sync(&mut World::at(now()), &observed, &[patch, create]), expected, "{when_deleted}");
+    }
+}
