@@ -49,11 +49,33 @@ struct NodeHistory {
     last_seen: Option<Arc<Node>>,
     /// The unique names of its iSCSI and Fibre Channel disks.
     disks: BTreeSet<String>,
+    /// Those of them that a deleted Node of its name had, until it lists them itself.
+    inherited_disks: BTreeSet<String>,
     /// The UIDs of the Pods that need a volume, by `volume_id::attachment_key`. A Pod still does after
     /// its claim or PersistentVolume was removed by force.
     users: HashMap<String, BTreeSet<String>>,
     /// Since when no Pod needs an attached volume, by `volume_id::attachment_key`.
     unused_since: HashMap<String, Timestamp>,
+}
+
+impl NodeHistory {
+    /// Whether a Node was registered again since it was last seen.
+    fn is_replaced_by(&self, node: &Node) -> bool {
+        self.last_seen.as_ref().is_some_and(|last| last.metadata.uid != node.metadata.uid)
+    }
+
+    /// The disks that a Node still needs, but whose `volumesAttached` entries were deleted with its
+    /// predecessor.
+    fn disks_inherited_by(&self, node: &Node, uses: &BTreeMap<String, Use>) -> BTreeSet<String> {
+        let known = if self.is_replaced_by(node) { &self.disks } else { &self.inherited_disks };
+        let mut disks = known.clone();
+        disks.retain(|disk| {
+            let is_needed =
+                uses.contains_key(disk) || plan::volumes_in_use(node).any(|one| one == disk.as_str());
+            is_needed && !nodes::attached_disks(node).any(|one| one == disk.as_str())
+        });
+        disks
+    }
 }
 
 /// A volume that Pods of a Node use.
@@ -78,6 +100,8 @@ pub struct Observed {
     attachments: Vec<(Arc<VolumeAttachment>, Option<Arc<PersistentVolume>>)>,
     /// Whether it has iSCSI or Fibre Channel disks.
     holds_disks: bool,
+    /// The disks to list again in a Node that was deleted and has registered again.
+    inherited_disks: BTreeSet<String>,
     /// Since when no Pod needs an attached volume; empty if detaching is never forced.
     unused_since: HashMap<String, Timestamp>,
 }
@@ -242,12 +266,17 @@ impl AttachDetach {
 
     /// The Nodes that have a disk, including deleted ones that may still have it mounted.
     fn nodes_with_disk(&self, disk: &str) -> BTreeSet<String> {
+        // Locked first, so that a disk cannot move from the history to the Node between the two reads.
+        let history = self.history.lock();
         let listing = self.nodes.indexed(ATTACHED_DISK, disk);
         let mut names: BTreeSet<String> =
             listing.iter().map(|node| owners::name(&**node).to_owned()).collect();
-        let history = self.history.lock();
-        let holders = history.iter().filter(|(_, node)| node.disks.contains(disk)).map(|(name, _)| name);
-        names.extend(holders.filter(|name| self.nodes.get("", name).is_none()).cloned());
+        for (name, known) in history.iter().filter(|(_, known)| known.disks.contains(disk)) {
+            let was_deleted = self.nodes.get("", name).is_none_or(|node| known.is_replaced_by(&node));
+            if was_deleted || known.inherited_disks.contains(disk) {
+                names.insert(name.clone());
+            }
+        }
         names
     }
 
@@ -279,8 +308,12 @@ impl AttachDetach {
                     && plan::volumes_in_use(last).any(|one| one == disk)
             })
         };
+        let inherited_disks = node.map(|node| before.disks_inherited_by(node, uses)).unwrap_or_default();
         let disks: BTreeSet<String> = match node {
-            Some(node) => nodes::attached_disks(node).map(str::to_owned).collect(),
+            Some(node) => nodes::attached_disks(node)
+                .map(str::to_owned)
+                .chain(inherited_disks.iter().cloned())
+                .collect(),
             None => before
                 .disks
                 .iter()
@@ -294,6 +327,7 @@ impl AttachDetach {
         let updated = NodeHistory {
             last_seen: node.or(before.last_seen.as_ref()).cloned(),
             disks,
+            inherited_disks,
             users,
             unused_since,
         };
@@ -333,6 +367,7 @@ impl Reconciler for Shared {
             name: key.name.clone(),
             deleted_node: history.last_seen.filter(|_| node.is_none()),
             holds_disks: !history.disks.is_empty(),
+            inherited_disks: history.inherited_disks,
             node,
             uses,
             attachments: attachments.into_iter().map(|one| (Arc::clone(&one), volume(&one))).collect(),

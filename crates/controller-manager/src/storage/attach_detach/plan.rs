@@ -99,7 +99,7 @@ fn is_detach_forced(node: &Node, has_timed_out: bool) -> bool {
 
 /// The iSCSI and Fibre Channel disks that `volumesAttached` is to list.
 fn disks(observed: &Observed, node: &Node, now: Timestamp, graph: &mut ActionGraph) -> BTreeSet<String> {
-    let mut attached = BTreeSet::new();
+    let mut attached = observed.inherited_disks.clone();
     for name in nodes::attached_disks(node) {
         let time_left = observed.unused_since.get(name).map(|since| unmount_time_left(*since, now));
         let is_forced = is_detach_forced(node, time_left == Some(Duration::ZERO));

@@ -264,6 +264,33 @@ fn a_deleted_node_keeps_a_mounted_disk_until_the_unmount_timeout() {
 }
 
 #[test]
+fn a_node_that_registers_again_keeps_the_disks_that_it_needs() {
+    for (has_pod, is_in_use) in [(true, false), (false, true), (false, false)] {
+        let caches = caches();
+        bind(&caches, "ns", "v", iscsi());
+        if has_pod {
+            schedule(&caches, "ns", "v", "a");
+        }
+        caches.nodes.insert(managed_node("a", with_disk(true)));
+        plan_after(&caches, 0);
+        let register = |status: Value| {
+            caches.nodes.insert(managed_node("a", merged(status, json!({"metadata": {"uid": "second"}}))));
+        };
+        register(merged(with_disk(is_in_use), json!({"status": {"volumesAttached": null}})));
+        assert!(caches.nodes_with_disk(DISK).contains("a"), "before the new Node is reconciled");
+        let is_needed = has_pod || is_in_use;
+        for attempt in ["first", "after a failed write"] {
+            assert_eq!(mentions(&plan_after(&caches, 0), DISK), is_needed, "{attempt}");
+            assert_eq!(caches.nodes_with_disk(DISK).contains("a"), is_needed, "{attempt}");
+        }
+        register(with_disk(true));
+        assert_eq!(verbs(&plan_after(&caches, 0)), [""; 0]);
+        register(json!({}));
+        assert!(caches.nodes_with_disk(DISK).is_empty(), "once listed, the Node's status decides");
+    }
+}
+
+#[test]
 fn a_foreign_attachment_is_not_deleted() {
     let caches = caches();
     caches.attachments.insert(attachment("a", json!({"metadata": {"name": "foreign"}})));
