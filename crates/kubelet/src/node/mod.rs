@@ -182,6 +182,22 @@ async fn write(cluster: &dyn Cluster, node: &Node, status: &Value) -> Result<(),
     cluster.patch_node_status(name, &json!({"status": rest})).await
 }
 
+/// The Node to register. It has `volumesInUse` from the start: if it replaces a deleted Node, a volume
+/// that is still mounted would otherwise be detached before the first status update.
+fn initial_node(
+    name: &str,
+    labels: &BTreeMap<String, String>,
+    taints: &[Taint],
+    in_use: &[String],
+) -> serde_json::Result<Node> {
+    serde_json::from_value(json!({
+        "apiVersion": "v1", "kind": "Node",
+        "metadata": {"name": name, "labels": labels, "annotations": {ATTACHED_FOR: "true"}},
+        "spec": {"taints": if taints.is_empty() { Value::Null } else { json!(taints) }},
+        "status": if in_use.is_empty() { Value::Null } else { json!({"volumesInUse": in_use}) },
+    }))
+}
+
 fn parse_taint(text: &str) -> anyhow::Result<Taint> {
     let (pair, effect) =
         text.rsplit_once(':').with_context(|| format!("taint {text:?} is not KEY[=VALUE]:EFFECT"))?;
@@ -273,13 +289,9 @@ impl Reporter {
 
     async fn try_to_register(&self) -> Result<(), ClusterError> {
         let identity = &self.identity;
-        let mut node: Node = serde_json::from_value(json!({
-            "apiVersion": "v1", "kind": "Node",
-            "metadata": {"name": identity.name, "labels": identity.labels,
-                "annotations": {ATTACHED_FOR: "true"}},
-            "spec": {"taints": if identity.taints.is_empty() { Value::Null } else { json!(identity.taints) }},
-        }))
-        .map_err(|error| ClusterError::Other(error.to_string()))?;
+        let in_use = self.pods.tools().volumes.csi().in_use();
+        let mut node = initial_node(&identity.name, &identity.labels, &identity.taints, &in_use)
+            .map_err(|error| ClusterError::Other(error.to_string()))?;
         identity.cloud.prepare(&mut node);
         match self.cluster.create_node(&node).await {
             Err(ClusterError::AlreadyExists { .. }) => {
@@ -492,6 +504,14 @@ mod tests {
         status["volumesInUse"] = json!(["not written with the rest"]);
         write(&cluster, &node, &status).await.expect("written");
         assert_eq!(cluster.find("nodes", "", "a").expect("the node")["status"], wanted);
+    }
+
+    #[test]
+    fn a_node_registers_with_its_volumes_in_use() {
+        let status =
+            |in_use: &[String]| initial_node("a", &BTreeMap::new(), &[], in_use).expect("a Node").status;
+        assert_eq!(json!(status(&["disk".to_owned()])), json!({"volumesInUse": ["disk"]}));
+        assert!(status(&[]).is_none());
     }
 
     #[test]
