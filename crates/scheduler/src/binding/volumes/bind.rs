@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use api::ObjectKey;
-use api::types::core::v1::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
+use api::types::core::v1::{Node, ObjectReference, PersistentVolume, PersistentVolumeClaim};
 use client::Client;
 use tokio::time::Instant;
 
@@ -67,7 +67,8 @@ impl Writes {
     /// Writes, and waits until all claims are bound.
     ///
     /// # Errors
-    /// A write was refused, volumes could not be made, or it took too long.
+    /// A write was refused, a binding was undone, the Node is gone or cannot use a volume, or it took
+    /// too long.
     pub(crate) async fn carry_out(&self, client: &Client, patience: Duration) -> anyhow::Result<()> {
         for volume in &self.volumes {
             client.update(&**volume).await.context("cannot bind a PersistentVolume")?;
@@ -76,16 +77,26 @@ impl Writes {
             client.update(&**claim).await.context("cannot select a node for a PersistentVolumeClaim")?;
         }
         let deadline = Instant::now() + patience;
+        let mut bound = Vec::new();
         for key in &self.awaited {
-            while !self.is_bound(client, key).await? {
+            loop {
+                if let Some(volume) = self.bound_volume(client, key).await? {
+                    bound.push(volume);
+                    break;
+                }
                 ensure!(Instant::now() < deadline, "binding volumes: context deadline exceeded");
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         }
+        let node = client.get::<Node>("", &self.node).await.context("cannot get the Node")?;
+        for name in &bound {
+            check_node_affinity(&get_volume(client, name).await?, &node)?;
+        }
         Ok(())
     }
 
-    async fn is_bound(&self, client: &Client, key: &ObjectKey) -> anyhow::Result<bool> {
+    /// The name of a claim's volume, once the binding is complete.
+    async fn bound_volume(&self, client: &Client, key: &ObjectKey) -> anyhow::Result<Option<String>> {
         let claim = client.get::<PersistentVolumeClaim>(&key.namespace, &key.name).await;
         let claim = claim.context("cannot get a PersistentVolumeClaim")?;
         let is_to_be_made = self.claims.iter().any(|one| ObjectKey::of(&**one) == *key);
@@ -93,8 +104,37 @@ impl Writes {
         if is_to_be_made && annotation(&claim, SELECTED_NODE) != Some(&self.node) {
             bail!("provisioning failed for PVC {:?}", key.name);
         }
-        Ok(is_complete(&claim))
+        if is_complete(&claim) {
+            return Ok(claim.spec.and_then(|spec| spec.volume_name));
+        }
+        if let Some(chosen) = self.volumes.iter().find(|volume| matching::is_meant_for(volume, &claim)) {
+            let name = chosen.metadata.name.as_deref().unwrap_or_default();
+            check_reserved(&get_volume(client, name).await?, &claim)?;
+        }
+        Ok(None)
     }
+}
+
+async fn get_volume(client: &Client, name: &str) -> anyhow::Result<PersistentVolume> {
+    client.get::<PersistentVolume>("", name).await.context("cannot get a PersistentVolume")
+}
+
+/// Fails if the volume that was chosen for a claim is no longer reserved for it.
+pub(super) fn check_reserved(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> anyhow::Result<()> {
+    let name = volume.metadata.name.as_deref().unwrap_or_default();
+    ensure!(matching::is_meant_for(volume, claim), "the claimRef of PersistentVolume {name:?} was reset");
+    Ok(())
+}
+
+/// Fails if a Node cannot use a volume. A provisioner may ignore the selected Node, and a claim may be
+/// bound to another volume than the chosen one.
+pub(super) fn check_node_affinity(volume: &PersistentVolume, node: &Node) -> anyhow::Result<()> {
+    let name = volume.metadata.name.as_deref().unwrap_or_default();
+    ensure!(
+        matching::nodes_of(volume).is_none_or(|terms| terms.matches(node)),
+        "the Node does not match the node affinity of PersistentVolume {name:?}"
+    );
+    Ok(())
 }
 
 /// A volume that names a claim as its own.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
 
-use super::bind::Writes;
+use super::bind::{Writes, check_node_affinity, check_reserved};
 use super::*;
 use crate::testing::{labelled_node, pod_info};
 
@@ -216,6 +216,24 @@ fn claims_that_cannot_be_used_yet_are_told() {
     assert_eq!(words(&storage(&[], &[], json!({})), &ephemeral).as_deref(), Some(waiting));
     let stolen = storage(&[claim("p-e", json!({}))], &[], json!({}));
     assert!(words(&stolen, &ephemeral).is_some_and(|words| words.contains("pod is not owner")));
+}
+
+#[test]
+fn pre_bind_fails_for_a_volume_that_is_out_of_reach_or_no_longer_reserved() {
+    let is_usable = |changes: Value, host: &str| {
+        check_node_affinity(&volume("v", "1Gi", changes), &labelled_node(host, json!({"host": host}))).is_ok()
+    };
+    assert!(is_usable(json!({}), "a"));
+    assert!(!is_usable(json!({}), "b"));
+    assert!(is_usable(json!({"spec": {"nodeAffinity": null}}), "b"));
+    for (reference, is_reserved) in [
+        (json!({"namespace": "ns", "name": "c", "uid": "uid-c"}), true),
+        (json!({"namespace": "ns", "name": "d", "uid": "uid-d"}), false),
+        (Value::Null, false),
+    ] {
+        let live = volume("v", "1Gi", json!({"spec": {"claimRef": reference}}));
+        assert_eq!(check_reserved(&live, &claim("c", json!({}))).is_ok(), is_reserved, "{reference}");
+    }
 }
 
 #[test]
