@@ -5,15 +5,22 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use api::types::core::v1::NFSVolumeSource;
 use container_runtime::fs::mounts;
+use container_runtime::keyed_locks::KeyedLocks;
+use nix::sys::stat::{major, minor};
 
 /// How long a mount may take.
 const LIMIT: Duration = Duration::from_secs(120);
+
+/// By device: no Pod formats or checks a device while another Pod does, or mounts it.
+static DEVICE_LOCKS: LazyLock<KeyedLocks> = LazyLock::new(KeyedLocks::default);
 
 /// Runs a tool of the host; gives what it printed.
 pub(super) async fn run<S: AsRef<OsStr>>(
@@ -79,8 +86,19 @@ pub(super) async fn nfs(
     mount("nfs", &format!("{server}:{}", source.path), target, &options).await
 }
 
+/// Whether the file system of a block device is writable; `None` if it is not mounted.
+fn is_mounted_writable(device: &Path) -> Option<bool> {
+    let number = std::fs::metadata(device).ok()?.rdev();
+    let id = format!("{}:{}", major(number), minor(number));
+    let table = std::fs::read("/proc/self/mountinfo").ok()?;
+    let table = String::from_utf8_lossy(&table);
+    let line = table.lines().find(|line| line.split(' ').nth(2) == Some(id.as_str()))?;
+    Some(line.rsplit(' ').next()?.starts_with("rw"))
+}
+
 /// Mounts a block device. One that holds nothing yet gets a file system first; one
-/// that does is checked.
+/// that does is checked. If another Pod has it writable, so is this mount, and only the
+/// containers' mounts enforce `is_read_only`.
 pub(super) async fn device(
     device: &Path,
     target: &Path,
@@ -98,6 +116,11 @@ pub(super) async fn device(
         return Err(fail(format!("{kind:?} is not a valid file system type")));
     }
     let source = device.display().to_string();
+    let _lock = DEVICE_LOCKS.take(&source).await;
+    if is_mounted_writable(device) == Some(true) {
+        // The kernel refuses to mount a writable file system again with `ro`.
+        return mount(kind, &source, target, options).await;
+    }
     // Exit code 2: nothing that is known is on it.
     let found = match run("blkid", &["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "export", "--", &source]).await
     {
@@ -155,5 +178,21 @@ mod tests {
         let refused = std::fs::write(target.join("new"), "").is_err();
         mounts::unmount_below(&target).expect("unmount");
         assert!(kept.is_ok_and(|text| text == "data") && refused);
+    }
+
+    #[tokio::test]
+    async fn a_reader_shares_a_device_with_a_writer() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let [image, writer, reader] = ["disk", "writer", "reader"].map(|name| dir.path().join(name));
+        std::fs::File::create(&image).and_then(|file| file.set_len(16 << 20)).expect("a disk");
+        device(&image, &writer, "ext4", false, &["loop".to_owned()]).await.expect("mounted (needs root)");
+        std::fs::write(writer.join("kept"), "data").expect("write");
+        let arguments = ["-n", "-o", "SOURCE", writer.to_str().expect("UTF-8")];
+        let loop_device = run("findmnt", &arguments).await.expect("the loop device");
+        let mounted = device(Path::new(&loop_device), &reader, "ext4", true, &[]).await;
+        let kept = std::fs::read_to_string(reader.join("kept"));
+        mounts::unmount_below(dir.path()).expect("unmount");
+        mounted.expect("mounted a second time");
+        assert_eq!(kept.expect("read"), "data");
     }
 }
