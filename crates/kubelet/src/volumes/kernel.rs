@@ -27,16 +27,21 @@ pub(super) async fn run<S: AsRef<OsStr>>(
     program: &str,
     arguments: &[S],
 ) -> Result<String, (Option<i32>, String)> {
+    let result = tokio::time::timeout(LIMIT, run_to_completion(program, arguments)).await;
+    result.unwrap_or_else(|_| Err((None, format!("{program} timed out after {LIMIT:?}"))))
+}
+
+/// [`run`] without a timeout, for `mkfs` and `fsck`, whose time grows with the device.
+async fn run_to_completion<S: AsRef<OsStr>>(
+    program: &str,
+    arguments: &[S],
+) -> Result<String, (Option<i32>, String)> {
     let work = tokio::process::Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = match tokio::time::timeout(LIMIT, work).await {
-        Ok(Ok(output)) => output,
-        Ok(Err(error)) => return Err((None, format!("run {program}: {error}"))),
-        Err(_) => return Err((None, format!("{program} timed out after {LIMIT:?}"))),
-    };
+    let output = work.await.map_err(|error| (None, format!("run {program}: {error}")))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if output.status.success() {
         return Ok(text(&output.stdout));
@@ -135,10 +140,10 @@ pub(super) async fn device(
         let program = format!("mkfs.{kind}");
         let force: &[&str] = if kind.starts_with("ext") { &["-F", "-m0"] } else { &[] };
         let arguments: Vec<&str> = force.iter().copied().chain([source.as_str()]).collect();
-        run(&program, &arguments).await.map_err(|(_, why)| fail(why))?;
+        run_to_completion(&program, &arguments).await.map_err(|(_, why)| fail(why))?;
     } else if found.contains("TYPE=ext") {
         // 1: errors, and all corrected. A missing tool or a clean system is no reason to stop.
-        match run("fsck", &["-a", &source]).await {
+        match run_to_completion("fsck", &["-a", &source]).await {
             Err((Some(code), why)) if code & 4 != 0 => return Err(fail(why)),
             _ => {}
         }
