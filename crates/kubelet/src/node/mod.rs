@@ -346,6 +346,7 @@ impl Reporter {
     pub async fn report(self: Arc<Self>) {
         let mut last: Option<(Value, Instant)> = None;
         let mut was_closed = false;
+        let mut known_uid = None;
         let mut ticks = tokio::time::interval(STATUS_EVERY);
         loop {
             tokio::select! {
@@ -401,10 +402,22 @@ impl Reporter {
                 }
             }
             self.network.publish_status(self.cluster.as_ref(), &node).await;
+            self.republish_csi_drivers(&node, &mut known_uid).await;
             if awaits_cidr {
                 // The pod range comes from a controller, and soon.
                 ticks.reset_after(Duration::from_millis(500));
             }
+        }
+    }
+
+    /// Publishes the CSI drivers again if the Node was replaced; a failure is retried at the next call.
+    async fn republish_csi_drivers(&self, node: &Node, known_uid: &mut Option<String>) {
+        if *known_uid == node.metadata.uid {
+            return;
+        }
+        match self.pods.tools().volumes.csi().drivers().republish().await {
+            Ok(()) => known_uid.clone_from(&node.metadata.uid),
+            Err(error) => tracing::warn!(node = self.identity.name, %error, "cannot update the CSINode"),
         }
     }
 

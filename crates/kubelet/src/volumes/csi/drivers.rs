@@ -33,6 +33,8 @@ pub struct Driver {
     channel: Channel,
     /// How many volumes it can have here, as it said last; 0: as many as it likes.
     most: i64,
+    /// Its answer to `NodeGetInfo` when it registered.
+    info: Arc<pb::NodeGetInfoResponse>,
 }
 
 impl Driver {
@@ -93,7 +95,7 @@ impl Drivers {
         let can = client.node_get_capabilities(ask).await.map_err(told)?.into_inner();
         self.tell(&plugin.name, Some(&info)).await.map_err(|error| error.to_string())?;
         let most = info.max_volumes_per_node;
-        let driver = Driver { can: Capabilities::of(&can.capabilities), channel, most };
+        let driver = Driver { can: Capabilities::of(&can.capabilities), channel, most, info: Arc::new(info) };
         self.known.write().insert(plugin.name, driver);
         Ok(())
     }
@@ -149,11 +151,25 @@ impl Drivers {
         }
     }
 
+    /// Publishes every driver again. A deleted Node takes their topology labels and its CSINode with it.
+    pub(crate) async fn republish(&self) -> Result<(), ClusterError> {
+        self.csi_node().await?;
+        let names: Vec<String> = self.known.read().keys().cloned().collect();
+        for name in names {
+            let Some(driver) = self.get(&name) else { continue };
+            let info =
+                pb::NodeGetInfoResponse { max_volumes_per_node: driver.most, ..(*driver.info).clone() };
+            self.tell(&name, Some(&info)).await?;
+        }
+        Ok(())
+    }
+
     /// Writes a driver, or its absence, into the node's objects.
     async fn tell(&self, name: &str, info: Option<&pb::NodeGetInfoResponse>) -> Result<(), ClusterError> {
         let _writing = self.writing.lock().await;
         let segments = info.and_then(|info| info.accessible_topology.clone()).unwrap_or_default().segments;
-        let ids = self.cluster.node(&self.node).await?.metadata.annotations.unwrap_or_default();
+        let node = self.cluster.node(&self.node).await?.metadata;
+        let ids = node.annotations.unwrap_or_default();
         let mut ids: BTreeMap<String, String> =
             ids.get(NODE_IDS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         match info {
@@ -165,8 +181,10 @@ impl Drivers {
         self.cluster.patch_node(&self.node, &patch).await?;
         let existing = self.csi_node().await?;
         let drivers = with_driver(existing.spec.drivers, name, info);
+        // The garbage collector deletes a CSINode that an earlier Node of this name owns.
+        let owner = json!({"apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.uid});
         let patch = json!({
-            "metadata": {"resourceVersion": existing.metadata.resource_version},
+            "metadata": {"resourceVersion": existing.metadata.resource_version, "ownerReferences": [owner]},
             "spec": {"drivers": drivers},
         });
         self.cluster.change(target::<CSINode>("", &self.node), Patch::Merge(patch)).await.map(drop)

@@ -405,6 +405,19 @@ async fn a_node_without_room_for_volumes_says_so() {
     assert_eq!(most(), 3);
 }
 
+#[tokio::test]
+async fn drivers_are_published_again_for_a_node_that_was_replaced() {
+    let world = World::new().await;
+    world.cluster.put("nodes", json!({"metadata": {"name": "node", "uid": "second"}}));
+    world.cluster.put("csinodes", json!({"metadata": {"name": "node"}, "spec": {"drivers": []}}));
+    world.volumes.csi().drivers().republish().await.expect("published");
+    let csi_node = world.cluster.find("csinodes", "", "node").expect("the CSINode");
+    assert_eq!(csi_node["spec"]["drivers"][0]["name"], "d");
+    assert_eq!(csi_node["metadata"]["ownerReferences"][0]["uid"], "second");
+    let node = world.cluster.find("nodes", "", "node").expect("the Node");
+    assert!(node["metadata"]["annotations"]["csi.volume.kubernetes.io/nodeid"].is_string());
+}
+
 async fn after_failed_publish(fault: Fault) -> (World, Pod) {
     let world = World::new().await;
     world.claim(true);
