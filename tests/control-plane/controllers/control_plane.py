@@ -7,6 +7,7 @@ import json
 import os
 import random
 import signal
+import sys
 import threading
 import time
 from pathlib import Path
@@ -31,6 +32,11 @@ def spawn(target, *arguments):
     thread = threading.Thread(target=target, args=arguments, daemon=True)
     thread.start()
     return thread
+
+
+def say(line):
+    """Unlike `print`, keeps the lines of concurrent threads apart."""
+    sys.stdout.write(f"{line}\n")
 
 
 class ControlPlane:
@@ -115,7 +121,7 @@ class ControlPlane:
         if self.disruption_lock.acquire(blocking=False):
             try:
                 if time.monotonic() - self.last_disruption > RESTART_INTERVAL and self.controllers:
-                    print(f"restarting {what}")
+                    say(f"restarting {what}")
                     self.disrupt(what)
             finally:
                 self.disruption_lock.release()
@@ -168,7 +174,7 @@ class ControlPlane:
             try:
                 for daemon in [*self.cluster.servers.values(), *self.controllers.values()]:
                     if (code := daemon.process.poll()) is not None and not self.stopped.is_set():
-                        print(f"{daemon.name} exited with {code}")
+                        say(f"{daemon.name} exited with {code}")
                         if code < 0 or daemon in self.cluster.servers.values():
                             self.crashes.append(f"{daemon.name} exited with {code}")
                         daemon.start()

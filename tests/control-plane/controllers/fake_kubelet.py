@@ -10,6 +10,7 @@ A Pod whose image starts with `bad` never gets Ready. Annotations control the re
 """
 
 import collections
+import contextlib
 import heapq
 import ipaddress
 import itertools
@@ -75,9 +76,14 @@ class FakeKubelet:
         if (pod := self.current(pod)) and pod.is_active:
             self.report(pod, False, exit_code)
 
-    def ignore_deletion(self, pod):
-        """The Pod stays terminating until the scenario calls `terminate`."""
+    @contextlib.contextmanager
+    def delay_termination(self, pod):
+        """If the Pod is deleted, it stays terminating until the block ends."""
         self.handled.add((pod.uid, True))
+        yield
+        self.handled.discard((pod.uid, True))
+        if pod := self.current(pod):
+            self.sync(pod)
 
     def report_node(self, node, ready):
         patch = {"status": {"conditions": node_conditions(ready)}}

@@ -12,7 +12,7 @@ from pathlib import Path
 from . import recordings
 from .case import Case
 from .client import Difference, Violation
-from .control_plane import ControlPlane
+from .control_plane import ControlPlane, say
 from .fake_kubelet import FakeKubelet
 from .mock_server import MockServer
 from .watches import EVENT_LOG, Cache
@@ -103,7 +103,7 @@ def run_one(scenario, case, expected):
     except (AssertionError, LookupError, OSError, TypeError):
         result.difference = traceback.format_exc(-3).splitlines()
     verdict = "breaks an invariant" if result.violations else "differs" if result.difference else "done"
-    print(f"{scenario.name}: {verdict} after {time.monotonic() - started:.0f} s")
+    say(f"{scenario.name}: {verdict} after {time.monotonic() - started:.0f} s")
     return result
 
 

@@ -128,10 +128,10 @@ def shorter_grace_period(case):
 
     case.create_pod("pod")
     case.wait_for_serving(1)
-    case.kubelet.ignore_deletion(case.pods()[0])
-    first = delete(100)
-    time.sleep(3)
-    case.observe("the deadline is no later", delete(99) <= first)
+    with case.kubelet.delay_termination(case.pods()[0]):
+        first = delete(100)
+        time.sleep(3)
+        case.observe("the deadline is no later", delete(99) <= first)
 
 
 @scenario()

@@ -16,10 +16,9 @@ def endpoint_conditions(case):
     unready, terminating = case.pods()[:2]
     case.kubelet.report(unready, ready=False)
     case.settle()
-    case.kubelet.ignore_deletion(terminating)
-    case.delete("Pod", terminating.name)
-    case.settle()
-    case.kubelet.terminate(terminating)
+    with case.kubelet.delay_termination(terminating):
+        case.delete("Pod", terminating.name)
+        case.settle()
     case.settle()
 
 

@@ -46,12 +46,20 @@ class Walk:
             self.case.delete("Pod", pod.name)
 
     def evict_pod(self):
-        # An eviction is not idempotent, and a restart can leave it in the budget for two minutes.
-        with self.case.plane.disruption_lock:
-            self.case.observe("eviction", [self.case.evict(pod) for pod in self.first_pod()])
-            self.case.eventually(
-                lambda: not self.case.find("PodDisruptionBudget", NAME)["status"].get("disruptedPods"), 5
-            )
+        self.case.observe("eviction", [self.evict(pod) for pod in self.first_pod()])
+
+    def evict(self, pod):
+        """A StatefulSet's Pod counts as disrupted for two minutes unless the controller sees it terminate."""
+
+        def is_released():
+            return not self.case.get("PodDisruptionBudget", NAME)["status"].get("disruptedPods")
+
+        with self.case.kubelet.delay_termination(pod):
+            # An eviction whose answer is lost cannot be repeated.
+            with self.case.plane.disruption_lock:
+                code = self.case.evict(pod)
+            self.case.wait("the budget has released the Pod", is_released)
+        return code
 
 
 class DeploymentWalk(Walk):
@@ -78,7 +86,7 @@ class StatefulSetWalk(Walk):
         policy = self.random.choice(["Parallel", "OrderedReady"])
         claims = self.case.claim_templates(*self.random.choices(["Retain", "Delete"], k=2))
         # The claims stay unbound, so the Pods bypass the scheduler.
-        pod = {"nodeName": "shared-n0", "fake": {"stop": 0.5}}
+        pod = {"nodeName": "shared-n0"}
         self.case.create_workload(self.KIND, NAME, self.size, pod, podManagementPolicy=policy, **claims)
         self.expose(self.random.choice([1, "50%"]))
 
