@@ -339,6 +339,7 @@ released!(reconcile: Action Announcement Failure Guard Loop Metrics Moment Note 
 released!(reconcile::action: Action Announcement Completion Guard Note Search Sequel Tone);
 released!(reconcile::queue: FIRST_BACKOFF LONGEST_BACKOFF Queue);
 released!(reconcile::runtime: Runtime);
+released!(reconcile::simulation: Change Dice Fed Feed Replica Simulation Surroundings World);
 released!(reconcile::wiring: Loop ResourceName Waker controller_of);
 released!(resources: Catalogue Column Descriptor Part Strategy Subresource package schema);
 released!(resources::catalogue: Catalogue);
