@@ -76,7 +76,11 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
         steps.push(Step::sequence(sync.work()));
         steps.push(Step::independent(sync.forget(&history.objects)));
     }
-    steps.extend(sync.update_status().map(Step::from));
+    if let Some(status) = sync.update_status() {
+        // It must not overwrite the `currentReplicas` that follows the rolling update's deletes.
+        let position = if sync.replaced > 0 { 0 } else { steps.len() };
+        steps.insert(position, Step::from(status));
+    }
     sync.graph.push(Step::sequence([adoption, Step::independent(steps)]));
     sync.graph
 }
@@ -351,9 +355,15 @@ impl Sync<'_> {
             rollout::next(self.set, &row, revision, self.moment.now).into_iter().cloned().collect();
         for pod in next {
             self.delete(&pod);
-            // After a rejected write, the delete may be rejected again.
             let is_current = identity::revision(&pod) == owners::name(&**self.current);
-            self.replaced += i32::from(is_current && self.moment.failure.is_none());
+            self.replaced += i32::from(is_current);
+        }
+        if self.replaced > 0 {
+            // Without a partition, this count decides which revision the Pods come back with, and
+            // they may be gone before the next sync.
+            let left = self.counted().current_replicas.unwrap_or_default() - self.replaced;
+            let patch = json!({"status": {"currentReplicas": (left > 0).then_some(left)}});
+            self.push(Action::patch_status(self.set, patch));
         }
     }
 
@@ -400,7 +410,7 @@ impl Sync<'_> {
             replicas: number(&|_| true),
             ready_replicas: Some(number(&is_ready)),
             available_replicas: Some(number(&|pod| is_ready(pod) && self.is_available(pod))),
-            current_replicas: Some(at(current) - self.replaced),
+            current_replicas: Some(at(current)),
             updated_replicas: Some(at(update)),
             current_revision: Some(current.to_owned()),
             update_revision: Some(update.to_owned()),

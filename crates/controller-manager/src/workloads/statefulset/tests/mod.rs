@@ -312,10 +312,9 @@ fn the_status_counts_and_a_finished_update_becomes_current() {
         told_status(&half),
         json!({
             "observedGeneration": 1, "replicas": 3, "readyReplicas": 3, "availableReplicas": 3,
-            "currentReplicas": 1, "updatedReplicas": 1, "currentRevision": OLD, "updateRevision": NEW,
+            "currentReplicas": 2, "updatedReplicas": 1, "currentRevision": OLD, "updateRevision": NEW,
             "collisionCount": 0,
-        }),
-        "one more is on its way out"
+        })
     );
     let done = told_status(&plan_of(&set(json!({})), vec![up(0, NEW), up(1, NEW), up(2, NEW)]));
     assert_eq!((&done["currentRevision"], &done["currentReplicas"]), (&json!(NEW), &json!(3)));

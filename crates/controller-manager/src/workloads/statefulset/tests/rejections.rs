@@ -1,13 +1,15 @@
 //! Which writes are still sent when the server rejects one.
 
-use reconcile::Moment;
+use api::types::apps::v1::StatefulSet;
 use reconcile::simulation::World;
+use reconcile::{Failure, Moment};
 use serde_json::json;
 
 use super::super::{Observed, plan};
 use super::{NEW, OLD, claim, member, observed, set, up, with_claims};
+use crate::objects::owners;
 use crate::testing::now;
-use crate::workloads::testing::attempted;
+use crate::workloads::testing::{attempted, stored};
 
 const STATUS: &str = "patch statefulsets/status web";
 
@@ -30,7 +32,7 @@ fn a_name_that_is_taken_stops_the_set_but_not_its_status() {
     let mut world = World::at(now());
     world.put(&up(0, NEW));
     let sent = sync(&mut world, &observed(&set, vec![up(1, OLD), up(2, OLD)], vec![]), &[]);
-    assert_eq!(sent, ["create pods web-0", STATUS]);
+    assert_eq!(sent, [STATUS, "create pods web-0"]);
 }
 
 #[test]
@@ -74,5 +76,25 @@ fn a_claim_is_retained_although_its_pod_cannot_be_created() {
         let owned = claim("data-web-0", &[("StatefulSet", "web", "uid-set")]);
         let observed = observed(&set, vec![], vec![owned]);
         assert_eq!(sync(&mut World::at(now()), &observed, &[patch, create]), expected, "{when_deleted}");
+    }
+}
+
+#[test]
+fn current_replicas_drops_only_after_a_successful_delete() {
+    let failure = Failure { verb: "delete", message: String::new(), is_final: false };
+    let table = [(None, vec!["delete pods"], 3), (None, vec![], 2), (Some(failure), vec![], 2)];
+    for (failure, rejected, expected) in table {
+        let mut world = World::at(now());
+        let set = stored(&mut world, &set(json!({})));
+        let mut pods = vec![up(0, OLD), up(1, OLD), up(2, OLD)];
+        for pod in &mut pods {
+            pod.metadata.owner_references = Some(vec![owners::controller_reference(&set)]);
+            pod.metadata = stored(&mut world, &*pod).metadata;
+        }
+        let observed = observed(&set, pods, vec![]);
+        attempted(&mut world, &plan::plan(&observed, &Moment { now: now(), failure }), &rejected);
+        let sets: Vec<StatefulSet> = world.list();
+        let status = sets[0].status.clone().unwrap_or_default();
+        assert_eq!(status.current_replicas, Some(expected), "{rejected:?}");
     }
 }
