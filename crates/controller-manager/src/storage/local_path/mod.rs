@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
-use client::Informer;
+use client::{Change, Informer};
 use reconcile::{Loop, Moment, Plan, Reconciler};
 
 use crate::context::Context;
@@ -56,9 +56,23 @@ pub fn start(context: &Context) -> Loop {
         root: context.flags.local_path_root.clone(),
     };
     let by_class = Arc::clone(&claims);
-    Loop::new(reconciler, 1).own(&claims).reads(&nodes).reads(&volumes).mapped(&classes, move |_| {
-        by_class.indexed(UNBOUND, "").iter().map(|claim| ObjectKey::of(&**claim)).collect()
-    })
+    Loop::new(reconciler, 1)
+        .own(&claims)
+        .reads(&nodes)
+        .mapped(&volumes, claim_of_deleted)
+        .mapped(&classes, move |_| {
+            by_class.indexed(UNBOUND, "").iter().map(|claim| ObjectKey::of(&**claim)).collect()
+        })
+}
+
+/// The claim of a deleted volume. If it was not bound yet, it needs a new one.
+fn claim_of_deleted(change: &Change<'_, PersistentVolume>) -> Vec<ObjectKey> {
+    let deleted = change.old.filter(|_| change.new.is_none());
+    deleted
+        .and_then(|volume| volume.spec.as_ref()?.claim_ref.clone())
+        .map(|claim| ObjectKey::new(claim.namespace.unwrap_or_default(), claim.name.unwrap_or_default()))
+        .into_iter()
+        .collect()
 }
 
 impl Reconciler for Provisioner {

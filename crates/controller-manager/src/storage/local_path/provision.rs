@@ -67,6 +67,9 @@ fn objection(wanted: &PendingClaim) -> Option<&'static str> {
     if spec.selector.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some() {
         return Some("claims with a selector or a data source are not supported");
     }
+    if spec.volume_attributes_class_name.is_some_and(|name| !name.is_empty()) {
+        return Some("claims with a VolumeAttributesClass are not supported");
+    }
     let is_of_one_node = |mode: &String| matches!(mode.as_str(), "ReadWriteOnce" | "ReadWriteOncePod");
     (!modes.iter().all(is_of_one_node))
         .then_some("only the access modes ReadWriteOnce and ReadWriteOncePod are supported")

@@ -75,6 +75,7 @@ fn what_a_directory_cannot_be_is_refused() {
         (json!({"spec": {"volumeMode": "Block"}}), json!({})),
         (json!({"spec": {"accessModes": ["ReadWriteMany"]}}), json!({})),
         (json!({"spec": {"selector": {"matchLabels": {"a": "b"}}}}), json!({})),
+        (json!({"spec": {"volumeAttributesClassName": "fast"}}), json!({})),
     ] {
         let plan = provision::plan(&wanted(claim.clone(), class));
         assert!(format!("{plan:?}").contains("ProvisioningFailed"), "{claim}");
@@ -219,6 +220,27 @@ fn a_claim_is_provisioned_once_the_class_in_its_annotation_exists() {
                 json!({"metadata": {"name": "local"}, "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer"}),
             );
             true
+        }],
+        ..Trial::default()
+    }
+    .endure();
+    assert_eq!(end.names("persistentvolumes").len(), 1);
+}
+
+#[test]
+fn a_claim_whose_volume_is_deleted_before_it_is_bound_gets_another() {
+    let end = Trial {
+        loops: vec![super::start],
+        given: |world| {
+            let PendingClaim { claim, class, .. } = wanted(json!({"metadata": {"uid": null}}), json!({}));
+            world.put(&node("n1", json!({})));
+            world.put(&*class);
+            world.put(&*claim);
+        },
+        deeds: vec![|world| {
+            let volume = world.list::<PersistentVolume>().pop();
+            volume
+                .is_some_and(|one| delete::<PersistentVolume>(world, "", crate::objects::owners::name(&one)))
         }],
         ..Trial::default()
     }
