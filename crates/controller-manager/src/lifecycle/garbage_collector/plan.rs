@@ -52,7 +52,9 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     } else if item.deleting || item.owners.is_empty() {
         ActionGraph::default()
     } else {
-        judge_owners(observed).into()
+        let mut graph = ActionGraph::from(judge_owners(observed));
+        graph.extend(release_waiting_owners(observed));
+        graph
     }
 }
 
@@ -122,6 +124,42 @@ impl Predicate for NotWaiting {
     fn finds(&self, owner: &Object) -> bool {
         owner.uid() == self.0 && !(owner.is_terminating() && owner.finalizers().any(|one| one == FOREGROUND))
     }
+}
+
+/// Matches any object but the one with this UID, and that one if it is being deleted in the foreground.
+#[derive(Debug)]
+struct NotSolid(String);
+
+impl Predicate for NotSolid {
+    fn finds(&self, owner: &Object) -> bool {
+        !NotWaiting(self.0.clone()).finds(owner)
+    }
+}
+
+/// An owner that no informer has may exist, and then keeps the dependent. The owners that are deleted
+/// in the foreground must not wait for it, so their references are removed.
+fn release_waiting_owners(observed: &Observed) -> Vec<Step> {
+    let item = &*observed.item;
+    let (mut unseen, mut waiting, mut release) = (Vec::new(), Vec::new(), Vec::new());
+    for owner in &observed.owners {
+        match classify(item, owner) {
+            OwnerState::Unknown => return Vec::new(),
+            OwnerState::Waiting(guard) => {
+                waiting.push(owner.reference.uid.as_str());
+                release.push(Action::Require(guard));
+            }
+            OwnerState::Dangling(Some(Precondition::Absent { target, uid })) => {
+                unseen.push(Precondition::NoneOf { target, search: Arc::new(NotSolid(uid)) });
+            }
+            OwnerState::Solid | OwnerState::Dangling(_) => {}
+        }
+    }
+    if waiting.is_empty() {
+        return Vec::new();
+    }
+    release.push(without_owners(item, &waiting));
+    let if_solid = |is_solid| Step::sequence([Action::Require(is_solid)].into_iter().chain(release.clone()));
+    unseen.into_iter().map(if_solid).collect()
 }
 
 fn release_when_alone(observed: &Observed) -> Plan {

@@ -13,7 +13,7 @@ use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
 use super::{Observed, Owner, plan};
-use crate::fault_simulation::put;
+use crate::fault_simulation::{merge, put};
 use crate::informers::metadata::{Discovery, Entry};
 use crate::testing::{now, of_core};
 
@@ -108,7 +108,7 @@ fn owners_decide_over_their_dependents() {
         (
             "one waits, one is gone",
             plan_of(&of_two, &[&waits], &[]),
-            vec!["require", "require", "Background"],
+            vec!["require", "require", "Background", "require", "require", "patch"],
         ),
         (
             "one waits, one is there",
@@ -298,4 +298,58 @@ fn a_reference_to_a_group_that_is_not_served_outlives_its_owner() {
     let deleted = Some(entry("o", &[], &[], true));
     let owners = vec![Owner { reference: item.owners[0].clone(), kind: None, entry: None, deleted }];
     assert!(plan::plan(&Observed { owners, ..observed(&item) }, now()).actions().is_empty());
+}
+
+/// Creates a ConfigMap with blocking references to `owners`, and returns what an informer has of it.
+fn create(world: &mut World, name: &str, owners: &[&Arc<Entry>]) -> Arc<Entry> {
+    let reference = |owner: &&Arc<Entry>| OwnerReference {
+        name: owner.name.clone(),
+        ..entry("", &[owner.uid.as_str()], &[], false).owners[0].clone()
+    };
+    let owners: Vec<OwnerReference> = owners.iter().map(reference).collect();
+    put::<ConfigMap>(
+        world,
+        json!({"metadata": {"name": name, "namespace": "ns", "ownerReferences": owners}}),
+    );
+    let live = world.of_resource("", "configmaps").find(|one| one.name() == name).expect("it was created");
+    let (uid, resource_version) = (live.uid().to_owned(), live.resource_version().to_owned());
+    Arc::new(Entry {
+        name: name.into(),
+        uid,
+        resource_version,
+        owners,
+        ..(*entry("", &[], &[], false)).clone()
+    })
+}
+
+/// Executes the plan for `item`, and returns the names of its owners if it still exists.
+fn owners_after(world: &mut World, item: &Arc<Entry>, known: &[&Arc<Entry>]) -> Option<Vec<String>> {
+    let owner = |reference: &OwnerReference| Owner {
+        reference: reference.clone(),
+        kind: Some(Arc::clone(&item.kind)),
+        entry: known.iter().find(|entry| entry.uid == reference.uid).map(|entry| Arc::clone(entry)),
+        deleted: None,
+    };
+    let owners = item.owners.iter().map(owner).collect();
+    world.execute(&plan::plan(&Observed { owners, ..observed(item) }, now()), |_| None);
+    let live = world.of_resource("", "configmaps").find(|one| one.name() == item.name)?;
+    Some(live.owner_references().map(|owner| owner.name.to_owned()).collect())
+}
+
+#[test]
+fn a_foreground_deletion_does_not_wait_for_a_dependent_that_an_unseen_owner_keeps() {
+    for (exists, expected) in [(true, Some(vec!["unseen".to_owned()])), (false, None)] {
+        let mut world = World::at(now());
+        let (waits, unseen) = (create(&mut world, "waits", &[]), create(&mut world, "unseen", &[]));
+        let item = create(&mut world, "item", &[&waits, &unseen]);
+        let deletion =
+            json!({"deletionTimestamp": api::time::format(now()), "finalizers": ["foregroundDeletion"]});
+        merge::<ConfigMap>(&mut world, "ns", "waits", json!({"metadata": deletion}));
+        let waits =
+            but(&waits, |one| (one.deleting, one.finalizers) = (true, vec!["foregroundDeletion".into()]));
+        if !exists {
+            world.take::<ConfigMap>(&api::ObjectKey::new("ns", "unseen"));
+        }
+        assert_eq!(owners_after(&mut world, &item, &[&waits]), expected);
+    }
 }
