@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::metav1::{OwnerReference, Preconditions};
+use api::metav1::{ObjectMeta, OwnerReference, Preconditions};
 use api::types::core::v1::ObjectReference;
 use api::{Object, Reason};
 use client::{DeleteOptions, Patch};
 use jiff::Timestamp;
-use reconcile::action::Predicate;
+use reconcile::action::{Continuation, Predicate};
 use reconcile::{Action, ActionGraph, Plan, Precondition, Step};
 use serde_json::{Value, json};
 
@@ -52,7 +52,7 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     } else if item.deleting || item.owners.is_empty() {
         ActionGraph::default()
     } else {
-        let mut graph = ActionGraph::from(judge_owners(observed));
+        let mut graph = judge_owners(observed);
         graph.extend(release_waiting_owners(observed));
         graph
     }
@@ -229,7 +229,7 @@ fn complain(item: &Entry, owner: &OwnerReference) -> Action {
     Action::warning(about, "OwnerRefInvalidNamespace", text)
 }
 
-fn judge_owners(observed: &Observed) -> Plan {
+fn judge_owners(observed: &Observed) -> ActionGraph {
     let item = &*observed.item;
     let mut guards = Vec::new();
     let (mut is_kept, mut is_awaited, mut is_unclear, mut going) = (false, false, false, Vec::new());
@@ -256,12 +256,12 @@ fn judge_owners(observed: &Observed) -> Plan {
         }
     }
     if is_unclear || going.is_empty() {
-        return plan;
+        return plan.into();
     }
     plan.actions.extend(guards);
     if is_kept {
         plan.actions.push(without_owners(item, &going));
-        return plan;
+        return plan.into();
     }
     let awaits_too = is_awaited && !observed.dependents.is_empty();
     let is_blocking = |owner: &OwnerReference| owner.block_owner_deletion == Some(true);
@@ -273,7 +273,7 @@ fn judge_owners(observed: &Observed) -> Plan {
         blocking.for_each(|owner| owner.block_owner_deletion = Some(false));
         plan.actions.push(patch(item, json!({"metadata": {"ownerReferences": owners}})));
         plan.wake(Duration::from_secs(1));
-        return plan;
+        return plan.into();
     }
     let policy = if awaits_too {
         "Foreground"
@@ -284,13 +284,46 @@ fn judge_owners(observed: &Observed) -> Plan {
     } else {
         "Background"
     };
-    let preconditions =
-        Preconditions { uid: Some(item.uid.clone()), resource_version: Some(item.resource_version.clone()) };
-    let options = DeleteOptions {
-        preconditions: Some(preconditions),
-        propagation_policy: Some(policy.to_owned()),
-        ..DeleteOptions::default()
-    };
-    plan.actions.push(Action::Delete { target: item.target(), options, announce: None });
-    plan
+    let deletion = Deletion { item: Arc::clone(&observed.item), policy };
+    let first = Step::tolerating(deletion.action(true), |status| status.reason == Reason::Conflict);
+    let retry = Action::Ask { target: item.target(), question: None, then: Arc::new(deletion) };
+    let mut graph = ActionGraph::default();
+    graph.push(Step::sequence(plan.actions.into_iter().map(Step::from).chain([first, retry.into()])));
+    plan.wake_after.into_iter().for_each(|after| graph.wake(after));
+    graph
+}
+
+/// The deletion of a dependent. As upstream, it is repeated without the resourceVersion if a live read
+/// shows the same owners, so that frequent updates cannot keep an object.
+#[derive(Debug)]
+struct Deletion {
+    item: Arc<Entry>,
+    policy: &'static str,
+}
+
+impl Deletion {
+    fn action(&self, if_unchanged: bool) -> Action {
+        let resource_version = if_unchanged.then(|| self.item.resource_version.clone());
+        let options = DeleteOptions {
+            preconditions: Some(Preconditions { uid: Some(self.item.uid.clone()), resource_version }),
+            propagation_policy: Some(self.policy.to_owned()),
+            ..DeleteOptions::default()
+        };
+        Action::Delete { target: self.item.target(), options, announce: None }
+    }
+}
+
+impl Continuation for Deletion {
+    fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
+        let live = answer.map(|mut object| serde_json::from_value::<ObjectMeta>(object["metadata"].take()));
+        let live = live.transpose().map_err(|error| error.to_string())?.unwrap_or_default();
+        if live.uid.as_ref() != Some(&self.item.uid) || live.deletion_timestamp.is_some() {
+            // Nothing is left to do: this holds without a request.
+            return Ok(Action::Require(Precondition::Empty(Vec::new())));
+        }
+        // The policy follows from the finalizers. After a change of either, the Conflict has to stand.
+        let has_changed = live.owner_references.unwrap_or_default() != self.item.owners
+            || live.finalizers.unwrap_or_default() != self.item.finalizers;
+        Ok(self.action(has_changed))
+    }
 }

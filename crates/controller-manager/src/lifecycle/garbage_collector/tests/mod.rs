@@ -69,7 +69,8 @@ fn shape(plan: &Plan) -> Vec<String> {
         Action::Delete { options, .. } => options.propagation_policy.clone().unwrap_or_default(),
         other => other.verb().to_owned(),
     };
-    plan.actions.iter().map(one).collect()
+    // Each delete is followed by a read, for its retry.
+    plan.actions.iter().filter(|action| action.verb() != "ask").map(one).collect()
 }
 
 #[test]
@@ -351,5 +352,21 @@ fn a_foreground_deletion_does_not_wait_for_a_dependent_that_an_unseen_owner_keep
             world.take::<ConfigMap>(&api::ObjectKey::new("ns", "unseen"));
         }
         assert_eq!(owners_after(&mut world, &item, &[&waits]), expected);
+    }
+}
+
+#[test]
+fn an_update_keeps_a_dependent_only_if_it_changes_owners_or_finalizers() {
+    for (update, is_kept) in [
+        (json!({"data": {"heartbeat": "1"}}), false),
+        (json!({"metadata": {"ownerReferences": null}}), true),
+        (json!({"metadata": {"finalizers": ["orphan"]}}), true),
+    ] {
+        let mut world = World::at(now());
+        let item = create(&mut world, "item", &[&entry("gone", &[], &[], false)]);
+        merge::<ConfigMap>(&mut world, "ns", "item", update.clone());
+        let before = world.revision();
+        assert_eq!(owners_after(&mut world, &item, &[]).is_some(), is_kept, "{update}");
+        assert_eq!(world.revision() == before, is_kept, "{update}");
     }
 }
