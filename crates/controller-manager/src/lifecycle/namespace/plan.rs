@@ -41,24 +41,28 @@ pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
     let is_same = Precondition::NoneOf { target: target::<Namespace>("", name), search: replaced };
     // Pods go first, so that none runs without its volumes or NetworkPolicies.
     let pods = target::<Pod>(name, "");
-    let mut steps: Vec<Step> =
-        vec![Action::Require(is_same).into(), Action::DeleteCollection { target: pods.clone() }.into()];
+    let delete_pods = Step::from(Action::DeleteCollection { target: pods.clone() });
+    let mut steps: Vec<Step> = vec![Action::Require(is_same).into()];
     if !observed.content.iter().any(|entry| is_pods(&entry.kind)) {
-        steps.push(Action::Require(Precondition::Empty(vec![pods])).into());
-        steps.extend(delete_other_content(observed, context));
+        steps.extend([delete_pods, Action::Require(Precondition::Empty(vec![pods])).into()]);
+        steps.push(delete_other_content(observed));
+        steps.extend(finalize_if_empty(observed, context));
+    } else if context.failure.as_ref().is_some_and(|last| last.verb == "deletecollection" && last.is_final) {
+        // Upstream goes on too. The policy that protects a Pod may be among the other content.
+        steps.push(Step::independent([delete_pods, delete_other_content(observed)]));
+    } else {
+        steps.push(delete_pods);
     }
     graph.push(Step::sequence(steps));
     graph
 }
 
-/// The steps after the last Pod, each depending on those before it.
-fn delete_other_content(observed: &Observed, context: &SyncContext) -> Vec<Step> {
-    let (namespace, discovery) = (&*observed.namespace, &observed.discovery);
-    let kinds: Vec<Arc<Kind>> = deletable(discovery).cloned().collect();
+/// Deletes everything but Pods.
+fn delete_other_content(observed: &Observed) -> Step {
+    let namespace = &*observed.namespace;
     let collection = |kind: &Arc<Kind>| kind.target(owners::name(namespace), "");
     // Without an informer to name the objects, the action lists them and deletes each.
-    let collections = kinds
-        .iter()
+    let collections = deletable(&observed.discovery)
         .filter(|kind| {
             !is_pods(kind) && (kind.can("deletecollection") || (kind.can("list") && !kind.is_watched()))
         })
@@ -70,7 +74,15 @@ fn delete_other_content(observed: &Observed, context: &SyncContext) -> Vec<Step>
         let options = DeleteOptions { propagation_policy, ..DeleteOptions::of_uid(entry.uid.clone()) };
         Step::tolerating(Action::Delete { target: entry.target(), options, announce: None }, is_unsupported)
     }));
-    let mut steps = vec![Step::parallel(deletes)];
+    Step::parallel(deletes)
+}
+
+/// The steps after the deletes, each depending on those before it.
+fn finalize_if_empty(observed: &Observed, context: &SyncContext) -> Vec<Step> {
+    let (namespace, discovery) = (&*observed.namespace, &observed.discovery);
+    let kinds: Vec<Arc<Kind>> = deletable(discovery).cloned().collect();
+    let collection = |kind: &Arc<Kind>| kind.target(owners::name(namespace), "");
+    let mut steps: Vec<Step> = Vec::new();
     if may_be_empty(observed, context) && discovery.unavailable.is_empty() {
         let (extensions, built_in): (Vec<&Arc<Kind>>, Vec<&Arc<Kind>>) =
             kinds.iter().filter(|kind| kind.can("list")).partition(|kind| kind.may_be_extension());

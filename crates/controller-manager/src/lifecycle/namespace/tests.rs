@@ -303,3 +303,17 @@ fn in_any_order_and_with_faults_a_namespace_goes_when_it_is_empty() {
         (vec!["stays/p"], vec!["stays/one", "stays/two"])
     );
 }
+
+#[test]
+fn other_content_is_deleted_when_the_deletion_of_pods_is_denied() {
+    for (is_final, expected) in [(true, (1, 0)), (false, (1, 1))] {
+        let (mut world, mut observed) = terminating(&["pods", "configmaps"]);
+        observed.content.push(entry(kind("pods"), &[], false));
+        let failure = Some(Failure { verb: "deletecollection", message: "denied".to_owned(), is_final });
+        world.execute(&super::plan::plan(&observed, &Moment { now: now(), failure }), |action| {
+            let is_pods = action.target().is_some_and(|target| target.resource == "pods");
+            is_pods.then(|| api::Status::forbidden("", "pods", "a", "denied"))
+        });
+        assert_eq!((world.list::<Namespace>().len(), world.list::<ConfigMap>().len()), expected);
+    }
+}
