@@ -27,7 +27,7 @@ const STALE_CONTENT: Duration = Duration::from_secs(60);
 pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
     let namespace = &*observed.namespace;
     let mut graph = ActionGraph::default();
-    if !namespace.spec.iter().flat_map(|spec| spec.finalizers.iter().flatten()).any(|one| one == FINALIZER) {
+    if finalizers(namespace).next().is_none() {
         return graph;
     }
     graph.wake(RESYNC);
@@ -35,6 +35,10 @@ pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
         return graph;
     }
     graph.extend(status::write(namespace, namespace.status.as_ref(), &conditions::status(observed, context)));
+    // As upstream, content is deleted for as long as any finalizer holds the Namespace.
+    if !has_finalizer(namespace) && observed.content.is_empty() {
+        return graph;
+    }
 
     let name = owners::name(namespace);
     let replaced = Arc::new(Replaced(owners::uid(namespace).to_owned()));
@@ -83,7 +87,7 @@ fn finalize_if_empty(observed: &Observed, context: &SyncContext) -> Vec<Step> {
     let kinds: Vec<Arc<Kind>> = deletable(discovery).cloned().collect();
     let collection = |kind: &Arc<Kind>| kind.target(owners::name(namespace), "");
     let mut steps: Vec<Step> = Vec::new();
-    if may_be_empty(observed, context) && discovery.unavailable.is_empty() {
+    if has_finalizer(namespace) && may_be_empty(observed, context) && discovery.unavailable.is_empty() {
         let (extensions, built_in): (Vec<&Arc<Kind>>, Vec<&Arc<Kind>>) =
             kinds.iter().filter(|kind| kind.can("list")).partition(|kind| kind.may_be_extension());
         steps.push(
@@ -118,6 +122,14 @@ fn deletable(discovery: &Discovery) -> impl Iterator<Item = &Arc<Kind>> {
 
 fn is_pods(kind: &Kind) -> bool {
     kind.group.is_empty() && kind.resource == "pods"
+}
+
+fn finalizers(namespace: &Namespace) -> impl Iterator<Item = &String> {
+    namespace.spec.iter().flat_map(|spec| spec.finalizers.iter().flatten())
+}
+
+fn has_finalizer(namespace: &Namespace) -> bool {
+    finalizers(namespace).any(|one| one == FINALIZER)
 }
 
 fn finalize(namespace: &Namespace) -> Action {

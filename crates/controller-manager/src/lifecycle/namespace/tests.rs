@@ -241,7 +241,9 @@ fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
 fn a_namespace_is_left_alone_where_others_keep_it_or_nobody_knows_what_could_be_in_it() {
     let by_others = json!({"spec": {"finalizers": ["x/y"]}});
     let plan_of = |changes, kinds| flat(&observed(changes, vec![], kinds), &Moment::at(now()));
-    assert_eq!(plan_of(by_others, vec![kind("pods")]), Plan::default());
+    let held = plan_of(by_others, vec![kind("pods")]);
+    assert_eq!(held.actions.iter().map(Action::verb).collect::<Vec<_>>(), ["patch"], "only its conditions");
+    assert_eq!(plan_of(json!({"spec": {"finalizers": []}}), vec![kind("pods")]), Plan::default());
     let unknown = plan_of(json!({}), vec![]);
     assert!(unknown.actions.is_empty() && unknown.wake_after.is_some(), "{unknown:?}");
 }
@@ -316,4 +318,12 @@ fn other_content_is_deleted_when_the_deletion_of_pods_is_denied() {
         });
         assert_eq!((world.list::<Namespace>().len(), world.list::<ConfigMap>().len()), expected);
     }
+}
+
+#[test]
+fn a_namespace_that_only_another_finalizer_holds_is_emptied() {
+    let content = vec![entry(kind("configmaps"), &[], false)];
+    let by_others = json!({"spec": {"finalizers": ["x/y"]}});
+    let plan = flat(&observed(by_others, content, vec![kind("configmaps")]), &Moment::at(now()));
+    assert_eq!(emptied(&plan), ["pods", "configmaps"]);
 }
