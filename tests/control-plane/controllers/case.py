@@ -133,8 +133,8 @@ class Case(Client):
         return pods
 
     def midpoint(self):
-        """Where the scenario's second run restarts a daemon."""
-        if self.scenario.midpoint_restart:
+        """Where the scenario's second run restarts a daemon, unless a concurrent scenario is doing so."""
+        if self.scenario.midpoint_restart and not self.plane.is_disrupted:
             self.cleanup.callback(spawn(self.plane.disrupt, self.scenario.midpoint_restart).join)
 
     def wait_for_serving(self, count, image=None):

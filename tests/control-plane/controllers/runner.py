@@ -53,7 +53,7 @@ def run_all(scenarios, options, recorded):
         if is_repeat:
             runnable = [s for s in runnable if results[s.name].difference and not results[s.name].violations]
             for scenario in runnable:
-                print(f"repeating {scenario.name}", *results[scenario.name].difference, sep="\n    ")
+                say(f"repeating {scenario.name}")
         for node_failures in (False, True):
             if group := [scenario for scenario in runnable if scenario.node_failures == node_failures]:
                 run_group(group, options, recorded, results)
@@ -72,13 +72,9 @@ def run_group(scenarios, options, recorded, results):
             expected = None if options.is_stock else recorded[scenario.recording]
             results[scenario.name] = run_one(scenario, Case(plane, cache, kubelet, mocks, scenario.namespace), expected)
 
-        together = [scenario for scenario in scenarios if not scenario.exclusive]
-        for restarts in (False, True):
+        for batch in batches(scenarios):
             with ThreadPoolExecutor(options.jobs) as pool:
-                list(pool.map(run, [scenario for scenario in together if scenario.restarts == restarts]))
-        for scenario in scenarios:
-            if scenario.exclusive:
-                run(scenario)
+                list(pool.map(run, batch))
 
         plane.stop_controllers()
         kubelet.stop()
@@ -87,6 +83,15 @@ def run_group(scenarios, options, recorded, results):
             results[culprit(line, scenarios)].violations.append(line)
         if options.keep:
             keep(options.keep / str(next(RUN_NUMBERS)))
+
+
+def batches(scenarios):
+    """Scenarios run at once if they expect the same restarts."""
+    groups = {}
+    for scenario in scenarios:
+        key = (scenario.name if scenario.exclusive else "", scenario.restarts, scenario.midpoint_restart or "")
+        groups.setdefault(key, []).append(scenario)
+    return [groups[key] for key in sorted(groups)]
 
 
 def run_one(scenario, case, expected):
@@ -103,7 +108,7 @@ def run_one(scenario, case, expected):
     except (AssertionError, LookupError, OSError, TypeError):
         result.difference = traceback.format_exc(-3).splitlines()
     verdict = "breaks an invariant" if result.violations else "differs" if result.difference else "done"
-    say(f"{scenario.name}: {verdict} after {time.monotonic() - started:.0f} s")
+    say("\n    ".join([f"{scenario.name}: {verdict} after {time.monotonic() - started:.0f} s", *result.difference]))
     return result
 
 
