@@ -1,4 +1,4 @@
-"""Volume binding, protection and attachment. No CSI driver runs, so a VolumeAttachment stays pending."""
+"""Volume binding, protection and attachment. The scenarios play the CSI attacher."""
 
 from ..control_plane import MANAGER
 from ..objects import field, mounts, tally
@@ -17,11 +17,19 @@ def attached_nodes(case):
     return sorted(attachment["spec"]["nodeName"] for attachment in case.cached("VolumeAttachment"))
 
 
+def confirm_attachments(case):
+    """After two minutes without an answer, upstream's controller gives up and tries another Node."""
+    case.wait("a volume is being attached", lambda: attached_nodes(case))
+    for attachment in case.cached("VolumeAttachment"):
+        case.patch("VolumeAttachment", f"{attachment['metadata']['name']}/status", status={"attached": True})
+
+
 def settle_attachments(case, volumes):
     def per_volume():
         return tally(field(item, "spec.source.persistentVolumeName") for item in case.cached("VolumeAttachment"))
 
     case.wait("each volume is attached", lambda: len(per_volume()) >= volumes)
+    confirm_attachments(case)
     case.settle("attachments", per_volume, hold=3)
 
 
@@ -77,6 +85,7 @@ def claim_protection(case):
     case.create(CLAIM, "data", case.claim_spec())
     case.create_pod("pod", **mounts("data"))
     case.wait_for_serving(1)
+    confirm_attachments(case)
     case.delete(CLAIM, "data")
     case.settle()
     case.kubelet.finish(case.pods()[0])
@@ -117,9 +126,7 @@ def volume_moves_after_unmount(case):
     old, new = case.add_nodes(2)
     create_bound_claim(case, "data", handle="disk")
     case.create_pod("old", nodeName=old, **mounts("data"))
-    case.wait("the volume is being attached", lambda: attached_nodes(case))
-    [attachment] = case.cached("VolumeAttachment")
-    case.patch("VolumeAttachment", f"{attachment['metadata']['name']}/status", status={"attached": True})
+    confirm_attachments(case)
     case.wait("the Node lists the volume", lambda: field(case.find("Node", old), "status.volumesAttached"))
     in_use = [f"kubernetes.io/csi/{case.namespace}.example.test^disk"]
     case.patch("Node", f"{old}/status", status={"volumesInUse": in_use})
