@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use client::leader_election::LeaderElection;
 use client::{Client, Kubeconfig, Recorder, Session};
 use daemon::{Clock, Shell};
-use reconcile::{Loop, Metrics, Runtime};
+use reconcile::{Controller, Metrics, Runtime};
 
 use crate::context::Context;
 use crate::controllers;
@@ -118,7 +118,7 @@ fn prepare(
 
 /// The wanted controllers, wired.
 #[must_use]
-pub fn build(context: &Context) -> Vec<Loop> {
+pub fn build(context: &Context) -> Vec<Controller> {
     let wanted = controllers::ALL.iter().filter(|(name, _)| context.flags.wants(name));
     let loops = wanted.map(|(name, start)| controllers::identities::assign(start(context), name, context));
     context.caches.batch_subscriptions(|| loops.collect())

@@ -10,7 +10,7 @@ use clap::Parser as _;
 use client::Target;
 use client::informer::Cached;
 use reconcile::Action;
-use reconcile::simulation::{Change, Dice, Replica, Simulation, World};
+use reconcile::simulation::{Change, Replica, Rng, Simulation, World};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -38,7 +38,7 @@ pub(crate) struct Trial {
     /// What people do, in this order, each at any moment.
     pub(crate) deeds: Vec<Deed>,
     /// What others do whenever there is something to do for them.
-    pub(crate) others: fn(&mut World, &mut Dice) -> bool,
+    pub(crate) others: fn(&mut World, &mut Rng) -> bool,
     /// How long the world goes on when nobody disturbs it any more.
     pub(crate) lasts: Duration,
     /// The kinds whose objects' metadata is followed.
@@ -135,9 +135,9 @@ impl Trial {
         let (trial, of_replica) = (Arc::clone(self), Arc::clone(&clock));
         let build = move || trial.replica(&of_replica);
         let (trial, mut done) = (Arc::clone(self), 0);
-        let surroundings = move |world: &mut World, dice: &mut Dice| {
+        let surroundings = move |world: &mut World, rng: &mut Rng| {
             if let Some(deed) = trial.deeds.get(done) {
-                if dice.chance(50) {
+                if rng.chance(50) {
                     return true;
                 }
                 if deed(world) {
@@ -145,7 +145,7 @@ impl Trial {
                     return true;
                 }
             }
-            (trial.others)(world, dice)
+            (trial.others)(world, rng)
         };
         let mut simulation = Simulation::new(seed, world, build, Box::new(surroundings))
             .inspecting(crate::controllers::identities::tests::assert_permitted);

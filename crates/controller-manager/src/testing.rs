@@ -10,7 +10,7 @@ use clap::Parser as _;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::simulation::{Dice, World};
+use reconcile::simulation::{Rng, World};
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
@@ -168,13 +168,13 @@ pub(crate) fn signing_request(pem: &str, changes: Value) -> CertificateSigningRe
 }
 
 /// One thing that a kubelet would do: start a pod, or end one that is being deleted.
-pub(crate) fn kubelet(world: &mut World, dice: &mut Dice) -> bool {
+pub(crate) fn kubelet(world: &mut World, rng: &mut Rng) -> bool {
     let mut pods: Vec<Pod> = world.list();
     pods.retain(|pod| crate::objects::pods::is_being_deleted(pod) || !crate::objects::pods::is_ready(pod));
     if pods.is_empty() {
         return false;
     }
-    let pod = &pods[dice.below(pods.len())];
+    let pod = &pods[rng.below(pods.len())];
     let key = ObjectKey::of(pod);
     if crate::objects::pods::is_being_deleted(pod) {
         world.take::<Pod>(&key);
@@ -193,7 +193,7 @@ pub(crate) fn kubelet(world: &mut World, dice: &mut Dice) -> bool {
 }
 
 /// Takes away a pod whose deletion was asked for, as its kubelet would.
-pub(crate) fn gone_pods(world: &mut World, _: &mut Dice) -> bool {
+pub(crate) fn gone_pods(world: &mut World, _: &mut Rng) -> bool {
     let going = world.list::<Pod>().into_iter().find(crate::objects::pods::is_being_deleted);
     going.is_some_and(|pod| {
         world.take::<Pod>(&ObjectKey::of(&pod));

@@ -2,12 +2,12 @@
 //! impersonates. The names are upstream's, which admission policies refer to. The roles are in the
 //! API server's `bootstrap/controller-roles.yaml`.
 
-use reconcile::Loop;
+use reconcile::Controller;
 
 use crate::context::Context;
 
 /// Makes a loop execute its plans as its controller's ServiceAccount.
-pub(crate) fn assign(control: Loop, controller: &'static str, context: &Context) -> Loop {
+pub(crate) fn assign(control: Controller, controller: &'static str, context: &Context) -> Controller {
     let Some(client) = context.client.as_ref().filter(|_| context.flags.use_service_account_credentials)
     else {
         return control;
@@ -55,7 +55,7 @@ pub(crate) mod tests {
     use std::sync::LazyLock;
 
     use client::Target;
-    use reconcile::{Action, Guard};
+    use reconcile::{Action, Precondition};
     use serde_json::Value;
 
     /// The rules of each loop, by its name.
@@ -92,15 +92,20 @@ pub(crate) mod tests {
 
     fn requests(action: &Action) -> Vec<(&str, &Target)> {
         match action {
-            Action::Ask { target, question: None, .. } | Action::Require(Guard::Absent { target, .. }) => {
+            Action::Ask { target, question: None, .. }
+            | Action::Require(Precondition::Absent { target, .. }) => {
                 vec![("get", target)]
             }
-            Action::Ask { target, .. } | Action::Require(Guard::Allowed { target, .. }) => {
+            Action::Ask { target, .. } | Action::Require(Precondition::Allowed { target, .. }) => {
                 vec![("create", target)]
             }
-            Action::Require(Guard::NoneOf { target, .. }) if !target.name.is_empty() => vec![("get", target)],
-            Action::Require(Guard::NoneOf { target, .. }) => vec![("list", target)],
-            Action::Require(Guard::Empty(targets)) => targets.iter().map(|target| ("list", target)).collect(),
+            Action::Require(Precondition::NoneOf { target, .. }) if !target.name.is_empty() => {
+                vec![("get", target)]
+            }
+            Action::Require(Precondition::NoneOf { target, .. }) => vec![("list", target)],
+            Action::Require(Precondition::Empty(targets)) => {
+                targets.iter().map(|target| ("list", target)).collect()
+            }
             write => write.target().map(|target| (write.verb(), target)).into_iter().collect(),
         }
     }

@@ -3,7 +3,7 @@
 pub mod aliases;
 pub(crate) mod identities;
 
-use reconcile::Loop;
+use reconcile::Controller;
 
 use crate::context::Context;
 use crate::controllers::aliases::{ABSENT, canonical};
@@ -11,7 +11,7 @@ use crate::flags::Flags;
 use crate::network::node_ipam;
 
 /// Wires one controller.
-pub type Start = fn(&Context) -> Loop;
+pub type Start = fn(&Context) -> Controller;
 
 /// The controllers, under upstream's names; one that is several loops has several lines.
 pub const ALL: &[(&str, Start)] = &[

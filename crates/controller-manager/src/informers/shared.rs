@@ -531,9 +531,9 @@ impl SharedInformers {
 #[cfg(test)]
 impl SharedInformers {
     /// What fills, in a simulation, the caches that somebody asked for.
-    pub(crate) fn feeds(&self) -> Vec<reconcile::simulation::Feed> {
-        fn of<K: Cached>(shared: &Shared<K>) -> Option<reconcile::simulation::Feed> {
-            shared.get().map(reconcile::simulation::Feed::of)
+    pub(crate) fn feeds(&self) -> Vec<reconcile::simulation::FakeWatch> {
+        fn of<K: Cached>(shared: &Shared<K>) -> Option<reconcile::simulation::FakeWatch> {
+            shared.get().map(reconcile::simulation::FakeWatch::of)
         }
         let all = [
             of(&self.attributes_classes),

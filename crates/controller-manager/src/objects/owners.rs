@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use api::metav1::{ObjectMeta, OwnerReference};
 use api::{LabelSelector, Metadata, Resource};
-use reconcile::action::Search;
+use reconcile::action::Predicate;
 use reconcile::wiring::controller_of;
-use reconcile::{Action, Guard, Step};
+use reconcile::{Action, Precondition, Step};
 use serde_json::json;
 
 /// The reference by which `owner` controls an object.
@@ -145,7 +145,7 @@ where
 /// would take back what `--cascade=orphan` has just released, and the garbage collector would delete that.
 pub(crate) fn require_live<O: Resource + Metadata<Ty = ObjectMeta>>(owner: &O) -> Action {
     let target = client::verbs::target::<O>(namespace(owner), name(owner));
-    Action::Require(Guard::NoneOf {
+    Action::Require(Precondition::NoneOf {
         target,
         search: Arc::new(DeletedOrReplaced { uid: uid(owner).to_owned() }),
     })
@@ -156,7 +156,7 @@ struct DeletedOrReplaced {
     uid: String,
 }
 
-impl Search for DeletedOrReplaced {
+impl Predicate for DeletedOrReplaced {
     fn finds(&self, owner: &api::Object) -> bool {
         owner.is_terminating() || owner.uid() != self.uid
     }

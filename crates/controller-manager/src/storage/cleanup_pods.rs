@@ -9,8 +9,8 @@ use api::types::core::v1::{
     Container, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, Toleration, Volume, VolumeMount,
 };
 use client::verbs::target;
-use reconcile::action::Search;
-use reconcile::{Action, Guard};
+use reconcile::action::Predicate;
+use reconcile::{Action, Precondition};
 
 use crate::objects::owners;
 
@@ -53,7 +53,10 @@ pub(crate) fn cleaner(volume: &PersistentVolume, name: String, container: Contai
 /// policy `Retain`.
 pub(crate) fn require_unchanged(volume: &PersistentVolume) -> Action {
     let search = Arc::new(Changed { since: volume.metadata.resource_version.clone().unwrap_or_default() });
-    Action::Require(Guard::NoneOf { target: target::<PersistentVolume>("", owners::name(volume)), search })
+    Action::Require(Precondition::NoneOf {
+        target: target::<PersistentVolume>("", owners::name(volume)),
+        search,
+    })
 }
 
 /// Confirms with the API server that the claim in a volume's `claimRef` no longer exists.
@@ -61,7 +64,7 @@ pub(crate) fn require_claim_gone(volume: &PersistentVolume) -> Action {
     let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone()).unwrap_or_default();
     let (namespace, name) = (claim.namespace.unwrap_or_default(), claim.name.unwrap_or_default());
     let target = target::<PersistentVolumeClaim>(&namespace, &name);
-    Action::Require(Guard::Absent { target, uid: claim.uid.unwrap_or_default() })
+    Action::Require(Precondition::Absent { target, uid: claim.uid.unwrap_or_default() })
 }
 
 #[derive(Debug)]
@@ -69,7 +72,7 @@ struct Changed {
     since: String,
 }
 
-impl Search for Changed {
+impl Predicate for Changed {
     fn finds(&self, object: &Object) -> bool {
         object.resource_version() != self.since
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::admissionregistration::v1::ValidatingAdmissionPolicy;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -18,10 +18,10 @@ pub struct AdmissionPolicyStatus {
     policies: Arc<Informer<ValidatingAdmissionPolicy>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let policies = context.caches.admission_policies();
-    Loop::new(AdmissionPolicyStatus { policies: Arc::clone(&policies) }, 1).own(&policies)
+    Controller::new(AdmissionPolicyStatus { policies: Arc::clone(&policies) }, 1).own(&policies)
 }
 
 impl Reconciler for AdmissionPolicyStatus {
@@ -32,7 +32,7 @@ impl Reconciler for AdmissionPolicyStatus {
         self.policies.get_key(key)
     }
 
-    fn plan(&self, policy: &Self::Observed, _: &Moment) -> Plan {
+    fn plan(&self, policy: &Self::Observed, _: &SyncContext) -> Plan {
         plan::plan(policy)
     }
 }

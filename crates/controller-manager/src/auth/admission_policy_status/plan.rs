@@ -7,7 +7,7 @@ use api::Object;
 use api::types::admissionregistration::v1::{ValidatingAdmissionPolicy, ValidatingAdmissionPolicySpec};
 use cel::Type;
 use client::Target;
-use reconcile::action::Sequel;
+use reconcile::action::Continuation;
 use reconcile::{Action, Plan};
 use resources::descriptor::cel_type;
 use resources::{Catalogue, Descriptor};
@@ -107,7 +107,7 @@ impl Inquiry {
     }
 }
 
-impl Sequel for Inquiry {
+impl Continuation for Inquiry {
     fn follow(&self, definition: Option<Value>) -> Result<Action, String> {
         let mut inquiry = self.clone();
         let (_, version, _) = inquiry.open.pop().ok_or("no CRD was requested")?;

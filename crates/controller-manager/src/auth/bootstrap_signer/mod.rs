@@ -8,29 +8,29 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Secret};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::CLUSTER_INFO;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct BootstrapSigner {
     descriptions: Arc<Informer<ConfigMap>>,
     tokens: Arc<Informer<Secret>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     description: Arc<ConfigMap>,
     tokens: Vec<Arc<Secret>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let descriptions = context.caches.cluster_info();
     let tokens = context.caches.bootstrap_tokens();
     let reconciler = BootstrapSigner { descriptions: Arc::clone(&descriptions), tokens: Arc::clone(&tokens) };
-    Loop::new(reconciler, 1)
+    Controller::new(reconciler, 1)
         .own(&descriptions)
         .mapped(&tokens, |_| vec![ObjectKey::new(CLUSTER_INFO.0, CLUSTER_INFO.1)])
 }
@@ -43,7 +43,7 @@ impl Reconciler for BootstrapSigner {
         Some(Observed { description: self.descriptions.get_key(key)?, tokens: self.tokens.list() })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -13,7 +13,7 @@ use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
 use api::types::core::v1::{Endpoints, Node, Service};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::auth::csr as requests;
 use crate::auth::csr::ParsedCsr;
@@ -27,7 +27,7 @@ pub struct Approval {
     endpoints: Arc<Informer<Endpoints>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     request: Arc<CertificateSigningRequest>,
     asked: ParsedCsr,
@@ -43,8 +43,8 @@ pub struct Neighbours {
     taken: HashSet<IpAddr>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let reconciler = Approval {
         requests: caches.signing_requests(),
@@ -54,7 +54,7 @@ pub fn start(context: &Context) -> Loop {
     };
     let (requests, nodes) = (Arc::clone(&reconciler.requests), Arc::clone(&reconciler.nodes));
     let (services, endpoints) = (Arc::clone(&reconciler.services), Arc::clone(&reconciler.endpoints));
-    Loop::new(reconciler, 5).own(&requests).reads(&nodes).reads(&services).reads(&endpoints)
+    Controller::new(reconciler, 5).own(&requests).reads(&nodes).reads(&services).reads(&endpoints)
 }
 
 fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
@@ -100,7 +100,7 @@ impl Reconciler for Approval {
         Some(Observed { request, asked, neighbours })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(&observed.request, &observed.asked, &observed.neighbours, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(&observed.request, &observed.asked, &observed.neighbours, sync_context.now)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::types::certificates::v1::CertificateSigningRequest;
 use client::Target;
 use jiff::Timestamp;
-use reconcile::{Action, Guard, Plan};
+use reconcile::{Action, Plan, Precondition};
 use serde_json::{Value, json};
 
 use super::Neighbours;
@@ -48,7 +48,7 @@ pub(super) fn plan(
             };
             let reviews = parts.iter().map(|part| review(request, part)).collect();
             Plan::of(vec![
-                Action::Require(Guard::Allowed { target: reviews_at(), reviews }),
+                Action::Require(Precondition::Allowed { target: reviews_at(), reviews }),
                 approval(message),
             ])
         }
@@ -58,7 +58,7 @@ pub(super) fn plan(
             // Whoever may bootstrap any node may also bootstrap its kube-proxy.
             let reviews = vec![review(request, if is_own { "selfproxyclient" } else { "nodeclient" })];
             Plan::of(vec![
-                Action::Require(Guard::Allowed { target: reviews_at(), reviews }),
+                Action::Require(Precondition::Allowed { target: reviews_at(), reviews }),
                 approval(KUBE_PROXY),
             ])
         }

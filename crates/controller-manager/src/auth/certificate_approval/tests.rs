@@ -1,6 +1,6 @@
 use std::net::IpAddr;
 
-use reconcile::{Action, Guard, Plan};
+use reconcile::{Action, Plan, Precondition};
 use serde_json::{Value, json};
 
 use super::Neighbours;
@@ -42,7 +42,7 @@ fn client_certificates_after_an_access_review() {
     let parts = |username: &str| -> Vec<String> {
         let plan = plan_of(&pem, json!({"spec": {"username": username}}), &Neighbours::default());
         assert!(approves(&plan));
-        let Action::Require(Guard::Allowed { target, reviews }) = &plan.actions[0] else {
+        let Action::Require(Precondition::Allowed { target, reviews }) = &plan.actions[0] else {
             panic!("{plan:?}")
         };
         assert_eq!(target.resource, "subjectaccessreviews");
@@ -140,7 +140,7 @@ fn kube_proxy_certificates_need_an_exact_subject_and_an_access_review() {
         let spec = json!({"spec": {"username": requester, "signerName": requests::API_CLIENT}});
         let plan = plan_of(&certificate_request(name, groups, hosts), spec, &Neighbours::default());
         let reviewed = match plan.actions.first() {
-            Some(Action::Require(Guard::Allowed { reviews, .. })) => {
+            Some(Action::Require(Precondition::Allowed { reviews, .. })) => {
                 reviews[0]["spec"]["resourceAttributes"]["subresource"].as_str()
             }
             _ => None,

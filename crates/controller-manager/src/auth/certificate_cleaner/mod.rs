@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -16,10 +16,10 @@ pub struct Cleaner {
     requests: Arc<Informer<CertificateSigningRequest>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let requests = context.caches.signing_requests();
-    Loop::new(Cleaner { requests: Arc::clone(&requests) }, 1).own(&requests)
+    Controller::new(Cleaner { requests: Arc::clone(&requests) }, 1).own(&requests)
 }
 
 impl Reconciler for Cleaner {
@@ -30,7 +30,7 @@ impl Reconciler for Cleaner {
         self.requests.get_key(key)
     }
 
-    fn plan(&self, request: &Self::Observed, moment: &Moment) -> Plan {
-        plan::plan(request, moment.now)
+    fn plan(&self, request: &Self::Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(request, sync_context.now)
     }
 }

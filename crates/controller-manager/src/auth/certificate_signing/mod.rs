@@ -16,7 +16,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
 use client::Informer;
-use reconcile::{Action, Loop, Moment, Plan, Reconciler};
+use reconcile::{Action, Controller, Plan, Reconciler, SyncContext};
 
 use crate::auth::csr as requests;
 use crate::context::Context;
@@ -51,10 +51,11 @@ fn authority(flags: &Flags, signer: &str) -> Option<AuthorityFiles> {
     Some(AuthorityFiles { certificate: certificate.clone(), key: key.clone() })
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let requests = context.caches.signing_requests();
-    Loop::new(Signing { requests: Arc::clone(&requests), flags: context.flags.clone() }, 5).own(&requests)
+    Controller::new(Signing { requests: Arc::clone(&requests), flags: context.flags.clone() }, 5)
+        .own(&requests)
 }
 
 impl Reconciler for Signing {
@@ -67,8 +68,8 @@ impl Reconciler for Signing {
         Some((request, authority))
     }
 
-    fn plan(&self, (request, authority): &Self::Observed, moment: &Moment) -> Plan {
-        match plan::plan(request, self.flags.cluster_signing_duration, moment.now) {
+    fn plan(&self, (request, authority): &Self::Observed, sync_context: &SyncContext) -> Plan {
+        match plan::plan(request, self.flags.cluster_signing_duration, sync_context.now) {
             Verdict::NotOurs => Plan::default(),
             Verdict::Refuse(failed) => Plan::of(vec![Action::update_status(&*failed)]),
             Verdict::Sign(order) => {

@@ -13,7 +13,7 @@ use rcgen::{
     CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
     KeyUsagePurpose, SanType, SerialNumber, SigningKey as _,
 };
-use reconcile::action::Completion;
+use reconcile::action::Mutator;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
@@ -52,7 +52,7 @@ pub(super) struct Authority {
     key: KeyPair,
 }
 
-impl Completion for Signature {
+impl Mutator for Signature {
     fn complete(&self, mut object: Value) -> Result<Value, String> {
         let authority = Authority::load(&self.authority)?;
         let certificate = authority.sign(&self.order)?;

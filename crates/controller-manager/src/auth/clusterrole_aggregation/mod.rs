@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::rbac::v1::ClusterRole;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -16,17 +16,17 @@ pub struct Aggregation {
     roles: Arc<Informer<ClusterRole>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     role: Arc<ClusterRole>,
     all: Vec<Arc<ClusterRole>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let roles = context.caches.cluster_roles();
     let known = Arc::clone(&roles);
-    Loop::new(Aggregation { roles: Arc::clone(&roles) }, 5).mapped(&roles, move |_| {
+    Controller::new(Aggregation { roles: Arc::clone(&roles) }, 5).mapped(&roles, move |_| {
         // Nobody knows which selectors a change concerns, and there are few of them.
         let all = known.list();
         let made = all.iter().filter(|role| role.aggregation_rule.is_some());
@@ -42,7 +42,7 @@ impl Reconciler for Aggregation {
         Some(Observed { role: self.roles.get_key(key)?, all: self.roles.list() })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(&observed.role, &observed.all)
     }
 }

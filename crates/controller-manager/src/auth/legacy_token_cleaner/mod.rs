@@ -10,14 +10,14 @@ use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Secret, ServiceAccount};
 use client::Informer;
 use jiff::SignedDuration;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::owners;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct LegacyTokenCleaner {
     tokens: Arc<Informer<Secret>>,
     accounts: Arc<Informer<ServiceAccount>>,
@@ -26,7 +26,7 @@ pub struct LegacyTokenCleaner {
     period: SignedDuration,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     token: Arc<Secret>,
     /// The account that the token names.
@@ -39,8 +39,8 @@ pub struct Observed {
     period: SignedDuration,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let tokens = caches.service_account_tokens();
     let reconciler = LegacyTokenCleaner {
@@ -52,7 +52,7 @@ pub fn start(context: &Context) -> Loop {
             .unwrap_or(SignedDuration::MAX),
     };
     let known = Arc::clone(&tokens);
-    Loop::new(reconciler, 1)
+    Controller::new(reconciler, 1)
         .own(&tokens)
         .reads(&caches.service_accounts())
         .reads(&caches.pods())
@@ -75,7 +75,7 @@ impl Reconciler for LegacyTokenCleaner {
         Some(Observed { token, account, mounted, tracking, period: self.period })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context.now)
     }
 }

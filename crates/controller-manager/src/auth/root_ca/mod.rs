@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Namespace};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::ROOT_CA;
@@ -20,21 +20,21 @@ pub struct RootCa {
     certificate: Arc<str>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     namespace: Arc<Namespace>,
     published: Option<Arc<ConfigMap>>,
 }
 
 /// The loop, wired; without a root certificate it has nothing to publish and sleeps.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let (namespaces, config_maps) = (context.caches.namespaces(), context.caches.root_ca_config_maps());
     let reconciler = RootCa {
         namespaces: Arc::clone(&namespaces),
         config_maps: Arc::clone(&config_maps),
         certificate: Arc::clone(&context.root_ca),
     };
-    Loop::new(reconciler, 5)
+    Controller::new(reconciler, 5)
         .own(&namespaces)
         .mapped(&config_maps, |change| vec![ObjectKey::new("", change.key.namespace.clone())])
 }
@@ -48,7 +48,7 @@ impl Reconciler for RootCa {
         Some(Observed { namespace, published: self.config_maps.get(&key.name, ROOT_CA) })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(&observed.namespace, observed.published.as_deref(), &self.certificate)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Namespace, ServiceAccount};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -20,17 +20,17 @@ pub struct ServiceAccounts {
     accounts: Arc<Informer<ServiceAccount>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     namespace: Arc<Namespace>,
     account: Option<Arc<ServiceAccount>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (namespaces, accounts) = (context.caches.namespaces(), context.caches.service_accounts());
     let reconciler = ServiceAccounts { namespaces: Arc::clone(&namespaces), accounts: Arc::clone(&accounts) };
-    Loop::new(reconciler, context.flags.concurrent_serviceaccount_syncs).own(&namespaces).mapped(
+    Controller::new(reconciler, context.flags.concurrent_serviceaccount_syncs).own(&namespaces).mapped(
         &accounts,
         |change| {
             let gone = change.new.is_none() && change.key.name == DEFAULT;
@@ -48,7 +48,7 @@ impl Reconciler for ServiceAccounts {
         Some(Observed { namespace, account: self.accounts.get(&key.name, DEFAULT) })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(&observed.namespace, observed.account.as_deref())
     }
 }

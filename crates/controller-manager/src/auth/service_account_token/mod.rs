@@ -8,12 +8,12 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{Secret, ServiceAccount};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::objects::owners;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct ServiceAccountToken {
     secrets: Arc<Informer<Secret>>,
     accounts: Arc<Informer<ServiceAccount>>,
@@ -26,7 +26,7 @@ pub struct References {
     accounts: Arc<Informer<ServiceAccount>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     secret: Arc<Secret>,
     /// The account that the secret names.
@@ -35,8 +35,8 @@ pub struct Observed {
     certificate: Arc<str>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let secrets = context.caches.service_account_tokens();
     let accounts = context.caches.service_accounts();
     let reconciler = ServiceAccountToken {
@@ -45,7 +45,7 @@ pub fn start(context: &Context) -> Loop {
         certificate: Arc::clone(&context.root_ca),
     };
     let known = Arc::clone(&secrets);
-    Loop::new(reconciler, 5).own(&secrets).mapped(&accounts, move |change| {
+    Controller::new(reconciler, 5).own(&secrets).mapped(&accounts, move |change| {
         let all = known.list();
         let of_account = all.iter().filter(|secret| {
             owners::namespace(&***secret) == change.key.namespace
@@ -56,11 +56,11 @@ pub fn start(context: &Context) -> Loop {
 }
 
 /// The loop of accounts' lists, wired.
-pub fn start_references(context: &Context) -> Loop {
+pub fn start_references(context: &Context) -> Controller {
     let secrets = context.caches.service_account_tokens();
     let accounts = context.caches.service_accounts();
     let reconciler = References { secrets: Arc::clone(&secrets), accounts: Arc::clone(&accounts) };
-    Loop::new(reconciler, 5).reads(&accounts).mapped(&secrets, |change| {
+    Controller::new(reconciler, 5).reads(&accounts).mapped(&secrets, |change| {
         let gone = change.old.filter(|_| change.new.is_none());
         let account = gone.and_then(|secret| plan::account_of(secret));
         let key =
@@ -81,7 +81,7 @@ impl Reconciler for References {
         Some((self.accounts.get(&key.namespace, account)?, secret.to_owned()))
     }
 
-    fn plan(&self, (account, secret): &Self::Observed, _: &Moment) -> Plan {
+    fn plan(&self, (account, secret): &Self::Observed, _: &SyncContext) -> Plan {
         plan::forget(account, secret)
     }
 }
@@ -96,7 +96,7 @@ impl Reconciler for ServiceAccountToken {
         Some(Observed { secret, account, certificate: Arc::clone(&self.certificate) })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(observed)
     }
 }

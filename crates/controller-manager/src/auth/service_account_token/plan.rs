@@ -6,8 +6,8 @@ use api::types::core::v1::{ObjectReference, Secret, ServiceAccount};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use client::verbs::target;
-use reconcile::action::Sequel;
-use reconcile::{Action, Guard, Plan};
+use reconcile::action::Continuation;
+use reconcile::{Action, Plan, Precondition};
 use serde_json::{Value, json};
 
 use super::Observed;
@@ -37,7 +37,7 @@ pub(super) fn plan(observed: &Observed) -> Plan {
         observed.account.as_deref().filter(|account| uid.is_empty() || uid == owners::uid(*account));
     let Some(account) = account else {
         let target = target::<ServiceAccount>(owners::namespace(secret), name);
-        let gone = Guard::Absent { target, uid: uid.to_owned() };
+        let gone = Precondition::Absent { target, uid: uid.to_owned() };
         return Plan::of(vec![Action::Require(gone), Action::delete(secret)]);
     };
     let has = |key: &str| secret.data.as_ref().and_then(|data| data.get(key)).map(|held| &*held.0);
@@ -69,8 +69,10 @@ pub(super) fn forget(account: &ServiceAccount, secret: &str) -> Plan {
     }
     let rest: Vec<&ObjectReference> = listed.iter().filter(|one| !is_it(one)).collect();
     // A new one of the same name may not be in the cache yet.
-    let gone =
-        Guard::Absent { target: target::<Secret>(owners::namespace(account), secret), uid: String::new() };
+    let gone = Precondition::Absent {
+        target: target::<Secret>(owners::namespace(account), secret),
+        uid: String::new(),
+    };
     Plan::of(vec![Action::Require(gone), Action::patch_unchanged(account, json!({"secrets": rest}))])
 }
 
@@ -93,7 +95,7 @@ struct Keep {
     patch: Value,
 }
 
-impl Sequel for Keep {
+impl Continuation for Keep {
     fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
         let answer = answer.unwrap_or_default();
         let token = answer["status"]["token"].as_str().ok_or("the TokenRequest response has no token")?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::Secret;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -17,10 +17,10 @@ pub struct TokenCleaner {
     tokens: Arc<Informer<Secret>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let tokens = context.caches.bootstrap_tokens();
-    Loop::new(TokenCleaner { tokens: Arc::clone(&tokens) }, 1).own(&tokens)
+    Controller::new(TokenCleaner { tokens: Arc::clone(&tokens) }, 1).own(&tokens)
 }
 
 impl Reconciler for TokenCleaner {
@@ -31,7 +31,7 @@ impl Reconciler for TokenCleaner {
         self.tokens.get_key(key)
     }
 
-    fn plan(&self, token: &Arc<Secret>, moment: &Moment) -> Plan {
-        plan::plan(token, moment.now)
+    fn plan(&self, token: &Arc<Secret>, sync_context: &SyncContext) -> Plan {
+        plan::plan(token, sync_context.now)
     }
 }

@@ -1,7 +1,7 @@
 //! Fills an inventory from a simulated server.
 
 use api::ObjectKey;
-use reconcile::simulation::{Change, Fed, Feed};
+use reconcile::simulation::{Change, FakeWatch, WatchSink};
 use serde_json::Value;
 
 use super::{Arc, HashMap, Kind, MetadataInformer, Mutex, Step};
@@ -14,7 +14,7 @@ struct OfKind {
     known: Mutex<HashMap<ObjectKey, String>>,
 }
 
-impl Fed for OfKind {
+impl WatchSink for OfKind {
     fn take(&self, change: &Change) {
         let revision = change.revision;
         let mut known = self.known.lock();
@@ -56,13 +56,13 @@ impl Fed for OfKind {
 
 impl MetadataInformer {
     /// What fills the inventory in a simulation whose server has these kinds.
-    pub(crate) fn feeds(self: &Arc<Self>, kinds: &[Arc<Kind>]) -> Vec<Feed> {
+    pub(crate) fn feeds(self: &Arc<Self>, kinds: &[Arc<Kind>]) -> Vec<FakeWatch> {
         self.state.write().listed = kinds.iter().map(|kind| (Arc::clone(kind), false)).collect();
         self.set_kinds(kinds.to_vec());
         let feed = |kind: &Arc<Kind>| {
             let of_kind =
                 OfKind { inventory: Arc::clone(self), kind: Arc::clone(kind), known: Mutex::default() };
-            Feed::filling((kind.group.clone(), kind.resource.clone()), of_kind)
+            FakeWatch::filling((kind.group.clone(), kind.resource.clone()), of_kind)
         };
         kinds.iter().map(feed).collect()
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::metav1::OwnerReference;
 use jiff::Timestamp;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::metadata::{Discovery, Entry, Kind, MetadataInformer};
@@ -33,7 +33,7 @@ pub struct Owner {
     deleted: Option<Arc<Entry>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     item: Arc<Entry>,
     owners: Vec<Owner>,
@@ -46,11 +46,11 @@ pub struct Observed {
     began: Timestamp,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let inventory = context.inventory();
     let reconciler = GarbageCollector { inventory: Arc::clone(&inventory), began: context.clock.now() };
-    let control = Loop::new(reconciler, context.flags.concurrent_gc_syncs);
+    let control = Controller::new(reconciler, context.flags.concurrent_gc_syncs);
     let waker = control.waker();
     let weak = Arc::downgrade(&inventory);
     let wake = move |uid: &str| waker.wake(ObjectKey::new("", uid));
@@ -99,11 +99,11 @@ impl Reconciler for GarbageCollector {
         Some(Observed { item, owners, dependents, discovery, complete, began: self.began })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment.now)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -11,19 +11,19 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::Namespace;
 use client::Informer;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::metadata::{Discovery, Entry, MetadataInformer};
 use crate::objects::namespaces::is_active;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Namespaces {
     namespaces: Arc<Informer<Namespace>>,
     inventory: Arc<MetadataInformer>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     namespace: Arc<Namespace>,
     /// What is known to be in it.
@@ -32,11 +32,11 @@ pub struct Observed {
     discovery: Discovery,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (namespaces, inventory) = (context.caches.namespaces(), context.inventory());
     let reconciler = Namespaces { namespaces: Arc::clone(&namespaces), inventory: Arc::clone(&inventory) };
-    let control = Loop::new(reconciler, context.flags.concurrent_namespace_syncs).own(&namespaces);
+    let control = Controller::new(reconciler, context.flags.concurrent_namespace_syncs).own(&namespaces);
     let waker = control.waker();
     inventory.subscribe(move |old, new| {
         let Some(gone) = old.filter(|entry| new.is_none() && !entry.namespace.is_empty()) else { return };
@@ -58,11 +58,11 @@ impl Reconciler for Namespaces {
         Some(Observed { namespace, content, discovery: self.inventory.discovery() })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

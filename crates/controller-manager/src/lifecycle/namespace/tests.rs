@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::{ConfigMap, Namespace};
 use reconcile::simulation::World;
-use reconcile::{Action, Failure, Guard, Moment, Plan};
+use reconcile::{Action, Failure, Plan, Precondition, SyncContext};
 use serde_json::{Value, json};
 
 use super::Observed;
@@ -54,18 +54,18 @@ fn observed(changes: Value, content: Vec<Arc<Entry>>, kinds: Vec<Arc<Kind>>) -> 
     }
 }
 
-fn flat(observed: &Observed, moment: &Moment) -> Plan {
-    super::plan::plan(observed, moment).into()
+fn flat(observed: &Observed, sync_context: &SyncContext) -> Plan {
+    super::plan::plan(observed, sync_context).into()
 }
 
 fn plan_of(content: &[(&str, &[&str])]) -> Plan {
-    plan_at(content, &Moment::at(now()))
+    plan_at(content, &SyncContext::at(now()))
 }
 
-fn plan_at(content: &[(&str, &[&str])], moment: &Moment) -> Plan {
+fn plan_at(content: &[(&str, &[&str])], sync_context: &SyncContext) -> Plan {
     let content = content.iter().map(|(resource, finalizers)| entry(kind(resource), finalizers, false));
     let kinds = vec![kind("pods"), kind("configmaps")];
-    flat(&observed(json!({}), content.collect(), kinds), moment)
+    flat(&observed(json!({}), content.collect(), kinds), sync_context)
 }
 
 fn emptied(plan: &Plan) -> Vec<&str> {
@@ -92,7 +92,7 @@ fn terminating(kinds: &[&str]) -> (World, Observed) {
     let mut observed = observed(json!({}), Vec::new(), kinds);
     for _ in 0..2 {
         observed.namespace = Arc::new(world.list::<Namespace>().remove(0));
-        world.execute(&super::plan::plan(&observed, &Moment::at(now())), |action| {
+        world.execute(&super::plan::plan(&observed, &SyncContext::at(now())), |action| {
             (action.verb() != "patch").then(|| api::Status::unavailable("only the status is written"))
         });
     }
@@ -101,7 +101,7 @@ fn terminating(kinds: &[&str]) -> (World, Observed) {
 
 /// Executes a plan, and returns how many Namespaces and ConfigMaps are left.
 fn left_after(world: &mut World, observed: &Observed, rejected: &str) -> (usize, usize) {
-    world.execute(&super::plan::plan(observed, &Moment::at(now())), |action| {
+    world.execute(&super::plan::plan(observed, &SyncContext::at(now())), |action| {
         action.target().filter(|target| target.resource == rejected).map(|_| api::Status::unavailable("down"))
     });
     (world.list::<Namespace>().len(), world.list::<ConfigMap>().len())
@@ -148,15 +148,15 @@ fn resources_without_an_informer_are_emptied() {
         kind_with("unlisted", true, &["delete", "deletecollection"]),
         kind_with("unknowable", true, &["delete"]),
     ];
-    let plan = flat(&observed(json!({}), Vec::new(), kinds), &Moment::at(now()));
+    let plan = flat(&observed(json!({}), Vec::new(), kinds), &SyncContext::at(now()));
     assert_eq!(emptied(&plan), ["pods", "unwatched", "unlisted"]);
 }
 
 #[test]
 fn an_informer_that_is_stuck_does_not_keep_a_namespace() {
-    let later = Moment::at(now() + std::time::Duration::from_secs(600));
-    for (moment, is_finalized) in [(Moment::at(now()), false), (later, true)] {
-        let plan = plan_at(&[("configmaps", &[])], &moment);
+    let later = SyncContext::at(now() + std::time::Duration::from_secs(600));
+    for (sync_context, is_finalized) in [(SyncContext::at(now()), false), (later, true)] {
+        let plan = plan_at(&[("configmaps", &[])], &sync_context);
         assert_eq!(plan.actions.iter().any(|action| action.verb() == "update"), is_finalized);
     }
 }
@@ -181,7 +181,7 @@ fn failures_are_reported_in_conditions() {
         Some(Failure { verb: "deletecollection", message: "no answer".to_owned(), is_final: false });
     let mut observed = observed(json!({}), Vec::new(), vec![kind("pods")]);
     observed.discovery.unavailable.push(("metrics.k8s.io".into(), "v1beta1".into()));
-    let plan = flat(&observed, &Moment { now: now(), failure });
+    let plan = flat(&observed, &SyncContext { now: now(), failure });
     let conditions = &told_status(&plan)["conditions"];
     assert_eq!(
         [&conditions[0]["reason"], &conditions[2]["reason"]],
@@ -224,13 +224,13 @@ fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
         kind_with("bindings", true, &["create"]),
     ];
     let content = vec![entry(Arc::clone(&singly), &[], false), entry(singly, &["x/y"], true)];
-    let full = flat(&observed(json!({}), content, kinds.clone()), &Moment::at(now()));
+    let full = flat(&observed(json!({}), content, kinds.clone()), &SyncContext::at(now()));
     assert_eq!(emptied(&full), ["pods", "configmaps"]);
     let deletes = full.actions.iter().filter(|action| action.verb() == "delete");
     assert_eq!(deletes.count(), 1, "one of two is going already");
-    let empty = flat(&observed(json!({}), vec![], kinds), &Moment::at(now()));
+    let empty = flat(&observed(json!({}), vec![], kinds), &SyncContext::at(now()));
     let places = empty.actions.iter().rev().find_map(|action| match action {
-        Action::Require(Guard::Empty(places)) => Some(places),
+        Action::Require(Precondition::Empty(places)) => Some(places),
         _ => None,
     });
     let names: Vec<&str> = places.into_iter().flatten().map(|place| place.resource.as_str()).collect();
@@ -240,7 +240,7 @@ fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
 #[test]
 fn a_namespace_is_left_alone_where_others_keep_it_or_nobody_knows_what_could_be_in_it() {
     let by_others = json!({"spec": {"finalizers": ["x/y"]}});
-    let plan_of = |changes, kinds| flat(&observed(changes, vec![], kinds), &Moment::at(now()));
+    let plan_of = |changes, kinds| flat(&observed(changes, vec![], kinds), &SyncContext::at(now()));
     let held = plan_of(by_others, vec![kind("pods")]);
     assert_eq!(held.actions.iter().map(Action::verb).collect::<Vec<_>>(), ["patch"], "only its conditions");
     assert_eq!(plan_of(json!({"spec": {"finalizers": []}}), vec![kind("pods")]), Plan::default());
@@ -255,7 +255,8 @@ fn a_condition_is_as_old_as_what_it_says() {
         let said = json!({"type": kind_of, "status": before, "lastTransitionTime": old});
         let status = json!({"status": {"conditions": [{"type": "Other", "status": "True"}, said]}});
         let content = vec![entry(kind("configmaps"), &[], false)];
-        let told = told_status(&flat(&observed(status, content, vec![kind("pods")]), &Moment::at(now())));
+        let told =
+            told_status(&flat(&observed(status, content, vec![kind("pods")]), &SyncContext::at(now())));
         let conditions = told["conditions"].as_array().expect("conditions");
         assert_eq!(conditions[0]["type"], "Other", "others' stay");
         let told = conditions.iter().find(|one| one["type"] == kind_of).expect("it is said");
@@ -312,7 +313,7 @@ fn other_content_is_deleted_when_the_deletion_of_pods_is_denied() {
         let (mut world, mut observed) = terminating(&["pods", "configmaps"]);
         observed.content.push(entry(kind("pods"), &[], false));
         let failure = Some(Failure { verb: "deletecollection", message: "denied".to_owned(), is_final });
-        world.execute(&super::plan::plan(&observed, &Moment { now: now(), failure }), |action| {
+        world.execute(&super::plan::plan(&observed, &SyncContext { now: now(), failure }), |action| {
             let is_pods = action.target().is_some_and(|target| target.resource == "pods");
             is_pods.then(|| api::Status::forbidden("", "pods", "a", "denied"))
         });
@@ -324,6 +325,6 @@ fn other_content_is_deleted_when_the_deletion_of_pods_is_denied() {
 fn a_namespace_that_only_another_finalizer_holds_is_emptied() {
     let content = vec![entry(kind("configmaps"), &[], false)];
     let by_others = json!({"spec": {"finalizers": ["x/y"]}});
-    let plan = flat(&observed(by_others, content, vec![kind("configmaps")]), &Moment::at(now()));
+    let plan = flat(&observed(by_others, content, vec![kind("configmaps")]), &SyncContext::at(now()));
     assert_eq!(emptied(&plan), ["pods", "configmaps"]);
 }

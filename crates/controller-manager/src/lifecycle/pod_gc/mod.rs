@@ -14,7 +14,7 @@ use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::pod_indexes;
@@ -22,7 +22,7 @@ use crate::informers::shared::TIED_TO;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{nodes, pods};
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct PodGc {
     pods: Arc<Informer<Pod>>,
     nodes: Arc<Informer<Node>>,
@@ -32,7 +32,7 @@ pub struct PodGc {
     threshold: usize,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub enum Observed {
     /// A node that is missing, since when, and its pods.
     Lost {
@@ -54,8 +54,8 @@ pub enum Observed {
     },
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (pods, nodes) = (context.caches.pods(), context.caches.nodes());
     let reconciler = PodGc {
         pods: Arc::clone(&pods),
@@ -65,7 +65,7 @@ pub fn start(context: &Context) -> Loop {
         threshold: context.flags.terminated_pod_gc_threshold,
     };
     let known = Arc::clone(&nodes);
-    let control = Loop::new(reconciler, 1)
+    let control = Controller::new(reconciler, 1)
         .mapped(&nodes, |change| {
             let concerns = change.new.is_none_or(|node| is_off(node));
             concerns.then(|| change.key.clone()).into_iter().collect()
@@ -111,11 +111,11 @@ impl Reconciler for PodGc {
         Some(Observed::Lost { node: key.name.clone(), since, pods })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment.now)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context.now)
     }
 }

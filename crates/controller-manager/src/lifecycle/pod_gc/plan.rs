@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::types::core::v1::Node;
 use client::verbs::target;
 use jiff::Timestamp;
-use reconcile::{Action, ActionGraph, Guard, Step};
+use reconcile::{Action, ActionGraph, Precondition, Step};
 use serde_json::json;
 
 use super::Observed;
@@ -44,7 +44,8 @@ fn lost(node: &str, since: Timestamp, pods: &[Arc<Pod>], now: Timestamp) -> Acti
         graph.wake(Duration::from_secs_f64(QUARANTINE.as_secs_f64() - passed));
         return graph;
     }
-    let absent = Action::Require(Guard::Absent { target: target::<Node>("", node), uid: String::new() });
+    let absent =
+        Action::Require(Precondition::Absent { target: target::<Node>("", node), uid: String::new() });
     let deletions = pods.iter().map(|pod| {
         let text = "PodGC: node no longer exists";
         let mark = match pods::has_ended(pod) {

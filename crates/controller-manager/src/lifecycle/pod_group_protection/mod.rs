@@ -7,8 +7,8 @@ use api::ObjectKey;
 use api::types::scheduling::v1alpha2::PodGroup;
 use client::verbs::target;
 use client::{Change, Informer};
-use reconcile::action::Search;
-use reconcile::{Action, Guard, Loop, Moment, Plan, Reconciler};
+use reconcile::action::Predicate;
+use reconcile::{Action, Controller, Plan, Precondition, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::NAMESPACE;
@@ -17,24 +17,24 @@ use crate::objects::{finalizers, owners, pods};
 
 const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct PodGroupProtection {
     groups: Arc<Informer<PodGroup>>,
     pods: Arc<Informer<Pod>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     group: Arc<PodGroup>,
     /// Whether one of its pods has not ended.
     is_used: bool,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (groups, pods) = (context.caches.pod_groups(), context.caches.pods());
     let reconciler = PodGroupProtection { groups: Arc::clone(&groups), pods: Arc::clone(&pods) };
-    Loop::new(reconciler, 1).own(&groups).mapped(&pods, left)
+    Controller::new(reconciler, 1).own(&groups).mapped(&pods, left)
 }
 
 fn group_of(pod: &Pod) -> Option<&str> {
@@ -66,11 +66,11 @@ impl Reconciler for PodGroupProtection {
         Some(Observed { group, is_used })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         let group = &*observed.group;
         let search = Arc::new(Member { group: owners::name(group).to_owned() });
         // A pod that was made a moment ago may not be in the cache yet.
-        let none = Guard::NoneOf { target: target::<Pod>(owners::namespace(group), ""), search };
+        let none = Precondition::NoneOf { target: target::<Pod>(owners::namespace(group), ""), search };
         finalizers::settle(group, FINALIZER, observed.is_used, Some(Action::Require(none)))
     }
 }
@@ -87,7 +87,7 @@ impl Member {
     }
 }
 
-impl Search for Member {
+impl Predicate for Member {
     fn finds(&self, pod: &api::Object) -> bool {
         pod.text(&["spec", "schedulingGroup", "podGroupName"]) == self.group
             && !matches!(pod.text(&["status", "phase"]), "Succeeded" | "Failed")
@@ -137,7 +137,8 @@ mod tests {
             "deletionTimestamp": "2026-11-23T11:00:00Z",
         }})));
         let verbs = |is_used| {
-            let plan = protection.plan(&Observed { group: Arc::clone(&group), is_used }, &Moment::default());
+            let plan =
+                protection.plan(&Observed { group: Arc::clone(&group), is_used }, &SyncContext::default());
             plan.actions.iter().map(Action::verb).collect::<Vec<_>>()
         };
         assert_eq!(verbs(true), [] as [&str; 0]);

@@ -17,7 +17,7 @@ use api::{Metadata, Object, ObjectKey, metav1, quota};
 use client::Informer;
 use client::informer::Cached;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 use serde_json::Value;
 
 use crate::context::Context;
@@ -37,7 +37,7 @@ struct Charges {
     raised: BTreeMap<String, u64>,
 }
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct ResourceQuotas {
     quotas: Arc<Informer<ResourceQuota>>,
     pods: Arc<Informer<Pod>>,
@@ -60,7 +60,7 @@ pub struct Source {
     revision: u64,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     quota: Arc<ResourceQuota>,
     /// The kinds whose objects differ in what they use.
@@ -73,8 +73,8 @@ pub struct Observed {
     stands_for: HashMap<String, String>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let (quotas, inventory) = (caches.resource_quotas(), context.inventory());
     let (pods, services, claims) = (caches.pods(), caches.services(), caches.claims());
@@ -96,7 +96,7 @@ pub fn start(context: &Context) -> Loop {
         }
     };
     let (of_pod, of_service, of_claim, of_entry) = (of(&quotas), of(&quotas), of(&quotas), of(&quotas));
-    let control = Loop::new(reconciler, context.flags.concurrent_resource_quota_syncs)
+    let control = Controller::new(reconciler, context.flags.concurrent_resource_quota_syncs)
         .reads(&caches.resource_claims())
         .reads(&caches.device_classes())
         .mapped(&quotas, move |change| {
@@ -235,8 +235,8 @@ impl Reconciler for ResourceQuotas {
         Some(Observed { quota, sources, counts, raised, stands_for })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context.now)
     }
 }
 

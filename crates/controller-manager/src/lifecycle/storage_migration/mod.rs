@@ -11,20 +11,20 @@ use api::ObjectKey;
 use api::metav1::GroupResource;
 use api::types::storagemigration::v1beta1::StorageVersionMigration;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::metadata::{Entry, Kind, MetadataInformer};
 use crate::informers::trimmed_crd::Crd;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct StorageMigrations {
     migrations: Arc<Informer<StorageVersionMigration>>,
     definitions: Arc<Informer<Crd>>,
     inventory: Arc<MetadataInformer>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     migration: Arc<StorageVersionMigration>,
     /// Other migrations of the same resource.
@@ -44,8 +44,8 @@ fn resource_of(migration: &StorageVersionMigration) -> Option<&GroupResource> {
     migration.spec.as_ref().map(|spec| &spec.resource)
 }
 
-/// The loop, wired. The end of one migration lets the next begin.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller. The end of one migration lets the next begin.
+pub fn start(context: &Context) -> Controller {
     let (migrations, definitions) = (context.caches.storage_migrations(), context.caches.definitions());
     let all = Arc::clone(&migrations);
     let reconciler = StorageMigrations {
@@ -53,7 +53,7 @@ pub fn start(context: &Context) -> Loop {
         definitions: Arc::clone(&definitions),
         inventory: context.inventory(),
     };
-    let control = Loop::new(reconciler, 1).mapped(&migrations, move |change| {
+    let control = Controller::new(reconciler, 1).mapped(&migrations, move |change| {
         let others = all.list();
         others.iter().map(|one| ObjectKey::of(&**one)).chain([change.key.clone()]).collect()
     });
@@ -85,7 +85,7 @@ impl Reconciler for StorageMigrations {
         })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context)
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use api::metav1::Condition;
 use api::types::storagemigration::v1beta1::{StorageVersionMigration, StorageVersionMigrationStatus};
 use jiff::Timestamp;
-use reconcile::action::Search;
-use reconcile::{Action, Guard, Moment, Plan};
+use reconcile::action::Predicate;
+use reconcile::{Action, Plan, Precondition, SyncContext};
 use serde_json::{Value, json};
 
 use super::Observed;
@@ -26,24 +26,31 @@ const FIRST_LOOK: Duration = Duration::from_mins(1);
 /// Time until it is looked again whether the objects are known.
 const AGAIN: Duration = Duration::from_secs(2);
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> Plan {
     let migration = &*observed.migration;
     if is(migration, SUCCEEDED) || is(migration, FAILED) {
-        return finish(observed, moment.now);
+        return finish(observed, sync_context.now);
     }
     if !is(migration, RUNNING) {
-        return if is_next(observed) { begin(observed, moment.now) } else { Plan::default() };
+        return if is_next(observed) { begin(observed, sync_context.now) } else { Plan::default() };
     }
     let Some(kind) = &observed.kind else {
         // A resource that was defined with its migration is found a little later.
-        let created = migration.metadata.creation_timestamp.as_ref().map_or(moment.now, |time| time.0);
-        if moment.now.duration_since(created).unsigned_abs() < FIRST_LOOK {
+        let created = migration.metadata.creation_timestamp.as_ref().map_or(sync_context.now, |time| time.0);
+        if sync_context.now.duration_since(created).unsigned_abs() < FIRST_LOOK {
             let mut plan = Plan::default();
             plan.wake(AGAIN);
             return plan;
         }
         let text = "resource does not exist in discovery";
-        return Plan::of(say(migration, moment.now, FAILED, "StorageVersionMigrationFailed", text, None));
+        return Plan::of(say(
+            migration,
+            sync_context.now,
+            FAILED,
+            "StorageVersionMigrationFailed",
+            text,
+            None,
+        ));
     };
     let Some(revision) = observed.revision else {
         let mut plan = Plan::default();
@@ -56,11 +63,18 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
         let own = migration.metadata.resource_version.as_deref().and_then(|text| text.parse::<u64>().ok());
         let since = revision.max(own.unwrap_or_default());
         let text = "The migration is running";
-        return Plan::of(say(migration, moment.now, RUNNING, "MigrationRunning", text, Some(since)));
+        return Plan::of(say(migration, sync_context.now, RUNNING, "MigrationRunning", text, Some(since)));
     };
-    if let Some(refused) = moment.failure.as_ref().filter(|failure| failure.is_final) {
+    if let Some(refused) = sync_context.failure.as_ref().filter(|failure| failure.is_final) {
         let text = format!("migration encountered unhandled error: {}", refused.message);
-        return Plan::of(say(migration, moment.now, FAILED, "StorageVersionMigrationFailed", &text, None));
+        return Plan::of(say(
+            migration,
+            sync_context.now,
+            FAILED,
+            "StorageVersionMigrationFailed",
+            &text,
+            None,
+        ));
     }
     let is_old = |version: &str| version.parse::<u64>().is_ok_and(|version| version <= since);
     let old = observed.entries.iter().filter(|entry| is_old(&entry.resource_version));
@@ -68,9 +82,9 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
         old.map(|entry| Action::Rewrite { target: kind.target(&entry.namespace, &entry.name) }).collect();
     if revision < since {
         let search = Arc::new(Unseen { cached: revision, since });
-        actions.insert(0, Action::Require(Guard::NoneOf { target: kind.target("", ""), search }));
+        actions.insert(0, Action::Require(Precondition::NoneOf { target: kind.target("", ""), search }));
     }
-    actions.extend(say(migration, moment.now, SUCCEEDED, "StorageVersionMigrationSucceeded", "", None));
+    actions.extend(say(migration, sync_context.now, SUCCEEDED, "StorageVersionMigrationSucceeded", "", None));
     Plan::of(actions)
 }
 
@@ -81,7 +95,7 @@ struct Unseen {
     since: u64,
 }
 
-impl Search for Unseen {
+impl Predicate for Unseen {
     fn finds(&self, object: &api::Object) -> bool {
         object
             .resource_version()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::ConfigMap;
 use api::types::storagemigration::v1beta1::StorageVersionMigration;
-use reconcile::{Action, Failure, Guard, Moment, Plan};
+use reconcile::{Action, Failure, Plan, Precondition, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -61,7 +61,7 @@ fn observed(status: &Value, others: Vec<Arc<StorageVersionMigration>>, generatio
 }
 
 fn step(status: &Value, others: Vec<Arc<StorageVersionMigration>>) -> Plan {
-    plan::plan(&observed(status, others, 1), &Moment::at(now()))
+    plan::plan(&observed(status, others, 1), &SyncContext::at(now()))
 }
 
 /// What a plan does, and the status that it leaves.
@@ -126,7 +126,7 @@ fn stored_versions_stay_where_nobody_can_say_in_which_objects_are() {
         ("Failed", 1, r#""MigrationFailed" null"#),
     ];
     for (how, generation, expected) in table {
-        let plan = plan::plan(&observed(&ended(how), vec![], generation), &Moment::at(now()));
+        let plan = plan::plan(&observed(&ended(how), vec![], generation), &SyncContext::at(now()));
         assert_eq!(carried_out(&mut json!({}), &plan)[0], expected, "{how} at {generation}");
     }
 }
@@ -139,9 +139,9 @@ fn an_object_that_cannot_be_written_ends_the_migration() {
     });
     for (is_final, expected) in [(false, vec!["rewrite ns/old", "status"]), (true, vec!["status"])] {
         let failure = Failure { verb: "patch", message: "no such field".to_owned(), is_final };
-        let moment = Moment { failure: Some(failure), ..Moment::at(now()) };
+        let sync_context = SyncContext { failure: Some(failure), ..SyncContext::at(now()) };
         let mut status = running.clone();
-        let plan = plan::plan(&observed(&running, Vec::new(), 1), &moment);
+        let plan = plan::plan(&observed(&running, Vec::new(), 1), &sync_context);
         assert_eq!(carried_out(&mut status, &plan), expected);
         let last = &status["conditions"][1];
         let said = is_final.then_some("migration encountered unhandled error: no such field");
@@ -163,7 +163,7 @@ fn a_resource_that_is_not_there_yet_is_waited_for() {
             entries: Vec::new(),
             definition: None,
         };
-        plan::plan(&observed, &Moment::at(now()))
+        plan::plan(&observed, &SyncContext::at(now()))
     };
     let young = plan_of("2026-11-23T11:59:30Z");
     assert!(young.actions.is_empty() && young.wake_after.is_some());
@@ -220,10 +220,10 @@ fn an_object_that_the_cache_lacks_is_not_skipped() {
     let mut status = json!({"conditions": [{"type": "Running", "status": "True", "reason": "r", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
     let mut begun = observed(&status, Vec::new(), 1);
     Arc::make_mut(&mut begun.migration).metadata.resource_version = Some("60".to_owned());
-    carried_out(&mut status, &plan::plan(&begun, &Moment::at(now())));
+    carried_out(&mut status, &plan::plan(&begun, &SyncContext::at(now())));
     assert_eq!(status["resourceVersion"], "60", "the cache is at 50");
     let plan = step(&status, Vec::new());
-    let Action::Require(Guard::NoneOf { search, .. }) = &plan.actions[0] else { panic!("{plan:?}") };
+    let Action::Require(Precondition::NoneOf { search, .. }) = &plan.actions[0] else { panic!("{plan:?}") };
     let finds = |version: &str| {
         let object = api::Object::from_value(json!({"metadata": {"resourceVersion": version}}));
         search.finds(&object.expect("an object"))

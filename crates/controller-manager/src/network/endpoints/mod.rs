@@ -11,7 +11,7 @@ use api::ObjectKey;
 use api::types::core::v1::{Endpoints as Object, Service};
 use client::Informer;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::trimmed_pod::Pod;
@@ -21,7 +21,7 @@ use crate::objects::owners;
 /// The uids of endpoints that were there when their service was deleted.
 type Bereft = Arc<Mutex<HashMap<ObjectKey, String>>>;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Endpoints {
     services: Arc<Informer<Service>>,
     pods: Arc<Informer<Pod>>,
@@ -29,7 +29,7 @@ pub struct Endpoints {
     bereft: Bereft,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     service: Option<Arc<Service>>,
     pods: Vec<Arc<Pod>>,
@@ -38,8 +38,8 @@ pub struct Observed {
     are_bereft: bool,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (services, pods, endpoints) =
         (context.caches.services(), context.caches.pods(), context.caches.endpoints());
     let (by_pod, known, bereft) = (Arc::clone(&services), Arc::clone(&endpoints), Bereft::default());
@@ -49,7 +49,7 @@ pub fn start(context: &Context) -> Loop {
         endpoints: Arc::clone(&endpoints),
         bereft: Arc::clone(&bereft),
     };
-    Loop::new(reconciler, context.flags.concurrent_endpoint_syncs)
+    Controller::new(reconciler, context.flags.concurrent_endpoint_syncs)
         .mapped(&services, move |change| {
             let left = known.get_key(change.key).filter(|_| change.new.is_none());
             match left {
@@ -80,7 +80,7 @@ impl Reconciler for Endpoints {
         Some(Observed { service, pods, endpoints, are_bereft })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::metav1::ObjectMeta;
 use api::types::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service, ServicePort};
 use client::events::reference;
-use reconcile::{Action, Announcement, Moment, Plan};
+use reconcile::{Action, Plan, ResultEvents, SyncContext};
 
 use super::Observed;
 use crate::informers::trimmed_pod::Pod;
@@ -22,7 +22,7 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// Addresses in one object.
 const FULL: usize = 1000;
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> Plan {
     let Some(service) = &observed.service else {
         // Endpoints that never had a service are somebody's own.
         let gone = observed.endpoints.as_ref().filter(|one| {
@@ -55,7 +55,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
         let (namespace, name) = (owners::namespace(&**service), owners::name(&**service));
         let text = format!("Failed to create endpoint for service {namespace}/{name}: {{error}}");
         let failure = Some(("FailedToCreateEndpoint", text));
-        let announcement = Announcement { about: reference(&created), success: None, failure };
+        let announcement = ResultEvents { about: reference(&created), success: None, failure };
         return Plan::of(vec![Action::create(&created).announced(announcement)]);
     };
     let said = now.metadata.annotations.as_ref().and_then(|all| all.get(OVER_CAPACITY));
@@ -75,7 +75,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
             None => annotations.remove(name),
         };
     }
-    let failure = moment.failure.iter().filter(|failure| failure.verb == "update");
+    let failure = sync_context.failure.iter().filter(|failure| failure.verb == "update");
     let complaint = failure.map(|failure| {
         let (namespace, name) = (owners::namespace(&changed), owners::name(&changed));
         let text = format!("Failed to update endpoint {namespace}/{name}: {}", failure.message);

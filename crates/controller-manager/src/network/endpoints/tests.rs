@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::types::core::v1::{EndpointSubset, Endpoints, Service};
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, Failure, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -36,7 +36,7 @@ fn three_pods() -> Vec<Pod> {
 }
 
 fn plan_of(observed: &Observed) -> Plan {
-    plan::plan(observed, &Moment::at(now()))
+    plan::plan(observed, &SyncContext::at(now()))
 }
 
 /// The object that a plan creates or updates; null where it does neither.
@@ -185,7 +185,7 @@ fn a_refused_update_is_told() {
     let failure = Some(Failure { verb: "update", message: "no".to_owned(), is_final: false });
     let plan = plan::plan(
         &observed(json!({}), three_pods(), Some(stored)),
-        &Moment { failure, ..Moment::at(now()) },
+        &SyncContext { failure, ..SyncContext::at(now()) },
     );
     let [Action::Event(note), Action::Update { .. }] = &plan.actions[..] else { panic!("{plan:?}") };
     assert_eq!(

@@ -13,7 +13,7 @@ use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
 use client::Informer;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::TIED_TO;
@@ -22,7 +22,7 @@ use crate::network::service_pods;
 pub use crate::objects::SERVICE_NAME;
 use crate::objects::{nodes, pods};
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct EndpointSlices {
     services: Arc<Informer<Service>>,
     pods: Arc<Informer<Pod>>,
@@ -30,7 +30,7 @@ pub struct EndpointSlices {
     slices: Arc<Informer<EndpointSlice>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     service: Arc<Service>,
     pods: Vec<Arc<Pod>>,
@@ -41,8 +41,8 @@ pub struct Observed {
     nodes: Vec<Arc<Node>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (services, pods) = (context.caches.services(), context.caches.pods());
     let (nodes, slices) = (context.caches.nodes(), context.caches.slices());
     let (by_pod, by_node) = (Arc::clone(&services), Arc::clone(&services));
@@ -52,7 +52,7 @@ pub fn start(context: &Context) -> Loop {
         nodes: Arc::clone(&nodes),
         slices: Arc::clone(&slices),
     };
-    Loop::new(reconciler, context.flags.concurrent_service_endpoint_syncs)
+    Controller::new(reconciler, context.flags.concurrent_service_endpoint_syncs)
         .own(&services)
         .mapped(&pods, move |change| service_pods::affected(&by_pod, change))
         .mapped(&slices, |change| {
@@ -95,11 +95,11 @@ impl Reconciler for EndpointSlices {
         Some(Observed { service, pods, zones, slices, nodes })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

@@ -9,7 +9,7 @@ use api::types::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
 use client::events::reference;
-use reconcile::{Action, ActionGraph, Failure, Moment, Step};
+use reconcile::{Action, ActionGraph, Failure, Step, SyncContext};
 use serde_json::json;
 
 use super::packing::{Groups, Labels, Slice, pack, uid_of};
@@ -22,7 +22,7 @@ const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const US: &str = "endpointslice-controller.k8s.io";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
     let service = &*observed.service;
     let families = service_pods::families(service);
     let managed = observed.slices.iter().filter(|slice| is_ours(slice));
@@ -31,7 +31,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
         managed.partition(|slice| owners::is_controlled_by(&***slice, service));
     let labels = labels(service);
     let mut graph = ActionGraph::default();
-    graph.extend(moment.failure.iter().map(|failure| complaint(service, failure)));
+    graph.extend(sync_context.failure.iter().map(|failure| complaint(service, failure)));
     // Within an IP family, an endpoint is added to its new slice before it leaves the old one.
     let mut sequences: Vec<Vec<Action>> = Vec::new();
     for family in &families {

@@ -11,14 +11,14 @@ use api::ObjectKey;
 use api::types::core::v1::{Endpoints, Service};
 use api::types::discovery::v1::EndpointSlice;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::TIED_TO;
 use crate::network::endpointslice::SERVICE_NAME;
 use crate::objects::owners;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Mirroring {
     endpoints: Arc<Informer<Endpoints>>,
     services: Arc<Informer<Service>>,
@@ -26,7 +26,7 @@ pub struct Mirroring {
     limit: usize,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     endpoints: Option<Arc<Endpoints>>,
     service: Option<Arc<Service>>,
@@ -36,8 +36,8 @@ pub struct Observed {
     limit: usize,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let endpoints = context.caches.endpoints();
     let (services, slices) = (context.caches.services(), context.caches.slices());
     let reconciler = Mirroring {
@@ -46,7 +46,7 @@ pub fn start(context: &Context) -> Loop {
         slices: Arc::clone(&slices),
         limit: context.flags.mirroring_max_endpoints_per_subset,
     };
-    Loop::new(reconciler, context.flags.mirroring_concurrent_service_endpoint_syncs)
+    Controller::new(reconciler, context.flags.mirroring_concurrent_service_endpoint_syncs)
         .own(&endpoints)
         .own(&services)
         .mapped(&slices, |change| {
@@ -71,7 +71,7 @@ impl Reconciler for Mirroring {
         Some(Observed { endpoints, service, slices, limit: self.limit })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(observed)
     }
 }

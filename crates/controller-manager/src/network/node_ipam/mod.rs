@@ -15,7 +15,7 @@ use api::types::core::v1::Node;
 use client::Informer;
 use ipnet::IpNet;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::objects::owners;
@@ -42,7 +42,7 @@ struct Given {
     pending: HashMap<String, Vec<IpNet>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     nodes: Vec<Arc<Node>>,
     ranges: Vec<Range>,
@@ -54,7 +54,7 @@ pub struct Observed {
 }
 
 /// The loop, wired; without `--allocate-node-cidrs` there is nothing to give.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let nodes = context.caches.nodes();
     let reconciler = NodeIpam {
         nodes: Arc::clone(&nodes),
@@ -63,7 +63,7 @@ pub fn start(context: &Context) -> Loop {
         reserved: context.flags.service_cluster_ip_range.clone(),
         given: Mutex::default(),
     };
-    Loop::new(reconciler, 1).mapped(&nodes, |change| {
+    Controller::new(reconciler, 1).mapped(&nodes, |change| {
         let parts = |node: Option<&Arc<Node>>| node.map(|node| plan::parts_of(node)).unwrap_or_default();
         let is_news = parts(change.new).is_empty() || parts(change.old) != parts(change.new);
         is_news.then(|| ObjectKey::new("", "all")).into_iter().collect()
@@ -111,11 +111,11 @@ impl Reconciler for NodeIpam {
         Some(observed)
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, _: &Moment) -> ActionGraph {
+    fn graph(&self, observed: &Observed, _: &SyncContext) -> ActionGraph {
         plan::plan(observed)
     }
 }

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::networking::v1::{IPAddress, ServiceCIDR};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct ServiceCidrs {
     ranges: Arc<Informer<ServiceCIDR>>,
     addresses: Arc<Informer<IPAddress>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     range: Arc<ServiceCIDR>,
     all: Vec<Arc<ServiceCIDR>>,
@@ -26,14 +26,14 @@ pub struct Observed {
     addresses: Vec<Arc<IPAddress>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (ranges, addresses) = (context.caches.service_cidrs(), context.caches.ip_addresses());
     let (by_range, by_address) = (Arc::clone(&ranges), Arc::clone(&ranges));
     let keys = |ranges: &Informer<ServiceCIDR>| {
         ranges.list().iter().map(|range| ObjectKey::of(&**range)).collect::<Vec<_>>()
     };
-    Loop::new(ServiceCidrs { ranges: Arc::clone(&ranges), addresses: Arc::clone(&addresses) }, 5)
+    Controller::new(ServiceCidrs { ranges: Arc::clone(&ranges), addresses: Arc::clone(&addresses) }, 5)
         .mapped(&ranges, move |_| keys(&by_range))
         .mapped(&addresses, move |change| {
             // A new address may keep a range that was about to go.
@@ -56,7 +56,7 @@ impl Reconciler for ServiceCidrs {
         Some(Observed { range, all: self.ranges.list(), addresses })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context)
     }
 }

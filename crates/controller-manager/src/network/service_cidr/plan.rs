@@ -8,7 +8,7 @@ use api::types::networking::v1::{IPAddress, ServiceCIDR};
 use client::events::reference;
 use ipnet::IpNet;
 use jiff::Timestamp;
-use reconcile::{Action, Moment, Plan};
+use reconcile::{Action, Plan, SyncContext};
 use serde_json::json;
 
 use super::Observed;
@@ -20,8 +20,8 @@ const ALLOCATOR: &str = "ipallocator.k8s.io";
 /// How long a range that is to go stays, so that every allocator has learnt of it.
 const GRACE: Duration = Duration::from_secs(10);
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
-    let now = moment.now;
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> Plan {
+    let now = sync_context.now;
     let range = &*observed.range;
     let finalizers = range.metadata.finalizers.clone().unwrap_or_default();
     let is_kept = finalizers.iter().any(|one| one == FINALIZER);
@@ -32,7 +32,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> Plan {
             plan.actions.push(Action::patch_unchanged(range, json!({"metadata": {"finalizers": all}})));
         }
         let ready = tell(range, ("True", "", "Kubernetes Service CIDR is ready"), now);
-        if ready.is_some() && moment.failure.is_some() {
+        if ready.is_some() && sync_context.failure.is_some() {
             let text = "The ServiceCIDR Status can not be set to Ready=True";
             plan.actions.push(Action::warning(reference(range), "KubernetesServiceCIDRError", text));
         }
@@ -133,7 +133,7 @@ mod tests {
         };
         let all = others.into_iter().chain([Arc::clone(&range)]).collect();
         let addresses = addresses.iter().map(address).collect();
-        plan(&Observed { range, all, addresses }, &Moment::at(now()))
+        plan(&Observed { range, all, addresses }, &SyncContext::at(now()))
     }
 
     fn shape(plan: &Plan) -> Vec<String> {
@@ -155,7 +155,7 @@ mod tests {
         let failure = Failure { verb: "patch", message: "no".to_owned(), is_final: false };
         let range = range("a", &["10.0.0.0/24"], json!({}));
         let observed = Observed { range: Arc::clone(&range), all: vec![range], addresses: vec![] };
-        let plan = plan(&observed, &Moment { failure: Some(failure), ..Moment::at(now()) });
+        let plan = plan(&observed, &SyncContext { failure: Some(failure), ..SyncContext::at(now()) });
         assert_eq!(plan.actions.iter().map(Action::verb).collect::<Vec<_>>(), ["event", "patch"]);
     }
 
@@ -183,7 +183,7 @@ mod tests {
         }
         let by_hand = vec![Arc::new(object(json!({"metadata": {"name": "10.0.0.7"}})))];
         let unmanaged = Observed { range: net(), all: vec![net()], addresses: by_hand };
-        assert_eq!(shape(&plan(&unmanaged, &Moment::at(now()))), [goes], "no service has that address");
+        assert_eq!(shape(&plan(&unmanaged, &SyncContext::at(now()))), [goes], "no service has that address");
         let just_now = range("a", &["10.0.0.0/24"], going("2026-11-23T11:59:55Z"));
         let just_now = plan_of(just_now, vec![], &[]);
         assert_eq!((just_now.actions.len(), just_now.wake_after), (0, Some(Duration::from_secs(5))));

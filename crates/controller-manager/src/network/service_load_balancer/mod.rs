@@ -12,7 +12,7 @@ use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
 use client::Informer;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::flags::ServiceLoadBalancer;
@@ -20,7 +20,7 @@ use crate::informers::service_indexes;
 use crate::informers::shared::TIED_TO;
 use crate::network::endpointslice::SERVICE_NAME;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct NodeLoadBalancer {
     services: Arc<Informer<Service>>,
     nodes: Arc<Informer<Node>>,
@@ -28,7 +28,7 @@ pub struct NodeLoadBalancer {
     is_wanted: bool,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     service: Arc<Service>,
     /// All services.
@@ -38,8 +38,8 @@ pub struct Observed {
     serving: BTreeSet<String>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let (services, nodes, slices) = (caches.services(), caches.nodes(), caches.slices());
     let reconciler = NodeLoadBalancer {
@@ -54,7 +54,7 @@ pub fn start(context: &Context) -> Loop {
         ours.map(|service| ObjectKey::of(&**service)).collect::<Vec<_>>()
     };
     let (by_service, by_node) = (Arc::clone(&services), Arc::clone(&services));
-    Loop::new(reconciler, 1)
+    Controller::new(reconciler, 1)
         .mapped(&services, move |change| {
             // A port that one lets go may be what another waits for.
             let concerns = [change.old, change.new]
@@ -94,11 +94,11 @@ impl Reconciler for NodeLoadBalancer {
         Some(Observed { service, others: self.services.list(), nodes: self.nodes.list(), serving })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, _: &Moment) -> ActionGraph {
+    fn graph(&self, observed: &Observed, _: &SyncContext) -> ActionGraph {
         plan::plan(observed)
     }
 }

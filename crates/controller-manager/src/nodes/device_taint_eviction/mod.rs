@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::resource::v1::{DeviceRequestAllocationResult, DeviceTaint, ResourceClaim, ResourceSlice};
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::trimmed_pod::Pod;
@@ -22,15 +22,15 @@ pub struct DeviceTaintEviction {
     slices: Arc<Informer<ResourceSlice>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     pod: Arc<Pod>,
     /// The devices that the pod has, each with what expels it.
     devices: Vec<(DeviceRequestAllocationResult, Vec<DeviceTaint>)>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let (pods, claims, slices) = (caches.pods(), caches.resource_claims(), caches.resource_slices());
     let by_slice = Arc::clone(&claims);
@@ -39,7 +39,7 @@ pub fn start(context: &Context) -> Loop {
         claims: Arc::clone(&claims),
         slices: Arc::clone(&slices),
     };
-    Loop::new(reconciler, 8)
+    Controller::new(reconciler, 8)
         .mapped(&pods, |change| {
             let has_some = change
                 .new
@@ -119,7 +119,7 @@ impl Reconciler for DeviceTaintEviction {
         Some(Observed { pod, devices })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -1,7 +1,7 @@
 //! Both halves of the controller in one reconciler, for programs that call [`super::start`].
 
 use api::ObjectKey;
-use reconcile::{ActionGraph, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Plan, Reconciler, SyncContext};
 
 use super::pod_readiness::{self, PodReadiness};
 use super::{NodeLifecycle, Observed};
@@ -20,14 +20,14 @@ impl Reconciler for Combined {
         Some((self.nodes.observe(key)?, self.pods.observe(key)))
     }
 
-    fn plan(&self, observed: &Self::Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Self::Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, (node, pods): &Self::Observed, moment: &Moment) -> ActionGraph {
-        let mut graph = self.nodes.graph(node, moment);
+    fn graph(&self, (node, pods): &Self::Observed, sync_context: &SyncContext) -> ActionGraph {
+        let mut graph = self.nodes.graph(node, sync_context);
         if let Some(pods) = pods {
-            pod_readiness::plan(pods, moment.now, &mut graph);
+            pod_readiness::plan(pods, sync_context.now, &mut graph);
         }
         graph
     }

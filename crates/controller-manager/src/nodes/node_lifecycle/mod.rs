@@ -22,7 +22,7 @@ use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::node_indexes;
@@ -47,7 +47,7 @@ pub struct NodeLifecycle {
     known: Mutex<HashMap<String, String>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub enum Observed {
     /// A node that is there.
     Present(Present),
@@ -71,17 +71,17 @@ pub struct Present {
 
 /// The whole controller as one loop. The daemon runs its halves apart, so that taints do not wait
 /// for the writes to other Nodes' Pods.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let pods = PodReadiness::new(context);
     wire(context, |nodes| Combined { nodes, pods }).reads(&context.caches.pods())
 }
 
 /// The half that writes Nodes' conditions and taints.
-pub(crate) fn start_nodes(context: &Context) -> Loop {
+pub(crate) fn start_nodes(context: &Context) -> Controller {
     wire(context, |nodes| nodes)
 }
 
-fn wire<R: Reconciler>(context: &Context, wrap: impl FnOnce(NodeLifecycle) -> R) -> Loop {
+fn wire<R: Reconciler>(context: &Context, wrap: impl FnOnce(NodeLifecycle) -> R) -> Controller {
     let (nodes, leases) = (context.caches.nodes(), context.caches.node_leases());
     let signs = Signs::default();
     let reconciler = NodeLifecycle {
@@ -100,7 +100,7 @@ fn wire<R: Reconciler>(context: &Context, wrap: impl FnOnce(NodeLifecycle) -> R)
     };
     let (clock, by_lease, by_node) = (Arc::clone(&context.clock), Arc::clone(&signs), signs);
     let now = Arc::clone(&clock);
-    Loop::new(wrap(reconciler), 8)
+    Controller::new(wrap(reconciler), 8)
         .mapped(&nodes, move |change| {
             let heartbeat =
                 |node: &Arc<Node>| nodes::condition(node, "Ready").map(|one| one.last_heartbeat_time.clone());
@@ -168,11 +168,11 @@ impl Reconciler for NodeLifecycle {
         }))
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment.now)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -10,7 +10,7 @@ use api::types::core::v1::Node;
 use client::Informer;
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, ActionGraph, Loop, Moment, Plan, Reconciler, Step};
+use reconcile::{Action, ActionGraph, Controller, Plan, Reconciler, Step, SyncContext};
 use serde_json::json;
 
 use super::zones::LOOK_AGAIN;
@@ -31,8 +31,8 @@ impl PodReadiness {
     }
 }
 
-pub(crate) fn start(context: &Context) -> Loop {
-    Loop::new(PodReadiness::new(context), 8).own(&context.caches.nodes()).reads(&context.caches.pods())
+pub(crate) fn start(context: &Context) -> Controller {
+    Controller::new(PodReadiness::new(context), 8).own(&context.caches.nodes()).reads(&context.caches.pods())
 }
 
 impl Reconciler for PodReadiness {
@@ -45,13 +45,13 @@ impl Reconciler for PodReadiness {
         Some(self.pods.indexed(READY_ON_NODE, &key.name))
     }
 
-    fn plan(&self, ready: &Self::Observed, moment: &Moment) -> Plan {
-        self.graph(ready, moment).into()
+    fn plan(&self, ready: &Self::Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(ready, sync_context).into()
     }
 
-    fn graph(&self, ready: &Self::Observed, moment: &Moment) -> ActionGraph {
+    fn graph(&self, ready: &Self::Observed, sync_context: &SyncContext) -> ActionGraph {
         let mut graph = ActionGraph::default();
-        plan(ready, moment.now, &mut graph);
+        plan(ready, sync_context.now, &mut graph);
         graph
     }
 }
@@ -115,7 +115,7 @@ mod tests {
         let mut world = World::at(now());
         ["p0", "p1", "p2"].iter().for_each(|name| world.put(&pod(name, running("a", "10.0.0.1", true))));
         let ready: Vec<Arc<Pod>> = world.list::<Pod>().into_iter().map(Arc::new).collect();
-        let graph = PodReadiness::new(&context()).graph(&ready, &Moment::at(now()));
+        let graph = PodReadiness::new(&context()).graph(&ready, &SyncContext::at(now()));
         world.execute(&graph, |action: &Action| {
             action.target().filter(|target| target.name == "p0").map(|_| api::Status::bad_request("no"))
         });

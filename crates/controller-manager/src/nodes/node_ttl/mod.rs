@@ -9,7 +9,7 @@ use api::ObjectKey;
 use api::types::core::v1::Node;
 use client::Informer;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -20,17 +20,17 @@ pub struct NodeTtl {
     step: Mutex<usize>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     node: Arc<Node>,
     /// Where among the sizes the cluster is.
     step: usize,
 }
 
-/// The loop, wired. A node is looked at when it changes, which its kubelet sees to.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller. A node is looked at when it changes, which its kubelet sees to.
+pub fn start(context: &Context) -> Controller {
     let nodes = context.caches.nodes();
-    Loop::new(NodeTtl { nodes: Arc::clone(&nodes), step: Mutex::default() }, 5).own(&nodes)
+    Controller::new(NodeTtl { nodes: Arc::clone(&nodes), step: Mutex::default() }, 5).own(&nodes)
 }
 
 impl Reconciler for NodeTtl {
@@ -43,7 +43,7 @@ impl Reconciler for NodeTtl {
         Some(Observed { node: self.nodes.get_key(key)?, step: *step })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(&observed.node, observed.step)
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::resource::v1::{ResourceClaim, ResourceClaimTemplate};
 use client::{Change, Informer};
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::pod_indexes::RESOURCE_CLAIM;
@@ -38,13 +38,13 @@ pub struct ObservedPod {
 }
 
 /// The loop of pods, wired.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let (pods, claims) = (context.caches.pods(), context.caches.resource_claims());
     let templates = context.caches.resource_claim_templates();
     let (known, by_claim) = (Arc::clone(&pods), Arc::clone(&pods));
     let reconciler =
         Pods { pods: Arc::clone(&pods), claims: Arc::clone(&claims), templates: Arc::clone(&templates) };
-    Loop::new(reconciler, context.flags.concurrent_resource_claim_syncs)
+    Controller::new(reconciler, context.flags.concurrent_resource_claim_syncs)
         .mapped(&pods, |change| {
             let has_some = change.new.is_some_and(|pod| of_pods::entries(pod).next().is_some());
             has_some.then(|| change.key.clone()).into_iter().collect()
@@ -89,7 +89,7 @@ impl Reconciler for Pods {
         Some(ObservedPod { pod, claims, templates })
     }
 
-    fn plan(&self, observed: &ObservedPod, _: &Moment) -> Plan {
+    fn plan(&self, observed: &ObservedPod, _: &SyncContext) -> Plan {
         of_pods::plan(observed)
     }
 }
@@ -108,10 +108,10 @@ pub struct ObservedClaim {
 }
 
 /// The loop of claims, wired.
-pub fn start_claims(context: &Context) -> Loop {
+pub fn start_claims(context: &Context) -> Controller {
     let (pods, claims) = (context.caches.pods(), context.caches.resource_claims());
     let reconciler = Claims { claims: Arc::clone(&claims), pods: Arc::clone(&pods) };
-    Loop::new(reconciler, context.flags.concurrent_resource_claim_syncs).own(&claims).mapped(
+    Controller::new(reconciler, context.flags.concurrent_resource_claim_syncs).own(&claims).mapped(
         &pods,
         |change| {
             let ends = change.new.is_none_or(|pod| of_claims::is_done(pod));
@@ -134,7 +134,7 @@ impl Reconciler for Claims {
         Some(ObservedClaim { claim, pods })
     }
 
-    fn plan(&self, observed: &ObservedClaim, _: &Moment) -> Plan {
+    fn plan(&self, observed: &ObservedClaim, _: &SyncContext) -> Plan {
         of_claims::plan(observed)
     }
 }

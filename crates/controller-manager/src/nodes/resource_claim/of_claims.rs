@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use api::types::resource::v1::{ResourceClaim, ResourceClaimConsumerReference};
 use client::verbs::target;
-use reconcile::action::Sequel;
+use reconcile::action::Continuation;
 use reconcile::wiring::controller_of;
-use reconcile::{Action, Guard, Plan};
+use reconcile::{Action, Plan, Precondition};
 use serde_json::{Value, json};
 
 use super::ObservedClaim;
@@ -89,7 +89,7 @@ pub(super) fn plan(observed: &ObservedClaim) -> Plan {
 fn confirm_gone(observed: &ObservedClaim, name: &str, uid: &str) -> Option<Action> {
     let is_cached = observed.pods.iter().any(|pod| owners::uid(&**pod) == uid);
     let target = target::<Pod>(owners::namespace(&*observed.claim), name);
-    (!is_cached).then(|| Action::Require(Guard::Absent { target, uid: uid.to_owned() }))
+    (!is_cached).then(|| Action::Require(Precondition::Absent { target, uid: uid.to_owned() }))
 }
 
 fn remove_finalizer(claim: &ResourceClaim) -> Action {
@@ -105,7 +105,7 @@ struct RemoveFinalizer {
     uid: String,
 }
 
-impl Sequel for RemoveFinalizer {
+impl Continuation for RemoveFinalizer {
     fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
         let claim = answer.map(serde_json::from_value::<ResourceClaim>).transpose();
         let unallocated = claim.map_err(|error| error.to_string())?.filter(|claim| {
@@ -113,8 +113,10 @@ impl Sequel for RemoveFinalizer {
                 && claim.status.as_ref().is_none_or(|status| status.allocation.is_none())
         });
         // A guard without targets sends no request.
-        Ok(unallocated
-            .map_or_else(|| Action::Require(Guard::Empty(Vec::new())), |claim| remove_finalizer(&claim)))
+        Ok(unallocated.map_or_else(
+            || Action::Require(Precondition::Empty(Vec::new())),
+            |claim| remove_finalizer(&claim),
+        ))
     }
 }
 

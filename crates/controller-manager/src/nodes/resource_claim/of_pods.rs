@@ -5,7 +5,7 @@ use api::metav1::ObjectMeta;
 use api::types::core::v1::{PodResourceClaim, PodResourceClaimStatus};
 use api::types::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
 use client::events::reference;
-use reconcile::{Action, Announcement, Plan};
+use reconcile::{Action, Plan, ResultEvents};
 use serde_json::json;
 
 use super::ObservedPod;
@@ -117,7 +117,7 @@ fn create(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTemplate)
         status: None,
     };
     let failure = format!("PodResourceClaim {}: create ResourceClaim : {{error}}", entry.name);
-    Action::create(&claim).announced(Announcement {
+    Action::create(&claim).announced(ResultEvents {
         about: reference(pod),
         success: None,
         failure: Some(("FailedResourceClaimCreation", failure)),

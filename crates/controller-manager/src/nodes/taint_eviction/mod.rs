@@ -12,7 +12,7 @@ use client::Informer;
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::TIED_TO;
@@ -28,7 +28,7 @@ pub struct TaintEviction {
     deadlines: Mutex<HashMap<ObjectKey, (String, Timestamp)>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     pod: Arc<Pod>,
     node: Arc<Node>,
@@ -40,8 +40,8 @@ fn expelling(node: &Node) -> Vec<&Taint> {
     nodes::taints(node).filter(|taint| taint.effect == "NoExecute").collect()
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (pods, nodes) = (context.caches.pods(), context.caches.nodes());
     let (known_pods, known_nodes) = (Arc::clone(&pods), Arc::clone(&nodes));
     let reconciler = TaintEviction {
@@ -50,7 +50,7 @@ pub fn start(context: &Context) -> Loop {
         clock: Arc::clone(&context.clock),
         deadlines: Mutex::default(),
     };
-    Loop::new(reconciler, 8)
+    Controller::new(reconciler, 8)
         .mapped(&nodes, move |change| {
             let [old, new] =
                 [change.old, change.new].map(|node| node.map(|node| expelling(node)).unwrap_or_default());
@@ -86,7 +86,7 @@ impl Reconciler for TaintEviction {
         Some(observed)
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context.now)
     }
 }

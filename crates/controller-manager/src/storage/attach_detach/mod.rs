@@ -17,7 +17,7 @@ use client::{Change, Informer};
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::node_indexes::ATTACHED_DISK;
@@ -28,7 +28,7 @@ use crate::objects::{nodes, owners, pods};
 use crate::storage::pvc_protection::claims_of;
 use volume_id::VolumeId;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct AttachDetach {
     nodes: Arc<Informer<Node>>,
     pods: Arc<Informer<Pod>>,
@@ -106,12 +106,12 @@ pub struct Observed {
     unused_since: HashMap<String, Timestamp>,
 }
 
-/// The loop, wired. Its keys are Nodes.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller. Its keys are Nodes.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let reconciler = Arc::new(AttachDetach::new(context));
     let [by_node, by_driver, by_claim, by_volume, by_attachment] = [(); 5].map(|()| Arc::clone(&reconciler));
-    Loop::new(Shared(reconciler), 10)
+    Controller::new(Shared(reconciler), 10)
         .mapped(&caches.nodes(), move |change| by_node.nodes_for_node(change))
         .mapped_updates(&caches.csi_drivers(), move |change| by_driver.nodes_for_driver(change))
         .mapped(&caches.pods(), |change| {
@@ -375,11 +375,11 @@ impl Reconciler for Shared {
         })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment.now)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -15,8 +15,8 @@ use api::types::storage::v1::{VolumeAttachment, VolumeAttachmentSource, VolumeAt
 use client::events::reference;
 use client::verbs::target;
 use jiff::Timestamp;
-use reconcile::action::Search;
-use reconcile::{Action, ActionGraph, Guard, Step};
+use reconcile::action::Predicate;
+use reconcile::{Action, ActionGraph, Precondition, Step};
 use serde_json::json;
 
 use super::volume_id::{self, VolumeId};
@@ -175,9 +175,9 @@ fn detach(
     }
     let target = target::<Node>("", &observed.name);
     let guard = if observed.node.is_some() {
-        Guard::NoneOf { target, search: Arc::new(check) }
+        Precondition::NoneOf { target, search: Arc::new(check) }
     } else {
-        Guard::Absent { target, uid: String::new() }
+        Precondition::Absent { target, uid: String::new() }
     };
     Some(Step::sequence([Action::Require(guard), Action::delete(attachment)]))
 }
@@ -200,7 +200,7 @@ impl DetachCheck {
     }
 }
 
-impl Search for DetachCheck {
+impl Predicate for DetachCheck {
     fn finds(&self, object: &Object) -> bool {
         let Ok(node) = object.to_typed::<Node>() else { return true };
         self.must_wait_for_unmount(&node) || is_managed(&node) && self.is_among(volumes_attached(&node))

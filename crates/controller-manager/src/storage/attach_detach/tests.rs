@@ -6,8 +6,8 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::VolumeAttachment;
-use reconcile::simulation::{Dice, World};
-use reconcile::{Action, ActionGraph, Moment, Reconciler as _};
+use reconcile::simulation::{Rng, World};
+use reconcile::{Action, ActionGraph, Reconciler as _, SyncContext};
 use serde_json::{Value, json};
 
 use super::{AttachDetach, Shared, VolumeId};
@@ -89,7 +89,7 @@ fn schedule(caches: &AttachDetach, namespace: &str, claim: &str, node: &str) {
 fn plan_after(caches: &Arc<AttachDetach>, minutes: u64) -> ActionGraph {
     let reconciler = Shared(Arc::clone(caches));
     let observed = reconciler.observe(&ObjectKey::new("", "a")).expect("every Node is observed");
-    reconciler.graph(&observed, &Moment::at(now() + Duration::from_mins(minutes)))
+    reconciler.graph(&observed, &SyncContext::at(now() + Duration::from_mins(minutes)))
 }
 
 fn verbs(graph: &ActionGraph) -> Vec<&'static str> {
@@ -371,7 +371,7 @@ fn a_pod_has_its_volumes_until_nothing_of_it_runs() {
 }
 
 /// Attaches what is asked for, as a driver would.
-fn driver(world: &mut World, _: &mut Dice) -> bool {
+fn driver(world: &mut World, _: &mut Rng) -> bool {
     let is_new = |one: &VolumeAttachment| one.status.as_ref().is_none_or(|status| !status.attached);
     let new = world.list::<VolumeAttachment>().into_iter().find(is_new);
     new.is_some_and(|one| merge::<VolumeAttachment>(world, "", owners::name(&one), attached()))

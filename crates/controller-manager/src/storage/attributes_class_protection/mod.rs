@@ -8,8 +8,8 @@ use api::types::storage::v1::VolumeAttributesClass;
 use api::{Object, ObjectKey};
 use client::Informer;
 use client::verbs::target;
-use reconcile::action::Search;
-use reconcile::{Action, Guard, Loop, Moment, Plan, Reconciler};
+use reconcile::action::Predicate;
+use reconcile::{Action, Controller, Plan, Precondition, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::objects::finalizers;
@@ -17,21 +17,21 @@ use crate::objects::finalizers;
 const FINALIZER: &str = "kubernetes.io/vac-protection";
 const WORKERS: usize = 1;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct AttributesClassProtection {
     classes: Arc<Informer<VolumeAttributesClass>>,
     claims: Arc<Informer<PersistentVolumeClaim>>,
     volumes: Arc<Informer<PersistentVolume>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     class: Arc<VolumeAttributesClass>,
     is_used: bool,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let (classes, claims, volumes) = (caches.attributes_classes(), caches.claims(), caches.volumes());
     let reconciler = AttributesClassProtection {
@@ -40,7 +40,7 @@ pub fn start(context: &Context) -> Loop {
         volumes: Arc::clone(&volumes),
     };
     let keys = |names: Vec<String>| names.into_iter().map(|name| ObjectKey::new("", name)).collect();
-    Loop::new(reconciler, WORKERS)
+    Controller::new(reconciler, WORKERS)
         .own(&classes)
         .mapped(&claims, move |change| keys(change.old.map(|claim| of_claim(claim)).unwrap_or_default()))
         .mapped(&volumes, move |change| keys(change.old.map(|volume| of_volume(volume)).unwrap_or_default()))
@@ -64,7 +64,7 @@ fn of_volume(volume: &PersistentVolume) -> Vec<String> {
 #[derive(Debug)]
 struct User(String);
 
-impl Search for User {
+impl Predicate for User {
     fn finds(&self, object: &Object) -> bool {
         // What cannot be read may have it.
         let names = if object.kind() == "PersistentVolume" {
@@ -89,14 +89,14 @@ impl Reconciler for AttributesClassProtection {
         Some(Observed { class, is_used })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         let name = observed.class.metadata.name.clone().unwrap_or_default();
         let mut plan = finalizers::settle(&*observed.class, FINALIZER, observed.is_used, None);
         if observed.class.metadata.deletion_timestamp.is_some() && !plan.actions.is_empty() {
             // What took the class a moment ago may not be in the caches yet.
             let collections = [target::<PersistentVolumeClaim>("", ""), target::<PersistentVolume>("", "")];
             let certain = collections.map(|target| {
-                Action::Require(Guard::NoneOf { target, search: Arc::new(User(name.clone())) })
+                Action::Require(Precondition::NoneOf { target, search: Arc::new(User(name.clone())) })
             });
             plan.actions.splice(0..0, certain);
         }
@@ -129,7 +129,7 @@ mod tests {
         let key = ObjectKey::new("", "fast");
         let planned = || {
             let observed = reconciler.observe(&key).expect("there");
-            reconciler.plan(&observed, &Moment::at(now())).actions.len()
+            reconciler.plan(&observed, &SyncContext::at(now())).actions.len()
         };
         assert_eq!(planned(), 3, "two questions and the change");
         let claim = json!({"metadata": {"name": "c", "namespace": "ns"},

@@ -8,32 +8,32 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::PersistentVolumeClaim;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::pod_indexes::WITH_CLAIMS;
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::pods;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct EphemeralVolumes {
     pods: Arc<Informer<Pod>>,
     claims: Arc<Informer<PersistentVolumeClaim>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     pod: Arc<Pod>,
     /// The claims, whoever's, that have the names of those of its volumes.
     claims: Vec<Arc<PersistentVolumeClaim>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (pods, claims) = (context.caches.pods(), context.caches.claims());
     let reconciler = EphemeralVolumes { pods: Arc::clone(&pods), claims: Arc::clone(&claims) };
     let by_claim = Arc::clone(&pods);
-    Loop::new(reconciler, context.flags.concurrent_ephemeralvolume_syncs)
+    Controller::new(reconciler, context.flags.concurrent_ephemeralvolume_syncs)
         .mapped(&pods, |change| {
             let has_some = change.new.is_some_and(|pod| plan::volumes(pod).next().is_some());
             has_some.then(|| change.key.clone()).into_iter().collect()
@@ -64,7 +64,7 @@ impl Reconciler for EphemeralVolumes {
         Some(Observed { pod, claims })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(&observed.pod, &observed.claims)
     }
 }

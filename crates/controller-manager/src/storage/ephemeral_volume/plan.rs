@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::metav1::ObjectMeta;
 use api::types::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimTemplate};
 use client::events::reference;
-use reconcile::{Action, Announcement, Plan};
+use reconcile::{Action, Plan, ResultEvents};
 
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
@@ -61,7 +61,7 @@ fn create(pod: &Pod, volume: &str, name: String, template: &PersistentVolumeClai
         spec: Some(template.spec.clone()),
         status: None,
     };
-    Action::create(&claim).announced(Announcement {
+    Action::create(&claim).announced(ResultEvents {
         about: reference(pod),
         success: None,
         failure: Some(("FailedBinding", failure)),

@@ -12,7 +12,7 @@ use api::ObjectKey;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
 use client::{Change, Informer};
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::UNBOUND;
@@ -45,7 +45,7 @@ pub struct PendingClaim {
 }
 
 /// The loop that makes volumes, wired.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let (claims, nodes) = (context.caches.claims(), context.caches.nodes());
     let (classes, volumes) = (context.caches.storage_classes(), context.caches.volumes());
     let reconciler = Provisioner {
@@ -56,7 +56,7 @@ pub fn start(context: &Context) -> Loop {
         root: context.flags.local_path_root.clone(),
     };
     let by_class = Arc::clone(&claims);
-    Loop::new(reconciler, 1)
+    Controller::new(reconciler, 1)
         .own(&claims)
         .reads(&nodes)
         .mapped(&volumes, claim_of_deleted)
@@ -90,7 +90,7 @@ impl Reconciler for Provisioner {
         Some(PendingClaim { claim, class, node, root: self.root.clone() })
     }
 
-    fn plan(&self, wanted: &PendingClaim, _: &Moment) -> Plan {
+    fn plan(&self, wanted: &PendingClaim, _: &SyncContext) -> Plan {
         provision::plan(wanted)
     }
 }
@@ -118,7 +118,7 @@ pub struct Released {
 }
 
 /// The loop that takes volumes away, wired.
-pub fn start_cleaning(context: &Context) -> Loop {
+pub fn start_cleaning(context: &Context) -> Controller {
     let (volumes, pods, nodes) = (context.caches.volumes(), context.caches.pods(), context.caches.nodes());
     let reconciler = Cleaner {
         claims: context.caches.claims(),
@@ -128,7 +128,7 @@ pub fn start_cleaning(context: &Context) -> Loop {
         image: context.flags.local_path_helper_image.clone(),
     };
     let by_node = Arc::clone(&volumes);
-    Loop::new(reconciler, 1)
+    Controller::new(reconciler, 1)
         .own(&volumes)
         .reads(&context.caches.claims())
         .mapped(&nodes, move |change| {
@@ -176,7 +176,7 @@ impl Reconciler for Cleaner {
         Some(Released { volume, pod, has_node, is_claim_bound_elsewhere, image: self.image.clone() })
     }
 
-    fn plan(&self, released: &Released, moment: &Moment) -> Plan {
-        cleanup::plan(released, moment.now)
+    fn plan(&self, released: &Released, sync_context: &SyncContext) -> Plan {
+        cleanup::plan(released, sync_context.now)
     }
 }

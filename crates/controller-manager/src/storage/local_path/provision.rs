@@ -7,7 +7,7 @@ use api::types::core::v1::{
 };
 use client::events::reference;
 use client::verbs::target;
-use reconcile::{Action, Announcement, Guard, Plan};
+use reconcile::{Action, Plan, Precondition, ResultEvents};
 use serde_json::json;
 
 use super::{PROVISIONED_BY, PROVISIONER, PendingClaim};
@@ -85,7 +85,7 @@ pub(super) fn plan(wanted: &PendingClaim) -> Plan {
     let Some(node) = &wanted.node else {
         return selected_node(claim).map(|node| reschedule(claim, node)).unwrap_or_default();
     };
-    Plan::of(vec![Action::create(&volume(wanted, node, volume_name(claim))).announced(Announcement {
+    Plan::of(vec![Action::create(&volume(wanted, node, volume_name(claim))).announced(ResultEvents {
         about: reference(claim),
         success: Some(("ProvisioningSucceeded", "Successfully provisioned volume {name}".to_owned())),
         failure: Some(("ProvisioningFailed", "failed to save volume: {error}".to_owned())),
@@ -95,7 +95,7 @@ pub(super) fn plan(wanted: &PendingClaim) -> Plan {
 /// Lets the scheduler choose again if the selected Node is gone.
 fn reschedule(claim: &PersistentVolumeClaim, node: &str) -> Plan {
     Plan::of(vec![
-        Action::Require(Guard::Absent { target: target::<Node>("", node), uid: String::new() }),
+        Action::Require(Precondition::Absent { target: target::<Node>("", node), uid: String::new() }),
         Action::patch_unchanged(claim, json!({"metadata": {"annotations": {SELECTED_NODE: null}}})),
     ])
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
-use reconcile::simulation::{Dice, World};
+use reconcile::simulation::{Rng, World};
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
@@ -142,7 +142,7 @@ fn a_released_volume_goes_after_its_directory() {
 }
 
 /// Runs the pods that take directories away.
-fn kubelet(world: &mut World, _: &mut Dice) -> bool {
+fn kubelet(world: &mut World, _: &mut Rng) -> bool {
     let new = world.list::<Pod>().into_iter().find(|pod| !crate::objects::pods::has_ended(pod));
     new.is_some_and(|pod| {
         merge::<Pod>(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::PersistentVolume;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::objects::finalizers;
@@ -18,10 +18,10 @@ pub struct VolumeProtection {
     volumes: Arc<Informer<PersistentVolume>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let volumes = context.caches.volumes();
-    Loop::new(VolumeProtection { volumes: Arc::clone(&volumes) }, WORKERS).own(&volumes)
+    Controller::new(VolumeProtection { volumes: Arc::clone(&volumes) }, WORKERS).own(&volumes)
 }
 
 impl Reconciler for VolumeProtection {
@@ -32,7 +32,7 @@ impl Reconciler for VolumeProtection {
         self.volumes.get_key(key)
     }
 
-    fn plan(&self, volume: &Arc<PersistentVolume>, _: &Moment) -> Plan {
+    fn plan(&self, volume: &Arc<PersistentVolume>, _: &SyncContext) -> Plan {
         let phase = volume.status.as_ref().and_then(|status| status.phase.as_deref());
         // The phase is the volume's own: what was read of it is what is changed.
         finalizers::settle(&**volume, FINALIZER, phase == Some("Bound"), None)
@@ -56,7 +56,7 @@ mod tests {
                 "metadata": {"name": "v", "uid": "u", "finalizers": finalizers, "deletionTimestamp": at},
                 "status": {"phase": phase},
             }));
-            reconciler.plan(&Arc::new(volume), &Moment::at(now())).actions.len()
+            reconciler.plan(&Arc::new(volume), &SyncContext::at(now())).actions.len()
         };
         assert_eq!(planned("Bound", true, &[FINALIZER]), 0);
         assert_eq!(planned("Released", true, &[FINALIZER]), 1);

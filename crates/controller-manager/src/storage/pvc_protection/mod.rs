@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::PersistentVolumeClaim;
 use client::{Change, Informer};
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::pod_indexes;
@@ -19,24 +19,24 @@ use crate::objects::pods;
 
 const WORKERS: usize = 2;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct ClaimProtection {
     claims: Arc<Informer<PersistentVolumeClaim>>,
     pods: Arc<Informer<Pod>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     claim: Arc<PersistentVolumeClaim>,
     /// The pods of its namespace.
     pods: Vec<Arc<Pod>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (claims, pods) = (context.caches.claims(), context.caches.pods());
     let reconciler = ClaimProtection { claims: Arc::clone(&claims), pods: Arc::clone(&pods) };
-    Loop::new(reconciler, WORKERS).own(&claims).mapped(&pods, freed)
+    Controller::new(reconciler, WORKERS).own(&claims).mapped(&pods, freed)
 }
 
 /// The claims that a pod may have let go.
@@ -61,7 +61,7 @@ impl Reconciler for ClaimProtection {
         Some(Observed { claim, pods: self.pods.indexed(pod_indexes::WITH_CLAIMS, &key.namespace) })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan::plan(&observed.claim, &observed.pods)
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use api::Object;
 use api::types::core::v1::PersistentVolumeClaim;
 use client::verbs::target;
-use reconcile::action::Search;
-use reconcile::{Action, Guard, Plan};
+use reconcile::action::Predicate;
+use reconcile::{Action, Plan, Precondition};
 
 use crate::informers::trimmed_pod::{Pod, Volume};
 use crate::objects::{finalizers, pods};
@@ -19,7 +19,7 @@ pub(super) fn plan(claim: &PersistentVolumeClaim, pods: &[Arc<Pod>]) -> Plan {
     // A pod that was bound a moment ago may not be in the cache yet.
     let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
     let pods = target::<Pod>(namespace, "");
-    let certain = Action::Require(Guard::NoneOf { target: pods, search: Arc::new(user) });
+    let certain = Action::Require(Precondition::NoneOf { target: pods, search: Arc::new(user) });
     finalizers::settle(claim, FINALIZER, is_used, Some(certain))
 }
 
@@ -55,7 +55,7 @@ impl User {
     }
 }
 
-impl Search for User {
+impl Predicate for User {
     fn finds(&self, object: &Object) -> bool {
         // What cannot be read may use it.
         object.to_typed::<Pod>().map_or(true, |pod| self.holds(&pod))
@@ -124,7 +124,10 @@ mod tests {
     fn a_claim_goes_when_nobody_uses_it() {
         let gone = plan(&claim(json!({})), &[]);
         assert_eq!(finalizers(&gone), Some(json!(["other"])));
-        assert!(matches!(gone.actions[0], Action::Require(Guard::NoneOf { .. })), "asked of the server");
+        assert!(
+            matches!(gone.actions[0], Action::Require(Precondition::NoneOf { .. })),
+            "asked of the server"
+        );
         assert_eq!(finalizers(&plan(&claim(json!({})), &[user(json!({}))])), None);
         let unbound = user(json!({"spec": {"nodeName": null}}));
         assert_eq!(finalizers(&plan(&claim(json!({})), &[unbound])), Some(json!(["other"])));

@@ -6,7 +6,7 @@ use api::types::core::v1::{
 };
 use client::events::reference;
 use client::verbs::target;
-use reconcile::{Action, Guard, Plan};
+use reconcile::{Action, Plan, Precondition};
 use serde_json::json;
 
 use super::matching::{self, annotation};
@@ -153,7 +153,9 @@ impl Sync<'_> {
             if !self.plan.actions.is_empty() {
                 // It may be one that we have not seen yet.
                 let target = target::<PersistentVolume>("", name);
-                self.plan.actions.insert(0, Action::Require(Guard::Absent { target, uid: String::new() }));
+                self.plan
+                    .actions
+                    .insert(0, Action::Require(Precondition::Absent { target, uid: String::new() }));
             }
             return;
         };

@@ -19,7 +19,7 @@ use api::ObjectKey;
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
 use client::{Change, Informer};
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::pod_indexes;
@@ -31,7 +31,7 @@ use crate::storage::{cleanup_pods, pvc_protection};
 /// Says of a volume or a claim that we chose the other.
 const BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Claims {
     claims: Arc<Informer<PersistentVolumeClaim>>,
     volumes: Arc<Informer<PersistentVolume>>,
@@ -53,7 +53,7 @@ pub struct ObservedClaim {
 }
 
 /// The loop of claims, wired.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let (claims, volumes) = (context.caches.claims(), context.caches.volumes());
     let (classes, pods) = (context.caches.storage_classes(), context.caches.pods());
     let reconciler = Claims {
@@ -63,7 +63,7 @@ pub fn start(context: &Context) -> Loop {
         pods: Arc::clone(&pods),
     };
     let (by_volume, by_class) = (Arc::clone(&claims), Arc::clone(&claims));
-    Loop::new(reconciler, 1)
+    Controller::new(reconciler, 1)
         .own(&claims)
         .mapped_updates(&pods, |change| {
             // Its claims report that they wait for it to be scheduled.
@@ -121,12 +121,12 @@ impl Reconciler for Claims {
         Some(ObservedClaim { claim, volumes, class, default_class, waiting_pods: waiting })
     }
 
-    fn plan(&self, observed: &ObservedClaim, _: &Moment) -> Plan {
+    fn plan(&self, observed: &ObservedClaim, _: &SyncContext) -> Plan {
         claims::plan(observed)
     }
 }
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Volumes {
     volumes: Arc<Informer<PersistentVolume>>,
     claims: Arc<Informer<PersistentVolumeClaim>>,
@@ -140,11 +140,11 @@ pub struct ObservedVolume {
 }
 
 /// The loop of volumes, wired.
-pub fn start_volumes(context: &Context) -> Loop {
+pub fn start_volumes(context: &Context) -> Controller {
     let (claims, volumes) = (context.caches.claims(), context.caches.volumes());
     let by_claim = Arc::clone(&volumes);
     let reconciler = Volumes { volumes: Arc::clone(&volumes), claims: Arc::clone(&claims) };
-    Loop::new(reconciler, 1).own(&volumes).mapped(&claims, move |change| {
+    Controller::new(reconciler, 1).own(&volumes).mapped(&claims, move |change| {
         let mut all = keys(&by_claim.indexed(TIED_TO, &change.key.to_string()));
         let both = [change.old, change.new].into_iter().flatten();
         let named = both.filter_map(|claim| claim.spec.as_ref()?.volume_name.clone());
@@ -168,7 +168,7 @@ impl Reconciler for Volumes {
         Some(ObservedVolume { volume, claim })
     }
 
-    fn plan(&self, observed: &ObservedVolume, _: &Moment) -> Plan {
+    fn plan(&self, observed: &ObservedVolume, _: &SyncContext) -> Plan {
         volumes::plan(observed)
     }
 }
@@ -193,7 +193,7 @@ pub struct Released {
 }
 
 /// The loop that empties volumes, wired.
-pub fn start_recycling(context: &Context) -> Loop {
+pub fn start_recycling(context: &Context) -> Controller {
     let (volumes, claims, pods) = (context.caches.volumes(), context.caches.claims(), context.caches.pods());
     let reconciler = Recycler {
         volumes: Arc::clone(&volumes),
@@ -202,7 +202,7 @@ pub fn start_recycling(context: &Context) -> Loop {
         image: context.flags.local_path_helper_image.clone(),
     };
     let emptied = |change: &Change<'_, Pod>| recycling::volume_of(change.key).into_iter().collect();
-    Loop::new(reconciler, 1).own(&volumes).reads(&claims).mapped(&pods, emptied)
+    Controller::new(reconciler, 1).own(&volumes).reads(&claims).mapped(&pods, emptied)
 }
 
 impl Recycler {
@@ -233,7 +233,7 @@ impl Reconciler for Recycler {
         Some(Released { volume, pod, users, image: self.image.clone() })
     }
 
-    fn plan(&self, released: &Released, moment: &Moment) -> Plan {
-        recycling::plan(released, moment.now)
+    fn plan(&self, released: &Released, sync_context: &SyncContext) -> Plan {
+        recycling::plan(released, sync_context.now)
     }
 }

@@ -7,7 +7,7 @@ use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::{ObjectKey, Quantity};
 use client::events::reference;
 use client::{Change, Informer};
-use reconcile::{Action, Loop, Moment, Plan, Reconciler};
+use reconcile::{Action, Controller, Plan, Reconciler, SyncContext};
 use serde_json::json;
 
 use crate::context::Context;
@@ -18,23 +18,23 @@ const RESIZER: &str = "volume.kubernetes.io/storage-resizer";
 /// Marks a PersistentVolume that has grown while its file system has not.
 const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct VolumeExpander {
     claims: Arc<Informer<PersistentVolumeClaim>>,
     volumes: Arc<Informer<PersistentVolume>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     claim: Arc<PersistentVolumeClaim>,
     volume: Arc<PersistentVolume>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (claims, volumes) = (context.caches.claims(), context.caches.volumes());
     let reconciler = VolumeExpander { claims: Arc::clone(&claims), volumes: Arc::clone(&volumes) };
-    Loop::new(reconciler, 10).mapped(&volumes, newly_bound_claim).mapped(&claims, |change| {
+    Controller::new(reconciler, 10).mapped(&volumes, newly_bound_claim).mapped(&claims, |change| {
         let grew = |size: fn(&PersistentVolumeClaim) -> Option<Quantity>| {
             change.old.is_none_or(|old| change.new.is_some_and(|new| size(new) > size(old)))
         };
@@ -77,7 +77,7 @@ impl Reconciler for VolumeExpander {
         Some(Observed { claim, volume })
     }
 
-    fn plan(&self, observed: &Observed, _: &Moment) -> Plan {
+    fn plan(&self, observed: &Observed, _: &SyncContext) -> Plan {
         plan(&observed.claim, &observed.volume)
     }
 }

@@ -18,13 +18,13 @@ use daemon::Clock;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::CONTROLLER;
 use crate::objects::owners;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct CronJobs {
     cron_jobs: Arc<Informer<CronJob>>,
     jobs: Arc<Informer<Job>>,
@@ -41,7 +41,7 @@ struct Seen {
     since: Option<Timestamp>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     cron_job: Arc<CronJob>,
     /// The jobs that it controls, and those that its status names.
@@ -52,8 +52,8 @@ pub struct Observed {
     rescheduled: Option<Timestamp>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (cron_jobs, jobs) = (context.caches.cron_jobs(), context.caches.jobs());
     let reconciler = CronJobs {
         cron_jobs: Arc::clone(&cron_jobs),
@@ -62,7 +62,9 @@ pub fn start(context: &Context) -> Loop {
         clock: Arc::clone(&context.clock),
         schedules: Mutex::default(),
     };
-    Loop::new(reconciler, context.flags.concurrent_cron_job_syncs).own(&cron_jobs).owned(&jobs, "CronJob")
+    Controller::new(reconciler, context.flags.concurrent_cron_job_syncs)
+        .own(&cron_jobs)
+        .owned(&jobs, "CronJob")
 }
 
 impl CronJobs {
@@ -102,11 +104,11 @@ impl Reconciler for CronJobs {
         Some(Observed { cron_job, jobs, zone: self.zone.clone(), rescheduled })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment.now)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -9,7 +9,7 @@ use api::types::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use client::events::reference;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use reconcile::{Action, ActionGraph, Announcement, Step};
+use reconcile::{Action, ActionGraph, ResultEvents, Step};
 
 use super::{Observed, due};
 use crate::objects::{owners, status};
@@ -156,7 +156,7 @@ impl Sync<'_> {
         if job.metadata.deletion_timestamp.is_some() {
             return None;
         }
-        let mut delete = Action::delete(job).announced(Announcement {
+        let mut delete = Action::delete(job).announced(ResultEvents {
             about: reference(self.cron_job),
             success: Some(("SuccessfulDelete", "Deleted job {name}".to_owned())),
             failure: Some(("FailedDelete", "Deleted job: {error}".to_owned())),
@@ -242,7 +242,7 @@ impl Sync<'_> {
             actions.extend(running.filter_map(|job| self.delete(job)));
             after.active = None;
         }
-        actions.push(Action::create(&self.job(name, time)).announced(Announcement {
+        actions.push(Action::create(&self.job(name, time)).announced(ResultEvents {
             about: reference(self.cron_job),
             success: Some(("SuccessfulCreate", "Created job {name}".to_owned())),
             failure: Some(("FailedCreate", "Error creating job: {error}".to_owned())),

@@ -18,7 +18,7 @@ use api::types::core::v1::Node;
 use client::Informer;
 use daemon::Clock;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::{adopters, claimable};
@@ -28,7 +28,7 @@ use crate::workloads::revisions as history;
 
 use backoff::Failures;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct DaemonSets {
     sets: Arc<Informer<DaemonSet>>,
     pods: Arc<Informer<Pod>>,
@@ -38,7 +38,7 @@ pub struct DaemonSets {
     failures: Mutex<Failures>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     set: Arc<DaemonSet>,
     /// Its pods, and those of the namespace that nobody controls.
@@ -52,8 +52,8 @@ pub struct Observed {
     namesake: Option<Arc<ControllerRevision>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (sets, pods) = (context.caches.daemon_sets(), context.caches.pods());
     let (nodes, revisions) = (context.caches.nodes(), context.caches.controller_revisions());
     let (by_pod, by_revision, by_node) = (Arc::clone(&sets), Arc::clone(&sets), Arc::clone(&sets));
@@ -65,7 +65,7 @@ pub fn start(context: &Context) -> Loop {
         clock: Arc::clone(&context.clock),
         failures: Mutex::default(),
     };
-    Loop::new(reconciler, context.flags.concurrent_daemonset_syncs)
+    Controller::new(reconciler, context.flags.concurrent_daemonset_syncs)
         .own(&sets)
         .owned(&pods, "DaemonSet")
         .mapped(&pods, move |change| adopters(&by_pod, change, plan::selector))
@@ -114,11 +114,11 @@ impl Reconciler for DaemonSets {
         Some(Observed { set, pods, nodes: self.nodes.list(), left, revisions, namesake })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

@@ -10,7 +10,7 @@ use api::types::apps::v1::{DaemonSet, DaemonSetStatus};
 use api::types::core::v1::{Node, Taint};
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, ActionGraph, Announcement, Moment, Step};
+use reconcile::{Action, ActionGraph, ResultEvents, Step, SyncContext};
 
 use super::template::Present;
 use super::update::{self, Changes, Limits};
@@ -60,12 +60,12 @@ struct Sync<'a> {
     left: &'a HashMap<String, Duration>,
     present: Present,
     by_node: ByNode,
-    moment: &'a Moment,
+    sync_context: &'a SyncContext,
     graph: ActionGraph,
     events: Vec<Action>,
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
     let set = &*observed.set;
     let mut graph = ActionGraph::default();
     let selector = selector(set);
@@ -91,7 +91,8 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
     by_node.values_mut().for_each(|pods| pods.sort_by_key(age_order));
     let claims = owners::claim_step(claimed.actions.into_iter().chain(history.actions).collect());
     let present = Present::of(set, current.hash);
-    let mut sync = Sync { set, left: &observed.left, present, by_node, moment, graph, events: Vec::new() };
+    let mut sync =
+        Sync { set, left: &observed.left, present, by_node, sync_context, graph, events: Vec::new() };
     let work = match current.revision.filter(|_| current.actions.is_empty()) {
         // Pods carry the revision's hash: it must be there before them.
         None => Step::sequence(current.actions),
@@ -196,7 +197,8 @@ impl Sync<'_> {
         let (new, old): (Vec<_>, Vec<_>) = running.iter().cloned().partition(|pod| self.present.made(pod));
         let mut surplus: Vec<Arc<Pod>> = new.iter().skip(1).chain(old.iter().skip(1)).cloned().collect();
         if let (Some(new), Some(old)) = (new.first(), old.first())
-            && (!pods::is_ready(old) || pods::is_available(new, self.min_ready_seconds(), self.moment.now))
+            && (!pods::is_ready(old)
+                || pods::is_available(new, self.min_ready_seconds(), self.sync_context.now))
         {
             surplus.push(Arc::clone(old));
         }
@@ -240,11 +242,11 @@ impl Sync<'_> {
         if limits.surge > 0 {
             let may_run =
                 |name: &str| all.iter().any(|node| owners::name(&**node) == name && fits(self.set, node).0);
-            return update::surge(&self.by_node, &self.present, limits, self.moment.now, may_run);
+            return update::surge(&self.by_node, &self.present, limits, self.sync_context.now, may_run);
         }
         // Otherwise nothing could ever move.
         limits.unavailable = limits.unavailable.max(desired.min(1));
-        update::replace(&self.by_node, &self.present, limits, self.moment.now)
+        update::replace(&self.by_node, &self.present, limits, self.sync_context.now)
     }
 
     fn told(&mut self, all: &[Arc<Node>], collision: Option<i32>) -> DaemonSetStatus {
@@ -263,11 +265,11 @@ impl Sync<'_> {
             current += 1;
             ready += usize::from(pods::is_ready(first));
             updated += usize::from(self.present.made(first));
-            available += usize::from(pods::is_available(first, min_ready, self.moment.now));
+            available += usize::from(pods::is_available(first, min_ready, self.sync_context.now));
         }
         // A rolling update also waits for Pods that the status does not count, such as surge Pods.
         for pod in self.by_node.values().flatten() {
-            let left = pods::until_available(pod, min_ready, self.moment.now);
+            let left = pods::until_available(pod, min_ready, self.sync_context.now);
             if let Some(left) = left.filter(|left| !left.is_zero()) {
                 self.graph.wake(left);
             }
@@ -289,7 +291,7 @@ impl Sync<'_> {
 }
 
 fn create_pod(set: &DaemonSet, hash: &str, node: &str) -> Action {
-    Action::create(&template::pod(set, hash, node)).announced(Announcement {
+    Action::create(&template::pod(set, hash, node)).announced(ResultEvents {
         about: reference(set),
         success: Some(("SuccessfulCreate", "Created pod: {name}".to_owned())),
         failure: Some(("FailedCreate", "Error creating: {error}".to_owned())),
@@ -297,7 +299,7 @@ fn create_pod(set: &DaemonSet, hash: &str, node: &str) -> Action {
 }
 
 fn delete_pod(set: &DaemonSet, pod: &Pod) -> Action {
-    Action::delete(pod).announced(Announcement {
+    Action::delete(pod).announced(ResultEvents {
         about: reference(set),
         success: Some(("SuccessfulDelete", "Deleted pod: {name}".to_owned())),
         failure: Some(("FailedDelete", "Error deleting: {error}".to_owned())),

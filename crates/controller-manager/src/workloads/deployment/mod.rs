@@ -19,21 +19,21 @@ use api::ObjectKey;
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use client::{Change, Informer};
 use reconcile::wiring::controller_of;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::{CONTROLLER, adopters, claimable};
 use crate::informers::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Deployments {
     deployments: Arc<Informer<Deployment>>,
     replica_sets: Arc<Informer<ReplicaSet>>,
     pods: Arc<Informer<Pod>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     deployment: Arc<Deployment>,
     /// Its replica sets, and those of the namespace that nobody controls.
@@ -44,8 +44,8 @@ pub struct Observed {
     namesake: Option<Arc<ReplicaSet>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let deployments = context.caches.deployments();
     let replica_sets = context.caches.replica_sets();
     let pods = context.caches.pods();
@@ -55,7 +55,7 @@ pub fn start(context: &Context) -> Loop {
         replica_sets: Arc::clone(&replica_sets),
         pods: Arc::clone(&pods),
     };
-    Loop::new(reconciler, context.flags.concurrent_deployment_syncs)
+    Controller::new(reconciler, context.flags.concurrent_deployment_syncs)
         .own(&deployments)
         .owned(&replica_sets, "Deployment")
         .mapped(&replica_sets, move |change| adopters(&known, change, plan::selector))
@@ -90,11 +90,11 @@ impl Reconciler for Deployments {
         Some(Observed { deployment, replica_sets, busy, namesake })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::LabelSelector;
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use client::events::reference;
-use reconcile::{Action, ActionGraph, Moment, Step};
+use reconcile::{Action, ActionGraph, Step, SyncContext};
 use serde_json::json;
 
 use super::Observed;
@@ -38,7 +38,7 @@ struct Rollout<'a> {
     proceeds: bool,
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
     let deployment = &*observed.deployment;
     let mut graph = ActionGraph::default();
     let selector = selector(deployment);
@@ -56,7 +56,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
         graph.push(owners::claim_step(claimed.actions));
         return graph;
     }
-    let mut rollout = Rollout::new(deployment, &claimed.objects, moment);
+    let mut rollout = Rollout::new(deployment, &claimed.objects, sync_context);
     let paused = deployment.spec.as_ref().and_then(|spec| spec.paused).unwrap_or_default();
     if deployment.metadata.deletion_timestamp.is_none() {
         if status::deadline(deployment).is_some() {
@@ -83,11 +83,11 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
             }
         }
     }
-    rollout.finish(moment)
+    rollout.finish(sync_context)
 }
 
 impl<'a> Rollout<'a> {
-    fn new(deployment: &'a Deployment, sets: &[Arc<ReplicaSet>], moment: &Moment) -> Self {
+    fn new(deployment: &'a Deployment, sets: &[Arc<ReplicaSet>], sync_context: &SyncContext) -> Self {
         let mut sets: Vec<&Arc<ReplicaSet>> = sets.iter().collect();
         sets.sort_by_key(|set| age_order(set));
         // Should several carry the template, the oldest is the one.
@@ -98,7 +98,7 @@ impl<'a> Rollout<'a> {
             limits: Limits::of(deployment),
             new: new.map(Draft::of),
             old: sets.into_iter().map(Draft::of).collect(),
-            conditions: Conditions::of(deployment, moment.now),
+            conditions: Conditions::of(deployment, sync_context.now),
             collisions: deployment.status.as_ref().and_then(|status| status.collision_count),
             actions: Vec::new(),
             history: Vec::new(),
@@ -390,15 +390,19 @@ impl<'a> Rollout<'a> {
         writes
     }
 
-    fn finish(self, moment: &Moment) -> ActionGraph {
+    fn finish(self, sync_context: &SyncContext) -> ActionGraph {
         let mut graph = ActionGraph::default();
         let deployment = self.deployment;
         let creates = self.actions.iter().any(|action| matches!(action, Action::Create { .. }));
         let patches = self.patches();
         let has_writes = !patches.is_empty() || !self.actions.is_empty();
-        if let Some(failure) = moment.failure.as_ref().filter(|_| has_writes) {
+        if let Some(failure) = sync_context.failure.as_ref().filter(|_| has_writes) {
             // The status below waits for writes that may be rejected again.
-            graph.extend(self.report_failure(creates && failure.verb == "create", &failure.message, moment));
+            graph.extend(self.report_failure(
+                creates && failure.verb == "create",
+                &failure.message,
+                sync_context,
+            ));
         }
         let mut conditions = self.conditions.clone();
         let sets = self.sets();
@@ -417,9 +421,9 @@ impl<'a> Rollout<'a> {
     }
 
     /// The status after a rejected write. Only a ReplicaSet that could not be created is a condition.
-    fn report_failure(&self, is_create: bool, message: &str, moment: &Moment) -> Vec<Action> {
+    fn report_failure(&self, is_create: bool, message: &str, sync_context: &SyncContext) -> Vec<Action> {
         let deployment = self.deployment;
-        let mut conditions = Conditions::of(deployment, moment.now);
+        let mut conditions = Conditions::of(deployment, sync_context.now);
         let mut event = None;
         if is_create {
             let name = revisions::new_name(deployment);

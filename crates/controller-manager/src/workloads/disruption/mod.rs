@@ -20,7 +20,7 @@ use api::{LabelSelector, ObjectKey};
 use client::informer::Cached;
 use client::{Change, Informer};
 use reconcile::wiring::controller_of;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::pod_indexes;
@@ -47,13 +47,13 @@ pub struct Observed {
 }
 
 /// The loop of budgets, wired.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     let (budgets, pods) = (context.caches.disruption_budgets(), context.caches.pods());
     let sizes = Sizes::of(context);
     let by_pod = Arc::clone(&budgets);
     let answers = sizes.answers();
     let reconciler = Budgets { budgets: Arc::clone(&budgets), pods: Arc::clone(&pods), sizes };
-    let control = Loop::new(reconciler, 1);
+    let control = Controller::new(reconciler, 1);
     answers.wake_with(control.waker());
     control
         .own(&budgets)
@@ -116,8 +116,8 @@ impl Reconciler for Budgets {
         Some(Observed { budget, pods, sizes })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        plan::plan(observed, moment.now)
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        plan::plan(observed, sync_context.now)
     }
 }
 
@@ -128,11 +128,11 @@ pub struct Overlaps {
 }
 
 /// The loop that warns, wired.
-pub fn start_warning(context: &Context) -> Loop {
+pub fn start_warning(context: &Context) -> Controller {
     let (budgets, pods) = (context.caches.disruption_budgets(), context.caches.pods());
     let by_pod = Arc::clone(&budgets);
     let reconciler = Overlaps { budgets: Arc::clone(&budgets), pods: Arc::clone(&pods) };
-    Loop::new(reconciler, 1).reads(&budgets).mapped(&pods, move |change| {
+    Controller::new(reconciler, 1).reads(&budgets).mapped(&pods, move |change| {
         let is_covered_twice = change.new.is_some() && covering(&by_pod, change).len() > 1;
         is_covered_twice.then(|| change.key.clone()).into_iter().collect()
     })
@@ -153,7 +153,7 @@ impl Reconciler for Overlaps {
         Some((pod, names))
     }
 
-    fn plan(&self, (pod, budgets): &Self::Observed, _: &Moment) -> Plan {
+    fn plan(&self, (pod, budgets): &Self::Observed, _: &SyncContext) -> Plan {
         plan::overlap(pod, budgets)
     }
 }
@@ -164,9 +164,9 @@ pub struct Announcements {
 }
 
 /// The loop of announced disruptions, wired.
-pub fn start_taking_back(context: &Context) -> Loop {
+pub fn start_taking_back(context: &Context) -> Controller {
     let pods = context.caches.pods();
-    Loop::new(Announcements { pods: Arc::clone(&pods) }, 1).mapped(&pods, |change| {
+    Controller::new(Announcements { pods: Arc::clone(&pods) }, 1).mapped(&pods, |change| {
         let is_announced = change.new.is_some_and(|pod| stale::announced(pod).is_some());
         is_announced.then(|| change.key.clone()).into_iter().collect()
     })
@@ -180,7 +180,7 @@ impl Reconciler for Announcements {
         self.pods.get_key(key)
     }
 
-    fn plan(&self, pod: &Arc<Pod>, moment: &Moment) -> Plan {
-        stale::plan(pod, moment.now)
+    fn plan(&self, pod: &Arc<Pod>, sync_context: &SyncContext) -> Plan {
+        stale::plan(pod, sync_context.now)
     }
 }

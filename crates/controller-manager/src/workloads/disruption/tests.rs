@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::apps::v1::ReplicaSet;
 use api::types::policy::v1::PodDisruptionBudget;
-use reconcile::simulation::{Dice, Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Rng, Simulation, World};
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
@@ -221,9 +221,9 @@ fn replica() -> Replica {
     let context = context();
     let caches = &context.caches;
     let feeds = vec![
-        Feed::of(&caches.disruption_budgets()),
-        Feed::of(&caches.pods()),
-        Feed::of(&caches.replica_sets()),
+        FakeWatch::of(&caches.disruption_budgets()),
+        FakeWatch::of(&caches.pods()),
+        FakeWatch::of(&caches.replica_sets()),
     ];
     Replica { loops: vec![super::start(&context)], feeds }
 }
@@ -242,13 +242,13 @@ fn in_any_order_and_with_faults_the_budget_is_what_the_pods_are() {
             world.put(&one);
         }
         let mut left = 40;
-        let flip = move |world: &mut World, dice: &mut Dice| {
+        let flip = move |world: &mut World, rng: &mut Rng| {
             if left == 0 {
                 return false;
             }
             left -= 1;
-            let ready = if dice.chance(50) { "True" } else { "False" };
-            let key = ObjectKey::new("ns", format!("p{}", dice.below(5)));
+            let ready = if rng.chance(50) { "True" } else { "False" };
+            let key = ObjectKey::new("ns", format!("p{}", rng.below(5)));
             world.edit::<Pod>(&key, |pod| {
                 pod.set_at(&["status", "conditions"], json!([{"type": "Ready", "status": ready}]));
             });

@@ -24,7 +24,7 @@ use client::{Change, Informer, Target};
 use daemon::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::live_queries::{Answer, LiveQueries};
@@ -83,7 +83,7 @@ impl Memory {
     }
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     autoscaler: Arc<HorizontalPodAutoscaler>,
     /// The target's scale; `Err`: why there is none.
@@ -116,12 +116,12 @@ impl Scale {
     }
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     wire(context, LiveQueries::of(context.client.clone(), Arc::clone(&context.clock)))
 }
 
-fn wire(context: &Context, answers: Arc<LiveQueries>) -> Loop {
+fn wire(context: &Context, answers: Arc<LiveQueries>) -> Controller {
     let flags = &context.flags;
     let autoscalers = context.caches.autoscalers();
     let reconciler = Autoscalers {
@@ -141,7 +141,7 @@ fn wire(context: &Context, answers: Arc<LiveQueries>) -> Loop {
         },
         memory: Mutex::default(),
     };
-    let control = Loop::new(reconciler, flags.concurrent_horizontal_pod_autoscaler_syncs);
+    let control = Controller::new(reconciler, flags.concurrent_horizontal_pod_autoscaler_syncs);
     answers.wake_with(control.waker());
     let wishes = |change: &Change<'_, HorizontalPodAutoscaler>| {
         change.old.map(|before| &before.spec) != change.new.map(|now| &now.spec)
@@ -276,12 +276,13 @@ impl Reconciler for Autoscalers {
         Some(Some(observed))
     }
 
-    fn plan(&self, observed: &Option<Observed>, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Option<Observed>, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Option<Observed>, moment: &Moment) -> ActionGraph {
-        let mut graph = observed.as_ref().map(|observed| plan::plan(observed, moment)).unwrap_or_default();
+    fn graph(&self, observed: &Option<Observed>, sync_context: &SyncContext) -> ActionGraph {
+        let mut graph =
+            observed.as_ref().map(|observed| plan::plan(observed, sync_context)).unwrap_or_default();
         graph.wake(self.settings.period);
         graph
     }

@@ -8,7 +8,7 @@ use api::types::autoscaling::v2::{
 };
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, ActionGraph, Moment, Step};
+use reconcile::{Action, ActionGraph, Step, SyncContext};
 
 use super::behavior::Question;
 use super::metric::{Unable, propose};
@@ -118,9 +118,9 @@ fn objection(observed: &Observed, scale: &Scale) -> Option<(&'static str, &'stat
     Some(("AmbiguousSelector", "AmbiguousSelector", text.clone(), text))
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
     let status = observed.autoscaler.status.clone().unwrap_or_default();
-    let mut sync = Sync { observed, moment, status, graph: ActionGraph::default() };
+    let mut sync = Sync { observed, sync_context, status, graph: ActionGraph::default() };
     match &observed.scale {
         Ok(scale) => sync.run(scale),
         Err(why) => {
@@ -135,7 +135,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
 
 /// The size to which the target is about to be scaled, if that changes it.
 pub(super) fn requested_replicas(observed: &Observed, now: Timestamp) -> Option<i32> {
-    let graph = plan(observed, &Moment::at(now));
+    let graph = plan(observed, &SyncContext::at(now));
     graph.actions().into_iter().find_map(|action| match action {
         Action::Update { object, .. } => i32::try_from(object["spec"]["replicas"].as_i64()?).ok(),
         _ => None,
@@ -144,7 +144,7 @@ pub(super) fn requested_replicas(observed: &Observed, now: Timestamp) -> Option<
 
 struct Sync<'a> {
     observed: &'a Observed,
-    moment: &'a Moment,
+    sync_context: &'a SyncContext,
     status: HorizontalPodAutoscalerStatus,
     graph: ActionGraph,
 }
@@ -164,7 +164,7 @@ impl Sync<'_> {
             status: value.to_owned(),
             reason: Some(reason.to_owned()),
             message: Some(message.into()),
-            last_transition_time: since.or_else(|| Some(status::time(self.moment.now))),
+            last_transition_time: since.or_else(|| Some(status::time(self.sync_context.now))),
         };
         conditions.insert(place.unwrap_or(conditions.len()), condition);
     }
@@ -214,7 +214,7 @@ impl Sync<'_> {
             self.tell();
             return self.warn("FailedComputeMetricsReplicas", short);
         }
-        let called = called(self.observed, scale, self.moment.now);
+        let called = called(self.observed, scale, self.sync_context.now);
         for unable in &called.unable {
             self.warn(unable.reason, unable.message.clone());
         }
@@ -231,7 +231,7 @@ impl Sync<'_> {
             current,
             wanted,
             downscale_stabilization: self.observed.settings.downscale_stabilization,
-            now: self.moment.now,
+            now: self.sync_context.now,
         }
         .answer();
         self.say(ABLE, "True", answer.able.0, answer.able.1);
@@ -268,7 +268,7 @@ impl Sync<'_> {
             self.status.desired_replicas = current;
             return self.tell();
         }
-        if let Some(failure) = self.moment.failure.as_ref().filter(|failure| failure.verb == "update") {
+        if let Some(failure) = self.sync_context.failure.as_ref().filter(|failure| failure.verb == "update") {
             let message = failure.message.clone();
             self.warn("FailedRescale", format!("New size: {replicas}; reason: {why}; error: {message}"));
             let before = self.status.clone();
@@ -287,7 +287,7 @@ impl Sync<'_> {
         let text = format!("the HPA controller was able to update the target scale to {replicas}");
         self.say(ABLE, "True", "SucceededRescale", text);
         self.status.desired_replicas = replicas;
-        self.status.last_scale_time = Some(status::time(self.moment.now));
+        self.status.last_scale_time = Some(status::time(self.sync_context.now));
         let text = format!("New size: {replicas}; reason: {why}");
         let about = reference(&*self.observed.autoscaler);
         let reports =

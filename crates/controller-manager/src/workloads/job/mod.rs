@@ -26,7 +26,7 @@ use api::types::batch::v1::Job;
 use client::Informer;
 use parking_lot::Mutex;
 use reconcile::wiring::controller_of;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::{NAMESPACE, TRACKED, adopters, claimable};
@@ -43,7 +43,7 @@ pub fn finished(job: &Job) -> Option<&'static str> {
     ends.find_map(|one| ["Complete", "Failed"].into_iter().find(|end| one.type_ == *end))
 }
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct Jobs {
     jobs: Arc<Informer<Job>>,
     pods: Arc<Informer<Pod>>,
@@ -51,7 +51,7 @@ pub struct Jobs {
     backoffs: Mutex<HashMap<ObjectKey, backoff::Record>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     job: Option<Arc<Job>>,
     /// Its pods, and those of the namespace that nobody controls.
@@ -61,11 +61,11 @@ pub struct Observed {
     backoff: backoff::Record,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (jobs, pods) = (context.caches.jobs(), context.caches.pods());
     let known = Arc::clone(&jobs);
-    let control = Loop::new(
+    let control = Controller::new(
         Jobs { jobs: Arc::clone(&jobs), pods: Arc::clone(&pods), backoffs: Mutex::default() },
         context.flags.concurrent_job_syncs,
     );
@@ -106,11 +106,11 @@ impl Reconciler for Jobs {
         Some(Observed { job, pods, abandoned, backoff })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

@@ -9,7 +9,7 @@ use api::types::batch::v1::{Job, JobCondition, JobStatus};
 use api::types::core::v1;
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, ActionGraph, Announcement, Failure, Moment, Step};
+use reconcile::{Action, ActionGraph, Failure, ResultEvents, Step, SyncContext};
 use serde_json::json;
 
 use super::counting::{Books, Count, End};
@@ -103,7 +103,7 @@ fn is_uncounted_success(pod: &Pod) -> bool {
     is_surplus && pods::phase(pod) == "Succeeded" && !pods::is_being_deleted(pod)
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
     let mut graph = ActionGraph::default();
     graph.push(Step::parallel(observed.abandoned.iter().map(|pod| release(pod))));
     let Some(job) = &observed.job else { return graph };
@@ -140,10 +140,10 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
         status: job.status.clone().unwrap_or_default(),
         count: Count::of(job, &claimed.objects),
         pods: claimed.objects,
-        backoff: observed.backoff.remaining(moment.now),
-        now: moment.now,
+        backoff: observed.backoff.remaining(sync_context.now),
+        now: sync_context.now,
         news: Vec::new(),
-        failure: moment.failure.as_ref(),
+        failure: sync_context.failure.as_ref(),
         graph,
     };
     sync.run();
@@ -298,7 +298,7 @@ impl Sync<'_> {
 }
 
 fn create_pod(job: &Job, pod: &v1::Pod) -> Action {
-    Action::create(pod).announced(Announcement {
+    Action::create(pod).announced(ResultEvents {
         about: reference(job),
         success: Some(("SuccessfulCreate", "Created pod: {name}".to_owned())),
         failure: Some(("FailedCreate", "Error creating: {error}".to_owned())),
@@ -306,7 +306,7 @@ fn create_pod(job: &Job, pod: &v1::Pod) -> Action {
 }
 
 fn delete_pod(job: &Job, pod: &Pod) -> Action {
-    Action::delete(pod).announced(Announcement {
+    Action::delete(pod).announced(ResultEvents {
         about: reference(job),
         success: Some(("SuccessfulDelete", "Deleted pod: {name}".to_owned())),
         failure: Some(("FailedDelete", "Error deleting: {error}".to_owned())),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use client::Informer;
 use reconcile::wiring::controller_of;
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::{CONTROLLER, adopters, claimable};
@@ -20,13 +20,13 @@ use crate::objects::{owners, pods};
 
 pub use replicated::Replicated;
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct ReplicaSets<K: Replicated> {
     keepers: Arc<Informer<K>>,
     pods: Arc<Informer<Pod>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed<K> {
     keeper: Arc<K>,
     /// Its pods, and those of the namespace that nobody controls.
@@ -36,20 +36,20 @@ pub struct Observed<K> {
 }
 
 /// The loop of replica sets, wired.
-pub fn start(context: &Context) -> Loop {
+pub fn start(context: &Context) -> Controller {
     wired(context, &context.caches.replica_sets(), context.flags.concurrent_replicaset_syncs)
 }
 
 /// The loop of replication controllers, wired.
-pub fn start_replication_controllers(context: &Context) -> Loop {
+pub fn start_replication_controllers(context: &Context) -> Controller {
     wired(context, &context.caches.replication_controllers(), context.flags.concurrent_rc_syncs)
 }
 
-fn wired<K: Replicated>(context: &Context, keepers: &Arc<Informer<K>>, workers: usize) -> Loop {
+fn wired<K: Replicated>(context: &Context, keepers: &Arc<Informer<K>>, workers: usize) -> Controller {
     let pods = context.caches.pods();
     let known = Arc::clone(keepers);
     let reconciler = ReplicaSets { keepers: Arc::clone(keepers), pods: Arc::clone(&pods) };
-    Loop::new(reconciler, workers)
+    Controller::new(reconciler, workers)
         .own(keepers)
         .owned(&pods, K::KIND)
         .mapped(&pods, move |change| adopters(&known, change, K::selector))
@@ -78,11 +78,11 @@ impl<K: Replicated> Reconciler for ReplicaSets<K> {
         Some(Observed { keeper, pods: candidates, neighbours })
     }
 
-    fn plan(&self, observed: &Observed<K>, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed<K>, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed<K>, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed<K>, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

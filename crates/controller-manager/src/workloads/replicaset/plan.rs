@@ -8,7 +8,7 @@ use api::LabelSelector;
 use api::types::apps::v1::{ReplicaSetCondition, ReplicaSetStatus};
 use client::events::reference;
 use jiff::Timestamp;
-use reconcile::{Action, ActionGraph, Announcement, Failure, Moment, Step};
+use reconcile::{Action, ActionGraph, Failure, ResultEvents, Step, SyncContext};
 
 use super::{Observed, Replicated};
 use crate::informers::trimmed_pod::Pod;
@@ -17,7 +17,7 @@ use crate::objects::{owners, pods, status};
 /// Pods created or deleted in one plan.
 const BATCH: usize = 500;
 
-pub(super) fn plan<K: Replicated>(observed: &Observed<K>, moment: &Moment) -> ActionGraph {
+pub(super) fn plan<K: Replicated>(observed: &Observed<K>, sync_context: &SyncContext) -> ActionGraph {
     let set = &*observed.keeper;
     // What has ended, or is about to, is neither adopted nor released.
     let (alive, ending): (Vec<_>, Vec<_>) =
@@ -40,16 +40,16 @@ pub(super) fn plan<K: Replicated>(observed: &Observed<K>, moment: &Moment) -> Ac
             steps.push(Step::slow_start((0..missing).map(|_| create_pod(set))));
         } else if active.len() > wanted {
             let surplus = (active.len() - wanted).min(BATCH);
-            let doomed = ranked(&active, &observed.neighbours, moment.now).into_iter().take(surplus);
+            let doomed = ranked(&active, &observed.neighbours, sync_context.now).into_iter().take(surplus);
             steps.push(Step::parallel(doomed.map(|pod| delete_pod(set, pod))));
         }
     }
-    let told = status_of(set, &active, terminating, moment);
+    let told = status_of(set, &active, terminating, sync_context);
     steps.extend(status::write(set, set.status(), &told).map(Step::from));
     let mut graph = ActionGraph::default();
     graph.push(Step::sequence([owners::claim_step(claimed.actions), Step::independent(steps)]));
     let min_ready = set.min_ready_seconds();
-    for left in active.iter().filter_map(|pod| pods::until_available(pod, min_ready, moment.now)) {
+    for left in active.iter().filter_map(|pod| pods::until_available(pod, min_ready, sync_context.now)) {
         if !left.is_zero() {
             graph.wake(left);
         }
@@ -61,7 +61,7 @@ fn create_pod<K: Replicated>(set: &K) -> Action {
     let template = set.template().cloned().unwrap_or_default();
     let owner = owners::controller_reference(set);
     let pod = pods::from_template(&template, owners::namespace(set), owners::name(set), owner);
-    Action::create(&pod).announced(Announcement {
+    Action::create(&pod).announced(ResultEvents {
         about: reference(set),
         success: Some(("SuccessfulCreate", "Created pod: {name}".to_owned())),
         failure: Some(("FailedCreate", "Error creating: {error}".to_owned())),
@@ -69,7 +69,7 @@ fn create_pod<K: Replicated>(set: &K) -> Action {
 }
 
 fn delete_pod<K: Replicated>(set: &K, pod: &Pod) -> Action {
-    Action::delete(pod).announced(Announcement {
+    Action::delete(pod).announced(ResultEvents {
         about: reference(set),
         success: Some(("SuccessfulDelete", "Deleted pod: {name}".to_owned())),
         failure: Some(("FailedDelete", "Error deleting: {error}".to_owned())),
@@ -126,7 +126,12 @@ fn deletion_cost(pod: &Pod) -> i32 {
     cost.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-fn status_of<K: Replicated>(set: &K, active: &[&Arc<Pod>], terminating: usize, moment: &Moment) -> K::Status {
+fn status_of<K: Replicated>(
+    set: &K,
+    active: &[&Arc<Pod>],
+    terminating: usize,
+    sync_context: &SyncContext,
+) -> K::Status {
     let labels = set
         .template()
         .and_then(|template| template.metadata.as_ref())
@@ -138,17 +143,21 @@ fn status_of<K: Replicated>(set: &K, active: &[&Arc<Pod>], terminating: usize, m
         replicas: status::whole(active.len()),
         fully_labeled_replicas: number(&|pod| described.matches(&pod.metadata.labels)),
         ready_replicas: number(&pods::is_ready),
-        available_replicas: number(&|pod| pods::is_available(pod, min_ready, moment.now)),
+        available_replicas: number(&|pod| pods::is_available(pod, min_ready, sync_context.now)),
         terminating_replicas: Some(status::whole(terminating)),
         observed_generation: set.metadata().generation,
-        conditions: conditions(set, active.len(), moment),
+        conditions: conditions(set, active.len(), sync_context),
     })
 }
 
-fn conditions<K: Replicated>(set: &K, active: usize, moment: &Moment) -> Option<Vec<ReplicaSetCondition>> {
+fn conditions<K: Replicated>(
+    set: &K,
+    active: usize,
+    sync_context: &SyncContext,
+) -> Option<Vec<ReplicaSetCondition>> {
     const FAILURE: &str = "ReplicaFailure";
     let mut conditions = set.conditions();
-    match &moment.failure {
+    match &sync_context.failure {
         _ if active == set.wanted() => conditions.retain(|condition| condition.type_ != FAILURE),
         Some(Failure { verb: "create" | "delete", message, .. }) => {
             if !conditions.iter().any(|condition| condition.type_ == FAILURE) {
@@ -156,7 +165,7 @@ fn conditions<K: Replicated>(set: &K, active: usize, moment: &Moment) -> Option<
                 conditions.push(ReplicaSetCondition {
                     type_: FAILURE.to_owned(),
                     status: "True".to_owned(),
-                    last_transition_time: Some(status::time(moment.now)),
+                    last_transition_time: Some(status::time(sync_context.now)),
                     reason: Some(reason.to_owned()),
                     message: Some(message.clone()),
                 });

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::apps::v1::ReplicaSet;
-use reconcile::simulation::{Feed, Replica, Simulation, World};
-use reconcile::{Failure, Moment, Plan};
+use reconcile::simulation::{FakeWatch, Replica, Simulation, World};
+use reconcile::{Failure, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -32,7 +32,7 @@ fn set(replicas: i32, changes: Value) -> Arc<ReplicaSet> {
 
 fn plan_of(keeper: Arc<ReplicaSet>, pods: Vec<Arc<Pod>>, failure: Option<Failure>) -> Plan {
     let observed = Observed { keeper, pods, neighbours: HashMap::new() };
-    plan::plan(&observed, &Moment { now: now(), failure }).into()
+    plan::plan(&observed, &SyncContext { now: now(), failure }).into()
 }
 
 fn verbs(plan: &Plan) -> Vec<&'static str> {
@@ -130,7 +130,7 @@ fn a_rejected_write_blocks_only_what_depends_on_it() {
     ];
     for (replicas, pods, rejected, expected) in table {
         let observed = Observed { keeper: set(replicas, json!({})), pods, neighbours: HashMap::new() };
-        let graph = plan::plan(&observed, &Moment::at(now()));
+        let graph = plan::plan(&observed, &SyncContext::at(now()));
         assert_eq!(attempted(&mut World::at(now()), &graph, &[rejected]), expected, "{rejected}");
     }
 }
@@ -264,7 +264,10 @@ fn in_any_order_and_with_faults_there_are_as_many_pods_as_asked_for() {
 fn replica() -> Replica {
     let context = context();
     let loops = vec![super::start(&context)];
-    Replica { loops, feeds: vec![Feed::of(&context.caches.replica_sets()), Feed::of(&context.caches.pods())] }
+    Replica {
+        loops,
+        feeds: vec![FakeWatch::of(&context.caches.replica_sets()), FakeWatch::of(&context.caches.pods())],
+    }
 }
 
 #[test]
@@ -277,12 +280,12 @@ fn replication_controllers_keep_pods_too() {
         });
         Arc::new(serde_json::from_value(value).expect("a replication controller"))
     };
-    let moment = Moment { now: now(), failure: None };
+    let sync_context = SyncContext { now: now(), failure: None };
     let plan_for = |labels: Value| {
         let pods = vec![Arc::new(pod("a", json!({})))];
         Plan::from(plan::plan(
             &Observed { keeper: keeper(labels), pods, neighbours: HashMap::new() },
-            &moment,
+            &sync_context,
         ))
     };
     let plan = plan_for(json!({"app": "web"}));

@@ -20,14 +20,14 @@ use api::ObjectKey;
 use api::types::apps::v1::{ControllerRevision, StatefulSet};
 use api::types::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use client::{Change, Informer};
-use reconcile::{ActionGraph, Loop, Moment, Plan, Reconciler};
+use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::informers::shared::{NAMESPACE, adopters, claimable};
 use crate::informers::trimmed_pod::Pod;
 use crate::workloads::revisions::{self, Versioned};
 
-/// The loop's caches.
+/// The controller's informers.
 pub struct StatefulSets {
     sets: Arc<Informer<StatefulSet>>,
     pods: Arc<Informer<Pod>>,
@@ -35,7 +35,7 @@ pub struct StatefulSets {
     revisions: Arc<Informer<ControllerRevision>>,
 }
 
-/// What a plan is made of.
+/// The input of a plan.
 pub struct Observed {
     set: Arc<StatefulSet>,
     /// Its pods, and those of the namespace that nobody controls.
@@ -48,8 +48,8 @@ pub struct Observed {
     namesake: Option<Arc<ControllerRevision>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let (sets, pods) = (context.caches.stateful_sets(), context.caches.pods());
     let (claims, revisions) = (context.caches.claims(), context.caches.controller_revisions());
     let (by_pod, by_claim) = (Arc::clone(&sets), Arc::clone(&sets));
@@ -60,7 +60,7 @@ pub fn start(context: &Context) -> Loop {
         claims: Arc::clone(&claims),
         revisions: Arc::clone(&revisions),
     };
-    Loop::new(reconciler, context.flags.concurrent_statefulset_syncs)
+    Controller::new(reconciler, context.flags.concurrent_statefulset_syncs)
         .own(&sets)
         .owned(&pods, "StatefulSet")
         .mapped(&pods, move |change| adopters(&by_pod, change, plan::selector))
@@ -129,11 +129,11 @@ impl Reconciler for StatefulSets {
         Some(Observed { set, pods, claims, revisions, namesake })
     }
 
-    fn plan(&self, observed: &Observed, moment: &Moment) -> Plan {
-        self.graph(observed, moment).into()
+    fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
+        self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, moment: &Moment) -> ActionGraph {
-        plan::plan(observed, moment)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context)
     }
 }

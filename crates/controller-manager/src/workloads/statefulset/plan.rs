@@ -11,7 +11,7 @@ use api::metav1::ObjectMeta;
 use api::types::apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
 use api::types::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use client::events::reference;
-use reconcile::{Action, ActionGraph, Announcement, Moment, Step};
+use reconcile::{Action, ActionGraph, ResultEvents, Step, SyncContext};
 use serde_json::json;
 
 use super::claims::{self, Parties};
@@ -29,7 +29,7 @@ pub(super) fn selector(set: &StatefulSet) -> LabelSelector {
     LabelSelector::from_api(selector).unwrap_or_else(|_| LabelSelector::nothing())
 }
 
-pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
     let set = &*observed.set;
     let selector = selector(set);
     let history = owners::claim(set, &selector, &observed.revisions);
@@ -66,7 +66,7 @@ pub(super) fn plan(observed: &Observed, moment: &Moment) -> ActionGraph {
         update: &update_revision,
         claims: &observed.claims,
         pods: members(set, &claimed.objects),
-        moment,
+        sync_context,
         replaced: 0,
         actions: Vec::new(),
         graph,
@@ -107,7 +107,7 @@ struct Sync<'a> {
     claims: &'a BTreeMap<String, Arc<PersistentVolumeClaim>>,
     /// By ordinal.
     pods: BTreeMap<i32, Arc<Pod>>,
-    moment: &'a Moment,
+    sync_context: &'a SyncContext,
     /// Pods of the current revision that this plan deletes so that new ones take their places.
     replaced: i32,
     /// The actions for the Pod at hand, each of which depends on those before it.
@@ -121,7 +121,7 @@ impl Sync<'_> {
     }
 
     fn is_available(&self, pod: &Pod) -> bool {
-        pods::is_available(pod, self.min_ready_seconds(), self.moment.now)
+        pods::is_available(pod, self.min_ready_seconds(), self.sync_context.now)
     }
 
     /// Whether each pod waits for the one before it.
@@ -234,7 +234,7 @@ impl Sync<'_> {
         };
         let template: PodTemplateSpec = revisions::template_in(revision).unwrap_or_default();
         let pod = identity::pod(self.set, &template, owners::name(&**revision), ordinal);
-        self.push(Action::create(&pod).announced(Announcement {
+        self.push(Action::create(&pod).announced(ResultEvents {
             about: reference(self.set),
             success: Some(("SuccessfulCreate", format!("Create {text} successful"))),
             failure: Some(("FailedCreate", format!("Create {text} failed error: {{error}}"))),
@@ -270,7 +270,7 @@ impl Sync<'_> {
                         "Create Claim {name} for Pod {pod} in StatefulSet {set_name} failed error: {{error}}"
                     );
                     let claim = claims::claim(set, template, ordinal);
-                    self.push(Action::create(&claim).announced(Announcement {
+                    self.push(Action::create(&claim).announced(ResultEvents {
                         about: about.clone(),
                         success: Some(("SuccessfulCreate", done)),
                         failure: Some(("FailedCreate", failed)),
@@ -311,7 +311,7 @@ impl Sync<'_> {
         let patch = identity::repair(self.set, pod, ordinal);
         let mut changes = patch.is_some();
         let text = format!("Update Pod {} in StatefulSet {}", pods::name(pod), owners::name(self.set));
-        let failure = self.moment.failure.as_ref().filter(|failure| failure.verb == "patch");
+        let failure = self.sync_context.failure.as_ref().filter(|failure| failure.verb == "patch");
         if let (Some(failure), true) = (failure, changes) {
             let text = format!("{text} failed error: {}", failure.message);
             self.push(Action::warning(reference(self.set), "FailedUpdate", text));
@@ -352,7 +352,7 @@ impl Sync<'_> {
         let row: Vec<Option<&Pod>> = ordinals::wanted(self.set).map(pod_at).collect();
         let revision = owners::name(&**self.update);
         let next: Vec<Pod> =
-            rollout::next(self.set, &row, revision, self.moment.now).into_iter().cloned().collect();
+            rollout::next(self.set, &row, revision, self.sync_context.now).into_iter().cloned().collect();
         for pod in next {
             self.delete(&pod);
             let is_current = identity::revision(&pod) == owners::name(&**self.current);
@@ -369,7 +369,7 @@ impl Sync<'_> {
 
     fn delete(&mut self, pod: &Pod) {
         let text = format!("Pod {} in StatefulSet {}", pods::name(pod), owners::name(self.set));
-        self.push(Action::delete(pod).announced(Announcement {
+        self.push(Action::delete(pod).announced(ResultEvents {
             about: reference(self.set),
             success: Some(("SuccessfulDelete", format!("Delete {text} successful"))),
             failure: Some(("FailedDelete", format!("Delete {text} failed error: {{error}}"))),
@@ -390,7 +390,7 @@ impl Sync<'_> {
     fn update_status(&mut self) -> Option<Action> {
         let min_ready = self.min_ready_seconds();
         for pod in self.pods.values() {
-            let left = pods::until_available(pod, min_ready, self.moment.now);
+            let left = pods::until_available(pod, min_ready, self.sync_context.now);
             if let Some(left) = left.filter(|left| *left > Duration::ZERO) {
                 self.graph.wake(left);
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::batch::v1::Job;
 use client::Informer;
-use reconcile::{Loop, Moment, Plan, Reconciler};
+use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 
@@ -16,11 +16,14 @@ pub struct TtlAfterFinished {
     jobs: Arc<Informer<Job>>,
 }
 
-/// The loop, wired.
-pub fn start(context: &Context) -> Loop {
+/// Builds the controller.
+pub fn start(context: &Context) -> Controller {
     let jobs = context.caches.jobs();
-    Loop::new(TtlAfterFinished { jobs: Arc::clone(&jobs) }, context.flags.concurrent_ttl_after_finished_syncs)
-        .own(&jobs)
+    Controller::new(
+        TtlAfterFinished { jobs: Arc::clone(&jobs) },
+        context.flags.concurrent_ttl_after_finished_syncs,
+    )
+    .own(&jobs)
 }
 
 impl Reconciler for TtlAfterFinished {
@@ -32,7 +35,7 @@ impl Reconciler for TtlAfterFinished {
         self.jobs.get_key(key)
     }
 
-    fn plan(&self, job: &Arc<Job>, moment: &Moment) -> Plan {
-        plan::plan(job, moment.now)
+    fn plan(&self, job: &Arc<Job>, sync_context: &SyncContext) -> Plan {
+        plan::plan(job, sync_context.now)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::core::v1::Endpoints;
 use api::types::discovery::v1::EndpointSlice;
-use reconcile::simulation::{Dice, Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Rng, Simulation, World};
 use serde_json::json;
 
 use super::service;
@@ -20,21 +20,21 @@ fn replica() -> Replica {
     let loops =
         vec![crate::network::endpointslice::start(&context), crate::network::endpoints::start(&context)];
     let feeds = vec![
-        Feed::of(&caches.services()),
-        Feed::of(&caches.pods()),
-        Feed::of(&caches.nodes()),
-        Feed::of(&caches.slices()),
-        Feed::of(&caches.endpoints()),
+        FakeWatch::of(&caches.services()),
+        FakeWatch::of(&caches.pods()),
+        FakeWatch::of(&caches.nodes()),
+        FakeWatch::of(&caches.slices()),
+        FakeWatch::of(&caches.endpoints()),
     ];
     Replica { loops, feeds }
 }
 
 /// Pods that come, go, and are ready or not, so many times.
-fn changes(mut left: u8) -> impl FnMut(&mut World, &mut Dice) -> bool {
-    move |world, dice| {
+fn changes(mut left: u8) -> impl FnMut(&mut World, &mut Rng) -> bool {
+    move |world, rng| {
         let all: Vec<Pod> = world.list();
         let going = all.iter().find(|pod| pods::is_being_deleted(pod));
-        if let Some(going) = going.filter(|_| left == 0 || dice.chance(50)) {
+        if let Some(going) = going.filter(|_| left == 0 || rng.chance(50)) {
             world.take::<Pod>(&ObjectKey::of(going));
             return true;
         }
@@ -42,14 +42,14 @@ fn changes(mut left: u8) -> impl FnMut(&mut World, &mut Dice) -> bool {
             return false;
         }
         left -= 1;
-        if all.len() < 3 || dice.chance(30) {
-            let ready = dice.chance(70);
+        if all.len() < 3 || rng.chance(30) {
+            let ready = rng.chance(70);
             world.put(&pod(&format!("p{left}"), running("node-1", &format!("10.1.0.{left}"), ready)));
             return true;
         }
-        let ready = if dice.chance(50) { "True" } else { "False" };
-        let goes = dice.chance(40);
-        world.edit::<Pod>(&ObjectKey::of(&all[dice.below(all.len())]), |pod| {
+        let ready = if rng.chance(50) { "True" } else { "False" };
+        let goes = rng.chance(40);
+        world.edit::<Pod>(&ObjectKey::of(&all[rng.below(all.len())]), |pod| {
             if goes {
                 pod.set_at(&["metadata", "deletionTimestamp"], api::time::format(now()));
             }

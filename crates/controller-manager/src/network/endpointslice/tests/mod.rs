@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::types::core::v1::Service;
 use api::types::discovery::v1::EndpointSlice;
 use reconcile::simulation::World;
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, Failure, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -40,7 +40,7 @@ fn observed(service: Service, pods: Vec<Pod>, slices: Vec<EndpointSlice>) -> Obs
 }
 
 fn plan_of(service: Service, pods: Vec<Pod>, slices: Vec<EndpointSlice>) -> Plan {
-    plan::plan(&observed(service, pods, slices), &Moment::at(now())).into()
+    plan::plan(&observed(service, pods, slices), &SyncContext::at(now())).into()
 }
 
 fn created(plan: &Plan) -> Vec<Value> {
@@ -142,7 +142,7 @@ fn no_pods_means_one_empty_slice_per_family() {
 fn a_refused_write_is_told() {
     let failure = Some(Failure { verb: "create", message: "no".to_owned(), is_final: false });
     let observed = observed(service(json!({})), vec![], vec![]);
-    let plan = Plan::from(plan::plan(&observed, &Moment { failure, ..Moment::at(now()) }));
+    let plan = Plan::from(plan::plan(&observed, &SyncContext { failure, ..SyncContext::at(now()) }));
     let [Action::Event(note), Action::Create { .. }] = &plan.actions[..] else { panic!("{plan:?}") };
     let text = "Error updating Endpoint Slices for Service ns/web: no";
     assert_eq!((&*note.reason, &*note.message), ("FailedToUpdateEndpointSlices", text));
@@ -152,7 +152,7 @@ fn a_refused_write_is_told() {
 fn a_rejected_slice_blocks_no_other_ip_family() {
     let dual_stack = observed(service(json!({"spec": {"ipFamilies": ["IPv4", "IPv6"]}})), vec![], vec![]);
     let mut world = World::at(now());
-    world.execute(&plan::plan(&dual_stack, &Moment::at(now())), |action: &Action| {
+    world.execute(&plan::plan(&dual_stack, &SyncContext::at(now())), |action: &Action| {
         let is_ipv4 = matches!(action, Action::Create { object, .. } if object["addressType"] == "IPv4");
         is_ipv4.then(|| api::Status::bad_request("no"))
     });

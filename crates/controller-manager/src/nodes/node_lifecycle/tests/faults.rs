@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::ObjectKey;
 use api::types::core::v1::Node;
-use reconcile::simulation::{Dice, Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Rng, Simulation, World};
 use serde_json::json;
 
 use crate::informers::trimmed_pod::Pod;
@@ -25,12 +25,16 @@ fn replica(clock: &Arc<SetClock>, is_split: bool) -> Replica {
     } else {
         loops.push(node_lifecycle::start(&context));
     }
-    let feeds = vec![Feed::of(&caches.nodes()), Feed::of(&caches.pods()), Feed::of(&caches.node_leases())];
+    let feeds = vec![
+        FakeWatch::of(&caches.nodes()),
+        FakeWatch::of(&caches.pods()),
+        FakeWatch::of(&caches.node_leases()),
+    ];
     Replica { loops, feeds }
 }
 
 /// Kubelets that say every ten seconds that they live; `lives` knows, by name and second.
-fn kubelets(clock: Arc<SetClock>, lives: fn(&str, i64) -> bool) -> impl FnMut(&mut World, &mut Dice) -> bool {
+fn kubelets(clock: Arc<SetClock>, lives: fn(&str, i64) -> bool) -> impl FnMut(&mut World, &mut Rng) -> bool {
     let mut last = now();
     move |world, _| {
         *clock.0.lock() = world.now;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::types::core::v1::PersistentVolumeClaim;
-use reconcile::simulation::{Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Simulation, World};
 use serde_json::json;
 
 use super::{claim, volume};
@@ -16,10 +16,10 @@ fn replica() -> Replica {
     let loops = vec![start(&context), start_volumes(&context)];
     let caches = &context.caches;
     let feeds = vec![
-        Feed::of(&caches.claims()),
-        Feed::of(&caches.volumes()),
-        Feed::of(&caches.storage_classes()),
-        Feed::of(&caches.pods()),
+        FakeWatch::of(&caches.claims()),
+        FakeWatch::of(&caches.volumes()),
+        FakeWatch::of(&caches.storage_classes()),
+        FakeWatch::of(&caches.pods()),
     ];
     Replica { loops, feeds }
 }

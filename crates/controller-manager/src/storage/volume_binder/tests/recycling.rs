@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use reconcile::simulation::{Dice, World};
+use reconcile::simulation::{Rng, World};
 use reconcile::{Action, Plan};
 use serde_json::{Value, json};
 
@@ -118,9 +118,9 @@ fn what_follows_depends_on_how_the_pod_ended() {
 }
 
 /// Runs pods that empty volumes: the first of them fails.
-fn kubelet(world: &mut World, dice: &mut Dice) -> bool {
+fn kubelet(world: &mut World, rng: &mut Rng) -> bool {
     let new = world.list::<Pod>().into_iter().find(|pod| !crate::objects::pods::has_ended(pod));
-    let Some(pod) = new else { return gone_pods(world, dice) };
+    let Some(pod) = new else { return gone_pods(world, rng) };
     let failed = world.births().iter().filter(|one| one.resource.1 == "pods").count() == 1;
     let phase = if failed { "Failed" } else { "Succeeded" };
     merge::<Pod>(world, "kube-system", crate::objects::pods::name(&pod), json!({"status": {"phase": phase}}))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::ObjectKey;
 use api::types::batch::v1::{CronJob, Job};
-use reconcile::simulation::{Dice, Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Rng, Simulation, World};
 use serde_json::json;
 
 use super::cron_job;
@@ -13,11 +13,14 @@ use crate::testing::{context, now};
 fn replica() -> Replica {
     let context = context();
     let loops = vec![super::super::start(&context)];
-    Replica { loops, feeds: vec![Feed::of(&context.caches.cron_jobs()), Feed::of(&context.caches.jobs())] }
+    Replica {
+        loops,
+        feeds: vec![FakeWatch::of(&context.caches.cron_jobs()), FakeWatch::of(&context.caches.jobs())],
+    }
 }
 
 /// Ends jobs that run, and takes away those that are being deleted.
-fn workers(world: &mut World, dice: &mut Dice) -> bool {
+fn workers(world: &mut World, rng: &mut Rng) -> bool {
     let running: Vec<Job> = world
         .list::<Job>()
         .into_iter()
@@ -27,7 +30,7 @@ fn workers(world: &mut World, dice: &mut Dice) -> bool {
         return false;
     }
     let at = api::time::format(world.now);
-    world.edit::<Job>(&ObjectKey::of(&running[dice.below(running.len())]), |job| {
+    world.edit::<Job>(&ObjectKey::of(&running[rng.below(running.len())]), |job| {
         let end = json!([{"type": "Complete", "status": "True"}]);
         job.set_at(&["status"], json!({"startTime": at, "completionTime": at, "conditions": end}));
     });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::types::apps::v1::{ControllerRevision, DaemonSet};
 use api::types::core::v1::{Node, Toleration};
 use reconcile::simulation::World;
-use reconcile::{Action, Moment, Plan};
+use reconcile::{Action, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, plan, template};
@@ -97,7 +97,7 @@ fn observed(set: &DaemonSet, pods: Vec<Pod>, nodes: Vec<Node>) -> Observed {
 }
 
 fn plan_of(set: &DaemonSet, pods: Vec<Pod>, nodes: Vec<Node>) -> Plan {
-    plan::plan(&observed(set, pods, nodes), &Moment::at(now())).into()
+    plan::plan(&observed(set, pods, nodes), &SyncContext::at(now())).into()
 }
 
 /// What a plan does: `+` a node that gets a pod, `-` a pod that goes, `!` news.
@@ -252,7 +252,7 @@ fn the_status_counts_nodes() {
 fn rejected_creates_block_neither_deletes_nor_the_status() {
     let set = set(json!({}));
     let observed = observed(&set, cast(&set, "a:new a:new a:new"), nodes("a b c d"));
-    let graph = plan::plan(&observed, &Moment::at(now()));
+    let graph = plan::plan(&observed, &SyncContext::at(now()));
     let sent = attempted(&mut World::at(now()), &graph, &["create", "delete pods p1"]);
     assert_eq!(sent, ["create pods", "delete pods p1", "delete pods p2", "patch daemonsets/status web"]);
 }
@@ -266,7 +266,7 @@ fn pods_of_a_duplicate_revision_are_relabelled_and_keep_running() {
     duplicate.revision = 0;
     let mut observed = observed(&set, cast(&set, "a:old b:new"), nodes("a b"));
     observed.revisions.push(Arc::new(duplicate));
-    let plan = Plan::from(plan::plan(&observed, &Moment::at(now())));
+    let plan = Plan::from(plan::plan(&observed, &SyncContext::at(now())));
     assert_eq!(in_words(&plan), "-web-old");
     let Action::Patch { target, patch: client::Patch::Merge(patch) } = &plan.actions[0] else {
         panic!("{plan:?}")

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::types::apps::v1::{ControllerRevision, DaemonSet};
-use reconcile::simulation::{Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Simulation, World};
 use serde_json::json;
 
 use super::super::template;
@@ -19,7 +19,7 @@ fn in_any_order_and_with_faults_each_node_ends_with_one_new_pod() {
             world.put(&node(name, json!({})));
         }
         world.put(&set(json!({})));
-        let binds = |world: &mut World, dice: &mut reconcile::simulation::Dice| {
+        let binds = |world: &mut World, rng: &mut reconcile::simulation::Rng| {
             for pod in world.list::<Pod>() {
                 if crate::objects::pods::node_name(&pod).is_empty() {
                     let node = template::node_of(&pod).unwrap_or_default();
@@ -29,7 +29,7 @@ fn in_any_order_and_with_faults_each_node_ends_with_one_new_pod() {
                     return true;
                 }
             }
-            kubelet(world, dice)
+            kubelet(world, rng)
         };
         let mut simulation = Simulation::new(seed, world, replica, Box::new(binds))
             .inspecting(crate::controllers::identities::tests::assert_permitted);
@@ -54,10 +54,10 @@ fn replica() -> Replica {
     let loops = vec![super::super::start(&context)];
     let caches = &context.caches;
     let feeds = vec![
-        Feed::of(&caches.daemon_sets()),
-        Feed::of(&caches.pods()),
-        Feed::of(&caches.nodes()),
-        Feed::of(&caches.controller_revisions()),
+        FakeWatch::of(&caches.daemon_sets()),
+        FakeWatch::of(&caches.pods()),
+        FakeWatch::of(&caches.nodes()),
+        FakeWatch::of(&caches.controller_revisions()),
     ];
     Replica { loops, feeds }
 }

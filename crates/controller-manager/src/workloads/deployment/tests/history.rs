@@ -2,7 +2,7 @@
 
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use reconcile::simulation::World;
-use reconcile::{Action, Failure, Moment, Plan};
+use reconcile::{Action, Failure, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::super::plan;
@@ -133,7 +133,7 @@ fn a_name_that_is_taken_counts_as_a_collision() {
         let taken = changed(&set(&deployment, 1, 1, 1), json!({"metadata": {"labels": null}}));
         let mut observed = observed(&deployment, &[taken]);
         observed.replica_sets.clear();
-        let plan = Plan::from(plan::plan(&observed, &Moment::at(now())));
+        let plan = Plan::from(plan::plan(&observed, &SyncContext::at(now())));
         assert_eq!(plan.actions.len(), 1);
         assert_eq!(told_status(&plan)["collisionCount"], expected);
     }
@@ -144,8 +144,8 @@ fn a_creation_that_fails_is_told_before_it_is_tried_again() {
     let failure = Some(Failure { verb: "create", message: "no quota".to_owned(), is_final: false });
     for (deadline, expected) in [(json!(600), Some("ReplicaSetCreateError")), (Value::Null, None)] {
         let deployment = web(1, json!({"spec": {"progressDeadlineSeconds": deadline}}));
-        let moment = Moment { now: now(), failure: failure.clone() };
-        let plan = Plan::from(plan::plan(&observed(&deployment, &[]), &moment));
+        let sync_context = SyncContext { now: now(), failure: failure.clone() };
+        let plan = Plan::from(plan::plan(&observed(&deployment, &[]), &sync_context));
         let name = revisions::new_name(&deployment);
         let text = format!("ReplicaSetCreateError: Failed to create new replica set {name:?}: no quota");
         assert_eq!(events(&plan).first(), Some(&text));
@@ -162,7 +162,7 @@ fn a_create_error_lasts_only_as_long_as_the_create_is_rejected() {
         let mut world = World::at(now());
         let deployment = stored(&mut world, &web(1, json!({})));
         let failure = Some(Failure { verb: "create", message: "no quota".to_owned(), is_final: true });
-        let graph = plan::plan(&observed(&deployment, &[]), &Moment { now: now(), failure });
+        let graph = plan::plan(&observed(&deployment, &[]), &SyncContext { now: now(), failure });
         attempted(&mut world, &graph, &[rejected]);
         let conditions = world.list::<Deployment>().remove(0).status.and_then(|status| status.conditions);
         let progress = conditions.into_iter().flatten().find(|one| one.type_ == "Progressing");
@@ -174,7 +174,8 @@ fn a_create_error_lasts_only_as_long_as_the_create_is_rejected() {
 fn a_revision_that_cannot_be_deleted_blocks_nothing() {
     let changes = json!({"metadata": {"annotations": {REVISION: "9"}}, "spec": {"revisionHistoryLimit": 0}});
     let deployment = web(1, changes);
-    let graph = plan::plan(&observed(&deployment, &cast(&deployment, "new=1 v1=0 v2=0")), &Moment::at(now()));
+    let graph =
+        plan::plan(&observed(&deployment, &cast(&deployment, "new=1 v1=0 v2=0")), &SyncContext::at(now()));
     let sent = attempted(&mut World::at(now()), &graph, &["delete"]);
     let verbs: Vec<&str> = sent.iter().filter_map(|request| request.split(' ').next()).collect();
     assert_eq!(verbs, ["delete", "delete", "patch"]);
@@ -193,7 +194,7 @@ fn our_own_replica_set_is_no_collision() {
     let deployment = web(1, json!({}));
     let mut observed = observed(&deployment, &[set(&deployment, 1, 1, 1)]);
     observed.replica_sets.clear();
-    let plan = Plan::from(plan::plan(&observed, &Moment::at(now())));
+    let plan = Plan::from(plan::plan(&observed, &SyncContext::at(now())));
     assert_eq!(told_status(&plan).get("collisionCount"), None);
 }
 

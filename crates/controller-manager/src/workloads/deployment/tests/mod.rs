@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use client::Patch;
-use reconcile::{Action, Moment, Plan};
+use reconcile::{Action, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, draft, plan, revisions};
@@ -71,7 +71,7 @@ fn observed(deployment: &Deployment, sets: &[ReplicaSet]) -> Observed {
 }
 
 fn plan_of(deployment: &Deployment, sets: &[ReplicaSet]) -> Plan {
-    plan::plan(&observed(deployment, sets), &Moment::at(now())).into()
+    plan::plan(&observed(deployment, sets), &SyncContext::at(now())).into()
 }
 
 /// What becomes of the replica sets: their sizes, `+` before a new one, `-` before one that goes.

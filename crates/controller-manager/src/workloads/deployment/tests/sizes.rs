@@ -1,7 +1,7 @@
 //! How many pods each replica set is given.
 
 use api::types::apps::v1::Deployment;
-use reconcile::{Moment, Plan};
+use reconcile::{Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::super::plan;
@@ -128,7 +128,7 @@ fn a_recreation_ends_all_old_pods_before_the_first_new_one() {
     assert_eq!(in_words(&plan_of(&recreate(3), &late), &sets), "v2=0", "it may start one still");
     let mut busy = observed(&recreate(3), &sets);
     busy.busy.push(owners::uid(&sets[0]).to_owned());
-    let plan = Plan::from(plan::plan(&busy, &Moment::at(super::now())));
+    let plan = Plan::from(plan::plan(&busy, &SyncContext::at(super::now())));
     assert_eq!(in_words(&plan, &sets), "v2=0", "one ends still");
     let sets = cast(&recreate(3), "new=1 v2=2");
     assert_eq!(in_words(&plan_of(&recreate(5), &sets), &sets), "new=1 v2=2", "sizes are not shared");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::apps::v1::{Deployment, ReplicaSet};
 use api::types::core::v1;
-use reconcile::simulation::{Dice, Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Rng, Simulation, World};
 use serde_json::json;
 
 use super::super::{draft, revisions};
@@ -19,8 +19,11 @@ fn replica() -> Replica {
     let context = context();
     let loops = vec![super::super::start(&context), crate::workloads::replicaset::start(&context)];
     let caches = &context.caches;
-    let feeds =
-        vec![Feed::of(&caches.deployments()), Feed::of(&caches.replica_sets()), Feed::of(&caches.pods())];
+    let feeds = vec![
+        FakeWatch::of(&caches.deployments()),
+        FakeWatch::of(&caches.replica_sets()),
+        FakeWatch::of(&caches.pods()),
+    ];
     Replica { loops, feeds }
 }
 
@@ -28,9 +31,9 @@ fn replica() -> Replica {
 fn roll_out(seed: u64, deployment: &Deployment, watch: impl Fn(&World) + 'static) {
     let mut world = World::at(now());
     world.put(deployment);
-    let surroundings = move |world: &mut World, dice: &mut Dice| {
+    let surroundings = move |world: &mut World, rng: &mut Rng| {
         watch(world);
-        kubelet(world, dice)
+        kubelet(world, rng)
     };
     let mut simulation = Simulation::new(seed, world, replica, Box::new(surroundings))
         .inspecting(crate::controllers::identities::tests::assert_permitted);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::autoscaling::v2::HorizontalPodAutoscaler;
 use client::Target;
-use reconcile::{Action, ActionGraph, Failure, Moment, Plan, Step};
+use reconcile::{Action, ActionGraph, Failure, Plan, Step, SyncContext};
 use serde_json::{Value, json};
 
 use super::behavior::History;
@@ -88,7 +88,7 @@ fn observed(changes: Value, replicas: i32, usage: i64) -> Observed {
 }
 
 fn plan_of(observed: &Observed) -> Plan {
-    plan::plan(observed, &Moment::at(now())).into()
+    plan::plan(observed, &SyncContext::at(now())).into()
 }
 
 /// The new size, and the events: their reasons and texts.
@@ -257,8 +257,10 @@ fn a_target_that_cannot_be_told_is_left_alone() {
 #[test]
 fn a_refused_size_is_told_before_it_is_tried_again() {
     let failure = Some(Failure { verb: "update", message: "no".to_owned(), is_final: false });
-    let plan =
-        Plan::from(plan::plan(&observed(json!({}), 2, 1000), &Moment { failure, ..Moment::at(now()) }));
+    let plan = Plan::from(plan::plan(
+        &observed(json!({}), 2, 1000),
+        &SyncContext { failure, ..SyncContext::at(now()) },
+    ));
     let verbs: Vec<&str> = plan.actions.iter().map(Action::verb).collect();
     assert_eq!(verbs, ["event", "patch", "update", "patch", "event"]);
     assert_eq!(reasons(&plan), ["FailedRescale", "SuccessfulRescale"]);
@@ -269,7 +271,7 @@ fn a_refused_size_is_told_before_it_is_tried_again() {
 #[test]
 fn a_rejected_status_does_not_stop_scaling() {
     let failure = Some(Failure { verb: "update", message: "no".to_owned(), is_final: false });
-    let graph = plan::plan(&observed(json!({}), 2, 1000), &Moment { failure, ..Moment::at(now()) });
+    let graph = plan::plan(&observed(json!({}), 2, 1000), &SyncContext { failure, ..SyncContext::at(now()) });
     let [warning, failed, update, succeeded, event]: [Action; 5] =
         Plan::from(graph.clone()).actions.try_into().expect("five actions");
     let mut expected = ActionGraph::default();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::apps::v1::Deployment;
 use client::Target;
-use reconcile::simulation::{Dice, Replica, Simulation, World};
+use reconcile::simulation::{Replica, Rng, Simulation, World};
 use serde_json::{Value, json};
 
 use super::{autoscaler, pods};
@@ -73,7 +73,7 @@ fn begin(seed: u64, load: i64, first: i32, changes: Value) -> Simulation {
         let control = super::super::wire(&context, LiveQueries::by(oracle, clock));
         Replica { loops: vec![control], feeds: context.caches.feeds() }
     };
-    let surroundings = move |world: &mut World, _: &mut Dice| follow(world, &size);
+    let surroundings = move |world: &mut World, _: &mut Rng| follow(world, &size);
     let mut simulation = Simulation::new(seed, world, build, Box::new(surroundings))
         .inspecting(crate::controllers::identities::tests::assert_permitted);
     simulation.tell_time(move |now| *clock.0.lock() = now);

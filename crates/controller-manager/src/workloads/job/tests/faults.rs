@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::batch::v1::Job;
 use reconcile::Action;
-use reconcile::simulation::{Dice, Simulation, World};
+use reconcile::simulation::{Rng, Simulation, World};
 use serde_json::json;
 
 use super::super::fate;
@@ -15,11 +15,11 @@ use crate::testing::now;
 
 /// Runs pods to their end; every fourth or so is deleted by a stranger when it
 /// has ended, which must not confuse the count.
-fn workers(world: &mut World, dice: &mut Dice) -> bool {
+fn workers(world: &mut World, rng: &mut Rng) -> bool {
     let all: Vec<Pod> = world.list();
     let running: Vec<&Pod> = all.iter().filter(|pod| crate::objects::pods::is_active(pod)).collect();
     if !running.is_empty() {
-        let key = ObjectKey::of(running[dice.below(running.len())]);
+        let key = ObjectKey::of(running[rng.below(running.len())]);
         world.edit::<Pod>(&key, |pod| pod.set_at(&["status", "phase"], "Succeeded"));
         return true;
     }
@@ -29,8 +29,8 @@ fn workers(world: &mut World, dice: &mut Dice) -> bool {
         return true;
     }
     let ended: Vec<&Pod> = all.iter().filter(|pod| !crate::objects::pods::is_being_deleted(pod)).collect();
-    if !ended.is_empty() && dice.chance(25) {
-        let target = ended[dice.below(ended.len())];
+    if !ended.is_empty() && rng.chance(25) {
+        let target = ended[rng.below(ended.len())];
         world.act(&Action::delete(target)).expect("a deletion");
         return true;
     }
@@ -56,14 +56,14 @@ fn in_any_order_and_with_faults_each_success_counts_once() {
 }
 
 /// Ends pods one way or the other.
-fn fallible_workers(world: &mut World, dice: &mut Dice) -> bool {
+fn fallible_workers(world: &mut World, rng: &mut Rng) -> bool {
     let all: Vec<Pod> = world.list();
     let running: Vec<&Pod> = all.iter().filter(|pod| crate::objects::pods::is_active(pod)).collect();
     if running.is_empty() {
         return false;
     }
-    let phase = if dice.chance(40) { "Failed" } else { "Succeeded" };
-    let key = ObjectKey::of(running[dice.below(running.len())]);
+    let phase = if rng.chance(40) { "Failed" } else { "Succeeded" };
+    let key = ObjectKey::of(running[rng.below(running.len())]);
     world.edit::<Pod>(&key, |pod| pod.set_at(&["status", "phase"], phase));
     true
 }

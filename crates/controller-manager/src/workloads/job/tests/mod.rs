@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::batch::v1::Job;
-use reconcile::simulation::{Feed, Replica};
-use reconcile::{Action, Moment, Plan};
+use reconcile::simulation::{FakeWatch, Replica};
+use reconcile::{Action, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::backoff::Record;
@@ -55,7 +55,7 @@ fn plan_of(job: &Job, pods: Vec<Pod>) -> Plan {
     let mut backoff = Record::default();
     backoff.update(job, &pods);
     let observed = Observed { job: Some(Arc::new(job.clone())), pods, abandoned: vec![], backoff };
-    plan::plan(&observed, &Moment::at(now())).into()
+    plan::plan(&observed, &SyncContext::at(now())).into()
 }
 
 fn verbs(plan: &Plan) -> Vec<&'static str> {
@@ -85,7 +85,10 @@ fn kept_by(plan: &Plan) -> Vec<(&str, &Value)> {
 fn replica() -> Replica {
     let context = context();
     let loops = vec![super::start(&context)];
-    Replica { loops, feeds: vec![Feed::of(&context.caches.jobs()), Feed::of(&context.caches.pods())] }
+    Replica {
+        loops,
+        feeds: vec![FakeWatch::of(&context.caches.jobs()), FakeWatch::of(&context.caches.pods())],
+    }
 }
 
 #[test]
@@ -250,6 +253,6 @@ fn jobs_of_other_managers_are_left_alone() {
 fn what_a_vanished_job_left_is_let_go() {
     let abandoned = vec![Arc::new(owned("a", "Running", true))];
     let observed = Observed { job: None, pods: vec![], abandoned, backoff: Record::default() };
-    let plan = plan::plan(&observed, &Moment::at(now()));
+    let plan = plan::plan(&observed, &SyncContext::at(now()));
     assert_eq!(verbs(&plan.into()), ["patch"]);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use reconcile::simulation::World;
-use reconcile::{Failure, Moment};
+use reconcile::{Failure, SyncContext};
 use serde_json::{Value, json};
 
 use super::super::backoff::Record;
@@ -23,7 +23,7 @@ fn sync(changes: Value, pods: &str, failed: Option<&'static str>, rejected: &[&s
     let pods = pods.map(|pod| Arc::new(stored(&mut world, &pod))).collect();
     let observed = Observed { job: Some(job), pods, abandoned: vec![], backoff: Record::default() };
     let failure = failed.map(|verb| Failure { verb, message: String::new(), is_final: true });
-    attempted(&mut world, &plan::plan(&observed, &Moment { now: now(), failure }), rejected)
+    attempted(&mut world, &plan::plan(&observed, &SyncContext { now: now(), failure }), rejected)
 }
 
 #[test]

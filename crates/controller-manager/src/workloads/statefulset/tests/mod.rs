@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::types::apps::v1::{ControllerRevision, StatefulSet};
 use api::types::core::v1::PersistentVolumeClaim;
-use reconcile::{Action, Moment, Plan};
+use reconcile::{Action, Plan, SyncContext};
 use serde_json::{Value, json};
 
 use super::{Observed, plan};
@@ -110,7 +110,7 @@ fn observed(set: &StatefulSet, pods: Vec<Pod>, claims: Vec<PersistentVolumeClaim
 }
 
 fn flat(observed: &Observed) -> Plan {
-    plan::plan(observed, &Moment::at(now())).into()
+    plan::plan(observed, &SyncContext::at(now())).into()
 }
 
 fn plan_of(set: &StatefulSet, pods: Vec<Pod>) -> Plan {

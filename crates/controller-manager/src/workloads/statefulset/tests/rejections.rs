@@ -2,7 +2,7 @@
 
 use api::types::apps::v1::StatefulSet;
 use reconcile::simulation::World;
-use reconcile::{Failure, Moment};
+use reconcile::{Failure, SyncContext};
 use serde_json::json;
 
 use super::super::{Observed, plan};
@@ -14,7 +14,7 @@ use crate::workloads::testing::{attempted, stored};
 const STATUS: &str = "patch statefulsets/status web";
 
 fn sync(world: &mut World, observed: &Observed, rejected: &[&str]) -> Vec<String> {
-    attempted(world, &plan::plan(observed, &Moment::at(now())), rejected)
+    attempted(world, &plan::plan(observed, &SyncContext::at(now())), rejected)
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn current_replicas_drops_only_after_a_successful_delete() {
             pod.metadata = stored(&mut world, &*pod).metadata;
         }
         let observed = observed(&set, pods, vec![]);
-        attempted(&mut world, &plan::plan(&observed, &Moment { now: now(), failure }), &rejected);
+        attempted(&mut world, &plan::plan(&observed, &SyncContext { now: now(), failure }), &rejected);
         let sets: Vec<StatefulSet> = world.list();
         let status = sets[0].status.clone().unwrap_or_default();
         assert_eq!(status.current_replicas, Some(expected), "{rejected:?}");

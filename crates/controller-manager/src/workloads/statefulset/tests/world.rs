@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::apps::v1::{ControllerRevision, StatefulSet};
 use api::types::core::v1::PersistentVolumeClaim;
-use reconcile::simulation::{Feed, Replica, Simulation, World};
+use reconcile::simulation::{FakeWatch, Replica, Simulation, World};
 use serde_json::{Value, json};
 
 use super::with_claims;
@@ -17,10 +17,10 @@ fn replica() -> Replica {
     let loops = vec![super::super::start(&context)];
     let caches = &context.caches;
     let feeds = vec![
-        Feed::of(&caches.stateful_sets()),
-        Feed::of(&caches.pods()),
-        Feed::of(&caches.claims()),
-        Feed::of(&caches.controller_revisions()),
+        FakeWatch::of(&caches.stateful_sets()),
+        FakeWatch::of(&caches.pods()),
+        FakeWatch::of(&caches.claims()),
+        FakeWatch::of(&caches.controller_revisions()),
     ];
     Replica { loops, feeds }
 }
