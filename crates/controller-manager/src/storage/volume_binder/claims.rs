@@ -179,10 +179,11 @@ impl Sync<'_> {
     fn bind(&mut self, volume: &PersistentVolume) {
         let claim = self.claim;
         let claimed = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
-        if claimed.is_none_or(|claimed| claimed.uid != claim.metadata.uid) {
+        let names_claim = matching::is_bound_to(volume, claim);
+        if !names_claim || claimed.is_none_or(|claimed| claimed.uid != claim.metadata.uid) {
             let target = ObjectReference { field_path: None, ..reference(claim) };
             let mut patch = json!({"spec": {"claimRef": target}});
-            if !matching::is_bound_to(volume, claim) {
+            if !names_claim {
                 patch["metadata"]["annotations"] = json!({BY_CONTROLLER: "yes"});
             }
             self.plan.actions.push(Action::patch_unchanged(volume, patch));

@@ -250,6 +250,23 @@ fn a_bound_claim_can_lose_its_volume() {
 }
 
 #[test]
+fn a_claim_ref_with_the_right_uid_and_a_wrong_name_is_repaired() {
+    let bound = claim(json!({
+        "metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}},
+        "spec": {"volumeName": "v"},
+        "status": {"phase": "Bound", "accessModes": ["ReadWriteOnce"]},
+    }));
+    for (field, expected) in [("name", "c"), ("namespace", "ns")] {
+        let mut edited = claimed("uid-c");
+        edited["spec"]["claimRef"][field] = "other".into();
+        edited["status"]["phase"] = "Released".into();
+        let plan = claims::plan(&observed(bound.clone(), vec![volume("v", "6Gi", edited)]));
+        assert_eq!(shape(&plan), ["v", "v status"], "{field}");
+        assert_eq!(patches(&plan)[0]["spec"]["claimRef"][field], expected);
+    }
+}
+
+#[test]
 fn without_a_volume_somebody_is_asked_for_one() {
     let of = |changes: Value, class: Option<StorageClass>, pods: &[&str]| {
         let mut all =
