@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::metav1::{ObjectMeta, OwnerReference, Preconditions};
 use api::types::core::v1::ObjectReference;
-use api::{Object, Reason};
+use api::{Object, Reason, Status};
 use client::{DeleteOptions, Patch};
 use jiff::Timestamp;
 use reconcile::action::{Continuation, Predicate};
@@ -96,14 +96,53 @@ fn orphan_dependents(observed: &Observed) -> ActionGraph {
             Step::from(check)
         }
     };
+    let orphan =
+        |dependent: &Arc<Entry>| Step::tolerating(without_owners(dependent, &[&item.uid]), is_object_missing);
+    let retry = Arc::new(OrphanFinalizerRemoval(Arc::clone(&observed.item)));
     let mut graph = ActionGraph::default();
     graph.wake(ORPHAN_RETRY);
     graph.push(Step::sequence([
-        Step::parallel(observed.dependents.iter().map(|dependent| without_owners(dependent, &[&item.uid]))),
+        Step::parallel(observed.dependents.iter().map(orphan)),
         Step::parallel(kinds.map(has_none)),
-        without_finalizer(item, ORPHAN).into(),
+        Step::tolerating(without_finalizer(item, ORPHAN), |status| status.reason == Reason::Conflict),
+        Action::Ask { target: item.target(), question: None, then: retry }.into(),
     ]));
     graph
+}
+
+/// The 404 for a version that is not served names no object.
+fn is_object_missing(status: &Status) -> bool {
+    status.reason == Reason::NotFound
+        && status.details.as_ref().is_some_and(|details| !details.name.is_empty())
+}
+
+/// Removes the `orphan` finalizer after a live read, as upstream does. The lists before it can take
+/// longer than the time between two updates of the owner.
+#[derive(Debug)]
+struct OrphanFinalizerRemoval(Arc<Entry>);
+
+impl Continuation for OrphanFinalizerRemoval {
+    fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
+        let live = live_metadata(answer)?;
+        let owner = Entry {
+            resource_version: live.resource_version.unwrap_or_default(),
+            finalizers: live.finalizers.unwrap_or_default(),
+            ..(*self.0).clone()
+        };
+        let is_pending = live.uid.as_ref() == Some(&owner.uid) && owner.has_finalizer(ORPHAN);
+        Ok(if is_pending { without_finalizer(&owner, ORPHAN) } else { no_op() })
+    }
+}
+
+/// The metadata of an object that was read; empty if there is none.
+fn live_metadata(answer: Option<Value>) -> Result<ObjectMeta, String> {
+    let live = answer.map(|mut object| serde_json::from_value::<ObjectMeta>(object["metadata"].take()));
+    Ok(live.transpose().map_err(|error| error.to_string())?.unwrap_or_default())
+}
+
+/// An action that succeeds without a request.
+const fn no_op() -> Action {
+    Action::Require(Precondition::Empty(Vec::new()))
 }
 
 /// Matches the dependents of the object with this UID.
@@ -315,11 +354,9 @@ impl Deletion {
 
 impl Continuation for Deletion {
     fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
-        let live = answer.map(|mut object| serde_json::from_value::<ObjectMeta>(object["metadata"].take()));
-        let live = live.transpose().map_err(|error| error.to_string())?.unwrap_or_default();
+        let live = live_metadata(answer)?;
         if live.uid.as_ref() != Some(&self.item.uid) || live.deletion_timestamp.is_some() {
-            // Nothing is left to do: this holds without a request.
-            return Ok(Action::Require(Precondition::Empty(Vec::new())));
+            return Ok(no_op());
         }
         // The policy follows from the finalizers. After a change of either, the Conflict has to stand.
         let has_changed = live.owner_references.unwrap_or_default() != self.item.owners

@@ -370,3 +370,33 @@ fn an_update_keeps_a_dependent_only_if_it_changes_owners_or_finalizers() {
         assert_eq!(world.revision() == before, is_kept, "{update}");
     }
 }
+
+#[test]
+fn an_orphan_deletion_ends_although_the_informers_are_stale() {
+    for (is_owner_updated, is_dependent_gone) in [(true, false), (false, true)] {
+        let mut world = World::at(now());
+        let owner = create(&mut world, "owner", &[]);
+        let dependents = vec![create(&mut world, "dependent", &[&owner])];
+        let deletion =
+            json!({"deletionTimestamp": api::time::format(now()), "finalizers": ["orphan", "x/y"]});
+        merge::<ConfigMap>(&mut world, "ns", "owner", json!({"metadata": deletion}));
+        let live = |world: &World| {
+            world.of_resource("", "configmaps").find(|one| one.name() == "owner").expect("it exists").clone()
+        };
+        let owner = Arc::new(Entry {
+            resource_version: live(&world).resource_version().to_owned(),
+            finalizers: vec!["orphan".into(), "x/y".into()],
+            deleting: true,
+            ..(*owner).clone()
+        });
+        if is_owner_updated {
+            merge::<ConfigMap>(&mut world, "ns", "owner", json!({"data": {"heartbeat": "1"}}));
+        }
+        if is_dependent_gone {
+            world.take::<ConfigMap>(&api::ObjectKey::new("ns", "dependent"));
+        }
+        world.execute(&plan::plan(&Observed { dependents, ..observed(&owner) }, now()), |_| None);
+        let after = live(&world);
+        assert_eq!(after.finalizers().collect::<Vec<_>>(), ["x/y"], "owner updated: {is_owner_updated}");
+    }
+}
