@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use api::types::core::v1::{Namespace, Pod};
 use api::{Object, Status};
-use client::DeleteOptions;
 use client::verbs::target;
 use reconcile::action::Predicate;
 use reconcile::{Action, ActionGraph, Precondition, Step, SyncContext};
@@ -65,19 +64,10 @@ pub(super) fn plan(observed: &Observed, context: &SyncContext) -> ActionGraph {
 fn delete_other_content(observed: &Observed) -> Step {
     let namespace = &*observed.namespace;
     let collection = |kind: &Arc<Kind>| kind.target(owners::name(namespace), "");
-    // Without an informer to name the objects, the action lists them and deletes each.
-    let collections = deletable(&observed.discovery)
-        .filter(|kind| {
-            !is_pods(kind) && (kind.can("deletecollection") || (kind.can("list") && !kind.is_watched()))
-        })
+    // Without `deletecollection` the action lists the objects and deletes each. An informer may lack some.
+    let deletes = deletable(&observed.discovery)
+        .filter(|kind| !is_pods(kind) && (kind.can("deletecollection") || kind.can("list")))
         .map(|kind| Step::tolerating(Action::DeleteCollection { target: collection(kind) }, is_unsupported));
-    let singles =
-        observed.content.iter().filter(|entry| !entry.kind.can("deletecollection") && !entry.deleting);
-    let deletes = collections.chain(singles.map(|entry| {
-        let propagation_policy = Some("Background".to_owned());
-        let options = DeleteOptions { propagation_policy, ..DeleteOptions::of_uid(entry.uid.clone()) };
-        Step::tolerating(Action::Delete { target: entry.target(), options, announce: None }, is_unsupported)
-    }));
     Step::parallel(deletes)
 }
 

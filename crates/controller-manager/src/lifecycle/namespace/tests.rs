@@ -145,11 +145,12 @@ fn an_api_that_announces_more_than_it_serves_does_not_keep_a_namespace() {
 fn resources_without_an_informer_are_emptied() {
     let kinds = vec![
         kind_with("unwatched", true, &["delete", "list"]),
+        kind_with("unsynced", true, &["delete", "list", "watch"]),
         kind_with("unlisted", true, &["delete", "deletecollection"]),
         kind_with("unknowable", true, &["delete"]),
     ];
     let plan = flat(&observed(json!({}), Vec::new(), kinds), &SyncContext::at(now()));
-    assert_eq!(emptied(&plan), ["pods", "unwatched", "unlisted"]);
+    assert_eq!(emptied(&plan), ["pods", "unwatched", "unsynced", "unlisted"]);
 }
 
 #[test]
@@ -225,9 +226,7 @@ fn kinds_are_emptied_at_once_where_that_can_be_and_only_if_they_can_be() {
     ];
     let content = vec![entry(Arc::clone(&singly), &[], false), entry(singly, &["x/y"], true)];
     let full = flat(&observed(json!({}), content, kinds.clone()), &SyncContext::at(now()));
-    assert_eq!(emptied(&full), ["pods", "configmaps"]);
-    let deletes = full.actions.iter().filter(|action| action.verb() == "delete");
-    assert_eq!(deletes.count(), 1, "one of two is going already");
+    assert_eq!(emptied(&full), ["pods", "configmaps", "widgets"]);
     let empty = flat(&observed(json!({}), vec![], kinds), &SyncContext::at(now()));
     let places = empty.actions.iter().rev().find_map(|action| match action {
         Action::Require(Precondition::Empty(places)) => Some(places),
