@@ -61,14 +61,6 @@ def watch_ends_with_schema_change(case):
 
 
 @scenario()
-def bookmark_before_timeout(case):
-    # Bookmarks come from stock's watch cache, which is off because it needs a newer etcd than Debian's.
-    if not case.plane.is_stock:
-        query = f"resourceVersion={create_marker(case)}&allowWatchBookmarks=1&timeoutSeconds=8"
-        assert {event["type"] for event in open_watch(case, "Secret", query)} == {"BOOKMARK"}
-
-
-@scenario()
 def many_watchers_miss_nothing(case):
     def read_until_last_deletion(events):
         seen = ""

@@ -63,9 +63,11 @@ def daemon_set_follows_nodes(case):
     start(case, 3)
     case.add_nodes(1)
     case.settle()
-    for node, effect in zip(case.nodes, ["NoSchedule", "NoExecute"], strict=False):
-        case.set_taints(node, {"key": "x", "effect": effect})
-        case.settle()
+    case.set_taints(case.nodes[0], {"key": "x", "effect": "NoSchedule"})
+    # Upstream leaves the status stale until something else changes.
+    case.settle("Ready Pods", case.serving, hold=3)
+    case.set_taints(case.nodes[1], {"key": "x", "effect": "NoExecute"})
+    case.settle()
     case.patch("Node", case.nodes[2], spec={"unschedulable": True})
     [failed] = case.pods(lambda pod: pod.node == case.nodes[2])
     case.kubelet.finish(failed, 1)

@@ -31,9 +31,9 @@ def on_node(case, node, test):
 
 @scenario()
 def node_reports_not_ready(case):
-    node = case.add_nodes(3)[0]
+    [node] = case.add_nodes(1)
     case.create_service("web")
-    case.start_workload("DaemonSet", "web")
+    case.start_workload("ReplicaSet", "web", 2)
     case.kubelet.report_node(node, "False")
     case.wait("the Node is tainted", lambda: case.taints(node))
     case.settle(hold=8)

@@ -79,6 +79,8 @@ def partitioned_update(case):
 
 @scenario()
 def update_on_delete(case):
+    # Before v1.37, upstream never advances currentRevision with this strategy.
+    case.ignored = {"upToDate", "currentReplicas"}
     case.start_workload(KIND, "db", 3, updateStrategy={"type": "OnDelete"})
     change_image(case, "app:2")
     for ordinal in range(3):
