@@ -49,12 +49,12 @@ pub(crate) fn cleaner(volume: &PersistentVolume, name: String, container: Contai
     }
 }
 
-/// Rereads a volume before its contents are destroyed. It may have been bound again, or have got the
-/// policy `Retain`.
-pub(crate) fn require_unchanged(volume: &PersistentVolume) -> Action {
-    let search = Arc::new(Changed { since: volume.metadata.resource_version.clone().unwrap_or_default() });
+/// Rereads an object. A volume whose contents are to be destroyed may have been bound again, or have
+/// got the policy `Retain`.
+pub(crate) fn require_unchanged<K: client::informer::Cached>(object: &K) -> Action {
+    let search = Arc::new(Changed { since: object.metadata().resource_version.clone().unwrap_or_default() });
     Action::Require(Precondition::NoneOf {
-        target: target::<PersistentVolume>("", owners::name(volume)),
+        target: target::<K>(owners::namespace(object), owners::name(object)),
         search,
     })
 }

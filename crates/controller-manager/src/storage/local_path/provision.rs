@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::{PROVISIONED_BY, PROVISIONER, PendingClaim};
 use crate::objects::owners;
+use crate::storage::cleanup_pods::require_unchanged;
 
 /// The label that holds a node's host name.
 pub(super) const HOST: &str = "kubernetes.io/hostname";
@@ -85,11 +86,15 @@ pub(super) fn plan(wanted: &PendingClaim) -> Plan {
     let Some(node) = &wanted.node else {
         return selected_node(claim).map(|node| reschedule(claim, node)).unwrap_or_default();
     };
-    Plan::of(vec![Action::create(&volume(wanted, node, volume_name(claim))).announced(ResultEvents {
-        about: reference(claim),
-        success: Some(("ProvisioningSucceeded", "Successfully provisioned volume {name}".to_owned())),
-        failure: Some(("ProvisioningFailed", "failed to save volume: {error}".to_owned())),
-    })])
+    // A stale claim may be gone, and its volume cleaned up, already.
+    Plan::of(vec![
+        require_unchanged(claim),
+        Action::create(&volume(wanted, node, volume_name(claim))).announced(ResultEvents {
+            about: reference(claim),
+            success: Some(("ProvisioningSucceeded", "Successfully provisioned volume {name}".to_owned())),
+            failure: Some(("ProvisioningFailed", "failed to save volume: {error}".to_owned())),
+        }),
+    ])
 }
 
 /// Lets the scheduler choose again if the selected Node is gone.
