@@ -1,5 +1,5 @@
 //! The reflector: lists, then watches. It resumes from the last resource version after a lost
-//! connection, and relists only when that version has been compacted.
+//! connection, and relists only when that version is compacted or the server keeps failing the watch.
 
 use std::time::Duration;
 
@@ -173,12 +173,23 @@ async fn list_and_watch(
                 // Spread the herd: between half and all of the delay.
                 tokio::time::sleep(delay.mul_f64(rand::random_range(0.5..1.0))).await;
                 delay = (delay * 2).min(LONGEST_DELAY);
+                if is_stuck(&status, delay) {
+                    revision = None;
+                }
                 if delay >= RELIST_BACKOFF && status.reason != Reason::TooManyRequests {
                     pending = None;
                 }
             }
         }
     }
+}
+
+/// Whether a watch may never get past its revision, for example at an event that cannot be converted.
+/// A server that is away or busy does not count, so that its return brings no storm of lists.
+fn is_stuck(status: &Status, backoff: Duration) -> bool {
+    use Reason::{ServerTimeout, ServiceUnavailable, Timeout, TooManyRequests, Unknown};
+    backoff == LONGEST_DELAY
+        && !matches!(status.reason, ServerTimeout | ServiceUnavailable | Timeout | TooManyRequests | Unknown)
 }
 
 enum Ended {
@@ -267,4 +278,18 @@ async fn once<S: Sink>(
 pub fn failure(json: &[u8]) -> Status {
     let status = serde_json::from_slice(json).ok().as_ref().and_then(Status::from_json);
     status.unwrap_or_else(|| Status::internal("cannot decode a watch error event"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_watch_that_the_server_keeps_failing_is_listed_again() {
+        let failed = Status::internal("conversion failed");
+        assert!(is_stuck(&failed, LONGEST_DELAY) && !is_stuck(&failed, FIRST_DELAY));
+        for outage in [tonic::Status::unavailable("refused"), tonic::Status::unknown("connection reset")] {
+            assert!(!is_stuck(&of_grpc(&outage), LONGEST_DELAY));
+        }
+    }
 }
