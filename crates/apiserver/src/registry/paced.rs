@@ -13,6 +13,8 @@ use super::{Watch, WatchBatch};
 
 /// Time between bookmarks.
 const BOOKMARK: Duration = Duration::from_secs(60);
+/// A last bookmark precedes a watch's timeout by this much, so that the next watch resumes from there.
+const LAST_BOOKMARK: Duration = Duration::from_secs(2);
 /// In a storm a watcher gets changes at most this often; what comes between goes together.
 const GATHER: Duration = Duration::from_millis(5);
 /// What makes a storm: so much of this rhythm used up in advance. Before that every change goes at once,
@@ -39,7 +41,6 @@ pub struct PacedWatch {
     watch: Watch,
     bookmarks: bool,
     ends: Option<Instant>,
-    next_bookmark: Instant,
     /// Rings at the end, or when a bookmark is due.
     alarm: Pin<Box<Sleep>>,
     stopping: BoxFuture<'static, ()>,
@@ -63,12 +64,11 @@ impl PacedWatch {
     #[must_use]
     pub fn new(watch: Watch, bookmarks: bool, lifetime: Option<Duration>, shutdown: Shutdown) -> Self {
         let now = Instant::now();
-        let (ends, next_bookmark) =
-            (lifetime.map(|lifetime| now + lifetime.min(api::time::LONGEST_WAIT)), now + BOOKMARK);
-        let alarm = Box::pin(sleep_until(ends.map_or(next_bookmark, |ends| ends.min(next_bookmark))));
+        let ends = lifetime.map(|lifetime| now + lifetime.min(api::time::LONGEST_WAIT));
+        let alarm = Box::pin(sleep_until(next_alarm(now, ends)));
         let stopping = Box::pin(async move { shutdown.begun().await });
         let (retired, rhythm) = (watch.retired(), Rhythm { due: now });
-        Self { watch, bookmarks, ends, next_bookmark, alarm, stopping, retired, is_draining: false, rhythm }
+        Self { watch, bookmarks, ends, alarm, stopping, retired, is_draining: false, rhythm }
     }
 
     /// Waits for what comes next; `None` at the end.
@@ -91,9 +91,7 @@ impl PacedWatch {
                     if self.ends.is_some_and(|ends| Instant::now() >= ends) {
                         return None;
                     }
-                    self.next_bookmark = Instant::now() + BOOKMARK;
-                    let until = self.ends.map_or(self.next_bookmark, |ends| ends.min(self.next_bookmark));
-                    self.alarm.as_mut().reset(until);
+                    self.alarm.as_mut().reset(next_alarm(Instant::now(), self.ends));
                     if self.bookmarks && self.watch.is_initialized() {
                         return Some(Ok(Beat::Bookmark(self.watch.progress())));
                     }
@@ -122,9 +120,24 @@ impl PacedWatch {
     }
 }
 
+/// When the next bookmark is due, or the watch ends.
+fn next_alarm(now: Instant, ends: Option<Instant>) -> Instant {
+    let last = ends.map(|ends| if ends > now + LAST_BOOKMARK { ends - LAST_BOOKMARK } else { ends });
+    last.map_or(now + BOOKMARK, |last| last.min(now + BOOKMARK))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bookmark_precedes_the_timeout() {
+        let now = Instant::now();
+        for (timeout, expected) in [(None, 60), (Some(300), 60), (Some(8), 6), (Some(2), 2)] {
+            let ends = timeout.map(|seconds| now + Duration::from_secs(seconds));
+            assert_eq!(next_alarm(now, ends) - now, Duration::from_secs(expected), "{timeout:?}");
+        }
+    }
 
     #[test]
     fn only_a_storm_is_gathered() {
