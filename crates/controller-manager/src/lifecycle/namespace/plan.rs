@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::core::v1::{Namespace, Pod};
-use api::{Object, Status};
+use api::{Object, Reason, Status};
 use client::verbs::target;
-use reconcile::action::Predicate;
+use reconcile::action::{Continuation, Predicate};
 use reconcile::{Action, ActionGraph, Precondition, Step, SyncContext};
+use serde_json::Value;
 
 use super::{Observed, conditions};
 use crate::informers::metadata::{Discovery, Kind};
@@ -88,7 +89,10 @@ fn finalize_if_empty(observed: &Observed, context: &SyncContext) -> Vec<Step> {
             Step::tolerating(Action::Require(Precondition::Empty(vec![collection(kind)])), is_unsupported)
         }));
         steps.push(Step::require_discovery(Arc::new(HasOtherKinds(kinds))));
-        steps.push(finalize(namespace).into());
+        steps.push(Step::tolerating(finalize(namespace), |status| status.reason == Reason::Conflict));
+        let then = Arc::new(FinalizeRetry(owners::uid(namespace).to_owned()));
+        let target = target::<Namespace>("", owners::name(namespace));
+        steps.push(Action::Ask { target, question: None, then }.into());
     }
     steps
 }
@@ -129,6 +133,22 @@ fn finalize(namespace: &Namespace) -> Action {
     }
     // The resourceVersion stays, or this could bring back a finalizer that was just removed.
     Action::update_part("finalize", &namespace)
+}
+
+/// Finalizes the Namespace with this UID after a live read, as upstream does after a Conflict. The
+/// requests for every resource can take longer than the time between two updates of the Namespace.
+#[derive(Debug)]
+struct FinalizeRetry(String);
+
+impl Continuation for FinalizeRetry {
+    fn follow(&self, answer: Option<Value>) -> Result<Action, String> {
+        let live = answer.map(serde_json::from_value::<Namespace>).transpose();
+        Ok(match live.map_err(|error| error.to_string())? {
+            Some(live) if owners::uid(&live) == self.0 && has_finalizer(&live) => finalize(&live),
+            // Succeeds without a request.
+            _ => Action::Require(Precondition::Empty(Vec::new())),
+        })
+    }
 }
 
 /// Matches a Namespace that is not the terminating one with this UID.

@@ -124,6 +124,19 @@ fn a_namespace_stays_while_it_may_have_content() {
 }
 
 #[test]
+fn an_update_of_a_namespace_does_not_keep_it() {
+    let (mut world, observed) = terminating(&["pods", "configmaps"]);
+    merge::<Namespace>(&mut world, "", "web", json!({"metadata": {"annotations": {"heartbeat": "1"}}}));
+    assert_eq!(left_after(&mut world, &observed, ""), (0, 0));
+
+    let (mut world, observed) = terminating(&["pods", "configmaps"]);
+    merge::<Namespace>(&mut world, "", "web", json!({"spec": {"finalizers": ["kubernetes", "x/y"]}}));
+    assert_eq!(left_after(&mut world, &observed, ""), (1, 0));
+    let finalizers = world.list::<Namespace>().remove(0).spec.and_then(|spec| spec.finalizers);
+    assert_eq!(finalizers, Some(vec!["x/y".to_owned()]), "a new finalizer stays");
+}
+
+#[test]
 fn an_api_that_announces_more_than_it_serves_does_not_keep_a_namespace() {
     for (announced, expected) in [("v1", (0, 0)), ("v2", (1, 0))] {
         let (mut world, mut observed) = terminating(&["pods", "configmaps"]);
@@ -209,9 +222,14 @@ fn pods_go_first_then_all_else_then_the_namespace() {
     let verbs: Vec<&str> = last.actions.iter().map(Action::verb).collect();
     assert_eq!(
         verbs,
-        ["patch", "require", "deletecollection", "require", "deletecollection", "require", "update"]
+        ["patch", "require", "deletecollection", "require", "deletecollection", "require", "update", "ask"]
     );
-    let target = last.actions.last().and_then(Action::target).expect("a write");
+    let target = last
+        .actions
+        .iter()
+        .find(|action| action.verb() == "update")
+        .and_then(Action::target)
+        .expect("a write");
     assert_eq!(target.subresource, "finalize");
 }
 
