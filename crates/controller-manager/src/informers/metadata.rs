@@ -320,7 +320,7 @@ impl MetadataInformer {
         self.state.read().discovery.clone()
     }
 
-    /// An object with dependents whose deletion a watch has reported.
+    /// An object with dependents whose deletion a watch or a relist has shown.
     pub(crate) fn deleted_owner(&self, uid: &str) -> Option<Arc<Entry>> {
         self.state.read().deleted_owners.get(uid).cloned()
     }
@@ -372,9 +372,16 @@ impl MetadataInformer {
         let keep: HashSet<&str> = entries.iter().map(|entry| entry.uid.as_str()).collect();
         let is_gone =
             |entry: &&Arc<Entry>| entry.kind.is_same_resource(kind) && !keep.contains(entry.uid.as_str());
-        let gone: Vec<String> =
-            self.state.read().entries.values().filter(is_gone).map(|entry| entry.uid.clone()).collect();
-        gone.iter().for_each(|uid| self.remove(uid));
+        let gone: Vec<Arc<Entry>> = self.state.read().entries.values().filter(is_gone).cloned().collect();
+        let is_served = self.is_watching(kind);
+        for entry in gone {
+            // Only a relist shows a deletion. The objects of a removed resource or version may exist.
+            if is_served && entry.kind == *kind {
+                self.delete(Arc::unwrap_or_clone(entry));
+            } else {
+                self.remove(&entry.uid);
+            }
+        }
         entries.into_iter().for_each(|entry| self.insert(entry));
         if let Some(listed) = self.state.write().listed.get_mut(kind) {
             *listed = true;

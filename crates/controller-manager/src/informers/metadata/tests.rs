@@ -65,6 +65,17 @@ fn a_deleted_owner_is_remembered_while_it_has_dependents() {
 }
 
 #[test]
+fn a_relist_shows_the_deletion_of_an_owner_only_in_the_same_version() {
+    for (version, is_deleted) in [("v1alpha1", true), ("v1", false)] {
+        let (informer, _) = filled();
+        let kind = informer.set_discovery(discovery(&[(version, "Current")])).remove(0);
+        informer.take(&kind, Step::Listed { items: vec![widget("dependent", Some("owner"))], revision: 2 });
+        assert!(informer.get("owner").is_none());
+        assert_eq!(informer.deleted_owner("owner").is_some(), is_deleted, "{version}");
+    }
+}
+
+#[test]
 fn an_owner_reference_may_name_its_kind_in_lower_case() {
     let (informer, _) = filled();
     for (kind, is_known) in [("Widget", true), ("widget", true), ("WIDGET", false)] {
