@@ -4,6 +4,11 @@
 //! A key is the UID of an object. No informer proves that an owner or a dependent is absent, so the
 //! API server is asked before an object is deleted or an `orphan` finalizer is removed.
 
+mod actions;
+mod collect;
+mod foreground;
+mod orphan;
+mod owner_state;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -29,7 +34,7 @@ pub struct Owner {
     reference: OwnerReference,
     kind: Option<Arc<Kind>>,
     entry: Option<Arc<Entry>>,
-    /// Its last state, if a watch has reported its deletion.
+    /// Its last state, if a watch or a relist has shown its deletion.
     deleted: Option<Arc<Entry>>,
 }
 
@@ -95,7 +100,8 @@ impl Reconciler for GarbageCollector {
         let owners = item.owners.iter().map(owner).collect();
         let dependents = self.inventory.dependents(&key.name);
         let complete = self.inventory.is_complete();
-        let discovery = plan::is_orphaning(&item).then(|| self.inventory.discovery()).unwrap_or_default();
+        let discovery =
+            if orphan::is_orphaning(&item) { self.inventory.discovery() } else { Discovery::default() };
         Some(Observed { item, owners, dependents, discovery, complete, began: self.began })
     }
 
