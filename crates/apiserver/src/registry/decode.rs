@@ -6,6 +6,22 @@ use api::{Object, Reason, Status};
 use resources::Descriptor;
 use serde_json::Value;
 
+/// The formats of patches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PatchKind {
+    /// RFC 6902.
+    Json,
+    /// RFC 7396.
+    Merge,
+    /// Kubernetes' own.
+    Strategic,
+    /// Server-side apply.
+    Apply {
+        /// Whether fields are taken from their owners.
+        force: bool,
+    },
+}
+
 /// The largest YAML body; JSON is bounded by the front.
 const MAX_YAML_BYTES: usize = 3 << 20;
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
-use super::update::ATTEMPTS;
+use super::ATTEMPTS;
 use super::{ListQuery, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::history::{Write, WriteKind};

@@ -44,16 +44,20 @@ use crate::storage::watch_cache::WatchCache;
 
 pub use companions::{Companions, Planner};
 pub use create::{CreateOptions, random_suffix};
-pub use decode::{BodyKind, Decoded, FieldValidation, MediaType, decode, decode_options};
+pub use decode::{BodyKind, Decoded, FieldValidation, MediaType, PatchKind, decode, decode_options};
 pub use delete::{DeleteOptions, Deleted};
 pub use field_manager::FieldManagement;
 pub use paced::{Beat, PacedWatch};
 pub use read::{Continue, ListQuery, Listed, Matching};
 pub use table::{IncludeObject, MetaVersion};
-pub use update::{Guard, PatchKind, UpdateOptions};
+pub use update::{Guard, UpdateOptions};
 pub use view::{Shape, View};
 pub use virtual_resource::VirtualResource;
 pub use watch::{Watch, WatchBatch, WatchItem, WatchQuery};
+
+/// Tries of a write that does not name a resource version. Each lost race is another writer's
+/// success, so this many concurrent writers of one object all succeed.
+const ATTEMPTS: u32 = 1024;
 
 /// Where the form of a stored object is kept, among its fields; no selector has it.
 const FORM: &str = "/form";

@@ -9,6 +9,7 @@ use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
 use super::field_manager::{self, FieldManagement, Through};
+use super::{ATTEMPTS, PatchKind};
 use super::{CreateOptions, FieldValidation, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::filters::authz::UpdateAuthorizer;
@@ -17,9 +18,6 @@ use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
 use crate::subresources::scale;
 
-/// Tries of a write that does not name a resource version. Each lost race is another writer's
-/// success, so this many concurrent writers of one object all succeed.
-pub(super) const ATTEMPTS: u32 = 1024;
 /// Tries of an update that may create, while others create and delete the object.
 const UPSERT_ATTEMPTS: u32 = 8;
 
@@ -43,22 +41,6 @@ impl UpdateOptions {
         let Some(authorizer) = &self.authorizer else { return Ok(()) };
         authorizer.check_create(&caller.user).await
     }
-}
-
-/// The formats of patches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PatchKind {
-    /// RFC 6902.
-    Json,
-    /// RFC 7396.
-    Merge,
-    /// Kubernetes' own.
-    Strategic,
-    /// Server-side apply.
-    Apply {
-        /// Whether fields are taken from their owners.
-        force: bool,
-    },
 }
 
 /// What has to be checked of a patch's result before anything else.
