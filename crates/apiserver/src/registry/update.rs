@@ -242,7 +242,11 @@ impl Registry {
         kind.strategy.prepare_update(part, &mut new, &old);
         match options.owners {
             FieldManagement::Track => self.track(kind, caller, subresource, Some(&old), &mut new),
-            FieldManagement::TrackAs(name) => self.track(kind, caller, name, Some(&old), &mut new),
+            FieldManagement::TrackAs(name) => {
+                scale::without_new_zero(kind.subresource(name), &old, &mut new, |new| {
+                    self.track(kind, caller, name, Some(&old), new)
+                });
+            }
             FieldManagement::Settled => {}
             FieldManagement::Keep => keep_owners(&mut new, &old),
         }

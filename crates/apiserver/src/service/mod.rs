@@ -233,7 +233,7 @@ impl ApiService {
         let kind = Arc::clone(&allowed.address.kind);
         if let Some(paths) = allowed.subresource.as_ref().and_then(|one| one.scale.as_ref()) {
             let object = Object::from_slice(&stored.json).map_err(Status::internal)?;
-            let made = Bytes::from(scale::of(&object, paths).to_vec());
+            let made = Bytes::from(scale::read(&object, paths)?.to_vec());
             audit::response_object(200, || made.clone());
             return Ok((kind, Shown::Made(made)));
         }

@@ -3,7 +3,7 @@
 use api::patch::{json_patch, merge_patch};
 use api::{Object, Status};
 use resources::Part;
-use resources::descriptor::ScalePaths;
+use resources::descriptor::{ScalePaths, Subresource};
 use serde_json::{Value, json};
 
 use crate::admission::Request;
@@ -40,6 +40,36 @@ impl Hidden<'_> {
         }
         (request.object, request.old) = (Some(self.new), Some(self.old));
     }
+}
+
+/// Runs `track` without the replicas if they were just scaled to zero. Upstream's Scale omits a zero,
+/// which leaves the field without a manager, so that the next apply has no conflict.
+pub(crate) fn without_new_zero(
+    subresource: Option<&Subresource>,
+    old: &Object,
+    new: &mut Object,
+    track: impl FnOnce(&mut Object),
+) {
+    let Some(paths) = subresource.and_then(|one| one.scale.as_ref()) else { return track(new) };
+    let path: Vec<&str> = paths.spec_replicas.iter().map(String::as_str).collect();
+    if new.integer(&path) != Some(0) || old.integer(&path) == Some(0) {
+        return track(new);
+    }
+    new.remove_at(&path);
+    track(new);
+    new.set_at(&path, 0);
+}
+
+/// The response to a read of the subresource.
+///
+/// # Errors
+/// A custom resource lacks its replicas field. A zero would make an HPA stop scaling it silently.
+pub(crate) fn read(object: &Object, paths: &ScalePaths) -> Result<Object, Status> {
+    if at(object, &paths.spec_replicas).is_none() {
+        let field = paths.spec_replicas.join(".");
+        return Err(Status::internal(format!("the spec replicas field \".{field}\" does not exist")));
+    }
+    Ok(of(object, paths))
 }
 
 fn at<'a>(object: &'a Object, path: &[String]) -> Option<&'a Value> {
@@ -170,4 +200,28 @@ pub(crate) fn patched(scale: Object, kind: PatchKind, patch: &[u8]) -> Result<Ob
         }
     }
     Object::from_value(value).map_err(|error| bad(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sized(replicas: Option<i64>) -> Object {
+        let spec = replicas.map_or(json!({}), |replicas| json!({"replicas": replicas}));
+        Object::from_value(json!({"spec": spec})).unwrap()
+    }
+
+    #[test]
+    fn a_new_zero_gets_no_manager_and_missing_replicas_are_an_error() {
+        let catalogue = resources::Catalogue::built_in();
+        let scale = catalogue.find("apps", "v1", "deployments").unwrap().subresource("scale");
+        for (old, wanted, tracked) in [(1, 0, None), (0, 0, Some(0)), (0, 1, Some(1))] {
+            let mut new = sized(Some(wanted));
+            without_new_zero(scale, &sized(Some(old)), &mut new, |new| assert_eq!(*new, sized(tracked)));
+            assert_eq!(new, sized(Some(wanted)));
+        }
+        let paths = scale.unwrap().scale.as_ref().unwrap();
+        assert_eq!(read(&sized(None), paths).unwrap_err().code, 500);
+        assert!(read(&sized(Some(0)), paths).is_ok());
+    }
 }
