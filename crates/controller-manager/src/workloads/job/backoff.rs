@@ -34,6 +34,8 @@ pub(super) struct Record {
     /// When each Pod failed, by UID.
     failures: BTreeMap<String, Timestamp>,
     last_success: Option<Timestamp>,
+    /// Since when every sync has had a patch rejected.
+    pub(super) rejected_since: Option<Timestamp>,
 }
 
 impl Record {

@@ -111,6 +111,13 @@ impl Reconciler for Jobs {
     }
 
     fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        let is_rejected =
+            sync_context.failure.as_ref().is_some_and(|one| one.verb == "patch" && one.is_final);
+        if let Some(job) = &observed.job
+            && let Some(record) = self.backoffs.lock().get_mut(&ObjectKey::of(&**job))
+        {
+            record.rejected_since = is_rejected.then(|| record.rejected_since.unwrap_or(sync_context.now));
+        }
         plan::plan(observed, sync_context)
     }
 }

@@ -25,6 +25,8 @@ pub(super) const COMPLETE: &str = "Complete";
 const SUSPENDED: &str = "Suspended";
 /// Marks a Pod that lost its tracking finalizer to be deleted, not because it was counted.
 const SURPLUS: &str = "corten.dev/surplus";
+/// After patches have been rejected for this long, a policy may be forbidding that annotation.
+const SURPLUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The selector; one that cannot be read selects nothing.
 pub(super) fn selector(job: &Job) -> LabelSelector {
@@ -142,6 +144,10 @@ pub(super) fn plan(observed: &Observed, sync_context: &SyncContext) -> ActionGra
         pods: claimed.objects,
         backoff: observed.backoff.remaining(sync_context.now),
         now: sync_context.now,
+        marks_surplus: observed
+            .backoff
+            .rejected_since
+            .is_none_or(|since| sync_context.now.duration_since(since).unsigned_abs() < SURPLUS_TIMEOUT),
         news: Vec::new(),
         failure: sync_context.failure.as_ref(),
         graph,
@@ -158,6 +164,8 @@ struct Sync<'a> {
     /// What is left of the delay after Pod failures.
     backoff: Option<Duration>,
     now: Timestamp,
+    /// Whether surplus Pods get the annotation [`SURPLUS`].
+    marks_surplus: bool,
     /// Events, sent after the status is written.
     news: Vec<Action>,
     /// Why the previous sync failed.
@@ -271,7 +279,8 @@ impl Sync<'_> {
         let counted = books.counted.iter().filter(|pod| !is_uncounted(pod));
         let finalizers = Step::parallel(counted.map(|pod| release(pod)));
         let delete = |pod: &Arc<Pod>| {
-            let finalizer = (is_tracked(pod) && is_uncounted(pod)).then(|| release_surplus(pod));
+            let finalizer = (is_tracked(pod) && is_uncounted(pod))
+                .then(|| if self.marks_surplus { release_surplus(pod) } else { release(pod) });
             Step::sequence(finalizer.into_iter().chain([delete_pod(self.job, pod)]))
         };
         let create = |index: &Option<i32>| {

@@ -235,6 +235,20 @@ fn a_surplus_pod_that_succeeds_before_its_deletion_is_counted() {
 }
 
 #[test]
+fn a_surplus_pod_goes_without_the_annotation_if_patches_keep_being_rejected() {
+    for (seconds, is_annotated) in [(9, true), (10, false)] {
+        let mut backoff = Record::default();
+        backoff.rejected_since = Some(now() - Duration::from_secs(seconds));
+        let (job, pods) =
+            (job(json!({"spec": {"suspend": true}})), vec![Arc::new(owned("a", "Running", true))]);
+        let observed = Observed { job: Some(Arc::new(job)), pods, abandoned: vec![], backoff };
+        let plan = Plan::from(plan::plan(&observed, &SyncContext::at(now())));
+        assert_eq!(kept_by(&plan), [("a", &json!([]))]);
+        assert_eq!(format!("{plan:?}").contains("corten.dev/surplus"), is_annotated, "{seconds}");
+    }
+}
+
+#[test]
 fn jobs_of_other_managers_are_left_alone() {
     let orphan = || {
         let mut pod = owned("a", "Running", false);
