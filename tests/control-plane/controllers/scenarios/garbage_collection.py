@@ -109,6 +109,9 @@ def custom_owners_deleted(case):
     case.delete("Thing", "thing-1")
     case.midpoint()
     settle_owners()
+    # As on stock, dependents stay if no collector watches while their owners' CRD is deleted.
+    case.wait("the restart is over", lambda: not case.plane.is_disrupted, idle_timeout=300)
+    wait_until_collected(case)
     case.delete("CustomResourceDefinition", crd)
     case.wait_until_gone("ConfigMap", "config-2")
     settle_owners()
