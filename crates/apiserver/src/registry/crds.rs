@@ -1,4 +1,4 @@
-//! What requests need to know about CRDs, of which this server may have a stale view.
+//! CRD checks for requests, because this server's view of a CRD may be stale.
 
 use std::time::Duration;
 

@@ -25,7 +25,7 @@ pub(super) struct Crd {
     /// The object without its versions, which may be large.
     pub(super) definition: Object,
     pub(super) state: Arc<CrdState>,
-    /// What is served; nothing until it is established.
+    /// The served versions; none until the CRD is Established.
     kinds: Vec<Arc<Descriptor>>,
 }
 

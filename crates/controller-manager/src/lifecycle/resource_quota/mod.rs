@@ -26,7 +26,7 @@ use crate::informers::shared::NAMESPACE;
 use crate::informers::trimmed_pod::{Pod, RESIZE_STATUS};
 use crate::objects::pods;
 
-/// What the informer's handler has noted of each quota.
+/// The charges of each ResourceQuota, as recorded by the informer's event handler.
 type Raised = Mutex<HashMap<ObjectKey, Charges>>;
 
 #[derive(Default)]

@@ -43,13 +43,13 @@ pub struct AttachDetach {
     may_force: bool,
 }
 
-/// What the caches do not remember of a Node.
+/// Earlier state of a Node, which the informers no longer have.
 #[derive(Clone, Default)]
 struct NodeHistory {
     last_seen: Option<Arc<Node>>,
     /// The unique names of its iSCSI and Fibre Channel disks.
     disks: BTreeSet<String>,
-    /// Those of them that a deleted Node of its name had, until it lists them itself.
+    /// The disks of a deleted Node of the same name, until the new Node lists them.
     inherited_disks: BTreeSet<String>,
     /// The UIDs of the Pods that need a volume, by `volume_id::attachment_key`. A Pod still does after
     /// its claim or PersistentVolume was removed by force.
@@ -88,7 +88,7 @@ pub struct Use {
     pods_elsewhere: Vec<Arc<Pod>>,
 }
 
-/// What a Node's plan is made of.
+/// The input of a Node's plan.
 pub struct Observed {
     name: String,
     node: Option<Arc<Node>>,

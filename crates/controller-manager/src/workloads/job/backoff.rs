@@ -62,7 +62,7 @@ impl Record {
         self.failures = newest.into_iter().take(REMEMBERED).collect();
     }
 
-    /// What is left of the delay; `None`: nothing.
+    /// The remaining backoff, if any.
     pub(super) fn remaining(&self, now: Timestamp) -> Option<Duration> {
         left(self.failures.len(), *self.failures.values().max()?, now)
     }

@@ -161,7 +161,7 @@ struct Sync<'a> {
     status: JobStatus,
     pods: Vec<Arc<Pod>>,
     count: Count,
-    /// What is left of the delay after Pod failures.
+    /// The remaining backoff after Pod failures.
     backoff: Option<Duration>,
     now: Timestamp,
     /// Whether surplus Pods get the annotation [`SURPLUS`].

@@ -72,7 +72,7 @@ fn plan_at(cron_job: &CronJob, jobs: Vec<Job>, now: Timestamp) -> Plan {
     plan::plan(&observed(cron_job, jobs), now).into()
 }
 
-/// What a plan does up to its create, and the reasons of its events.
+/// A plan's actions up to its create, and the reasons of its Events.
 fn shape(plan: &Plan) -> Vec<String> {
     let text = |action: &Action| match action {
         Action::Create { object, .. } => {
