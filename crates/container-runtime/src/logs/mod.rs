@@ -27,9 +27,32 @@ pub fn attempts(root: &Path, id: &PodId, container: &str) -> u32 {
     entries.filter_map(attempt).max().map_or(0, |last| last.saturating_add(1))
 }
 
+/// Removes a file, and the files whose names add a dot and a suffix to its name.
+pub(crate) fn remove_with_rotations(file: &Path) -> std::io::Result<()> {
+    let (Some(directory), Some(name)) = (file.parent(), file.file_name()) else { return Ok(()) };
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        let other = entry.file_name();
+        if matches!(other.as_encoded_bytes().strip_prefix(name.as_encoded_bytes()), Some([] | [b'.', ..])) {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_is_removed_with_its_rotations() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let names = ["1.log", "1.log.1", "termination-1", "11.log", "termination-10"];
+        names.iter().for_each(|name| std::fs::write(root.path().join(name), "").expect("write"));
+        for name in ["1.log", "termination-1", "missing/1.log"] {
+            remove_with_rotations(&root.path().join(name)).expect("remove");
+        }
+        assert_eq!(names.map(|name| root.path().join(name).exists()), [false, false, false, true, true]);
+    }
 
     #[test]
     fn logs_tell_how_often_a_container_was_started() {

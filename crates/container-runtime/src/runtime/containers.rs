@@ -356,12 +356,12 @@ impl Runtime {
     }
 
     /// The signal that asks a container to stop.
-    async fn stop_signal(&self, id: &str) -> u32 {
-        let container = self.record(id).await.ok().flatten();
+    async fn stop_signal(&self, id: &str) -> Result<u32, RuntimeError> {
+        let container = self.record(id).await?;
         let text = container
             .and_then(|container| container.labels.get(labels::STOP_SIGNAL).cloned())
             .unwrap_or_default();
-        parse_signal(&text).unwrap_or(Signal::SIGTERM as u32)
+        Ok(parse_signal(&text).unwrap_or(Signal::SIGTERM as u32))
     }
 
     /// Stops a container: asks, waits for the grace period, then insists.
@@ -369,15 +369,31 @@ impl Runtime {
     /// # Errors
     /// When containerd fails.
     pub async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
-        let signal = self.stop_signal(id).await;
+        self.send_stop_signal(id).await?;
+        match tokio::time::timeout(grace, self.wait(id)).await {
+            Ok(waited) => waited,
+            Err(_) => self.force_stop(id).await,
+        }
+    }
+
+    /// Sends a container its stop signal.
+    ///
+    /// # Errors
+    /// When containerd is unreachable. The caller retries, so that the container still gets the signal.
+    pub async fn send_stop_signal(&self, id: &str) -> Result<(), RuntimeError> {
+        let signal = self.stop_signal(id).await?;
         if let Err(error) = self.send_signal(id, signal).await {
-            // While containerd is away the caller retries, so that the container still gets its signal.
             self.process(id).await?;
             tracing::warn!(container = id, %error, "stop signal refused; killing after the grace period");
         }
-        if let Ok(waited) = tokio::time::timeout(grace, self.wait(id)).await {
-            return waited;
-        }
+        Ok(())
+    }
+
+    /// Kills a container whose grace period has expired, and waits for its exit.
+    ///
+    /// # Errors
+    /// When containerd fails, or the container survives SIGKILL.
+    pub async fn force_stop(&self, id: &str) -> Result<(), RuntimeError> {
         self.clear_oom_baseline(id).await;
         self.end(id).await
     }
@@ -413,6 +429,20 @@ impl Runtime {
             snaps::RemoveSnapshotRequest { snapshotter: snapshotter.to_owned(), key: id.to_owned() };
         let removed = self.containerd.snapshots().remove(self.containerd.request(request)).await;
         gone_is_fine(removed.map_err(failed(format!("remove the snapshot of {id}"))))
+    }
+
+    /// Removes an exited container with its logs and its termination message file.
+    ///
+    /// # Errors
+    /// When containerd fails, or a file cannot be removed.
+    pub async fn prune_container(&self, id: &str) -> Result<(), RuntimeError> {
+        // The files go first, because only the record knows their paths.
+        let labels = self.record(id).await?.map(|container| container.labels).unwrap_or_default();
+        for path in [labels::LOG_PATH, labels::TERMINATION_FILE].iter().filter_map(|key| labels.get(*key)) {
+            crate::logs::remove_with_rotations(Path::new(path))
+                .map_err(RuntimeError::io(format!("remove {path}")))?;
+        }
+        self.remove_container(id).await
     }
 
     /// Removes a container with everything but its log. Harmless if it is gone.
