@@ -143,7 +143,7 @@ pub struct VolumeManager {
 }
 
 /// The names of the volumes that containers of a pod use: others are never made.
-fn used(pod: &Pod) -> HashSet<String> {
+pub(crate) fn used(pod: &Pod) -> HashSet<String> {
     let own = pod::containers(pod).flat_map(|(_, container)| pod::volume_names(container));
     let added: Vec<Container> = pod::ephemeral_containers(pod).collect();
     own.chain(added.iter().flat_map(pod::volume_names)).map(str::to_owned).collect()
@@ -197,16 +197,25 @@ impl VolumeManager {
     pub async fn prepare(&self, pod: &Pod) -> Result<HashMap<String, Ready>, VolumeError> {
         let used = used(pod);
         let volumes = pod::spec(pod).volumes.iter().flatten().filter(|volume| used.contains(&volume.name));
-        let all = volumes.map(async |volume| {
-            let begun = container_runtime::time::monotonic();
-            let ready = self.prepare_one(pod, volume).await;
-            if !matches!(ready, Err(VolumeError::Detached { .. })) {
-                self.metrics.mounted(&pod::id(pod).uid, volume, ready.is_ok(), begun.elapsed());
-            }
-            Ok((volume.name.clone(), ready?))
-        });
+        let all = volumes.map(async |volume| Ok((volume.name.clone(), self.set_up(pod, volume).await?)));
         // One failing volume must not cancel the calls to the drivers of the others.
         futures::future::join_all(all).await.into_iter().collect()
+    }
+
+    /// Mounts one volume, or refreshes it.
+    pub(crate) async fn set_up(&self, pod: &Pod, volume: &Volume) -> Result<Ready, VolumeError> {
+        let begun = container_runtime::time::monotonic();
+        let ready = self.prepare_one(pod, volume).await;
+        if !matches!(ready, Err(VolumeError::Detached { .. })) {
+            self.metrics.mounted(&pod::id(pod).uid, volume, ready.is_ok(), begun.elapsed());
+        }
+        ready
+    }
+
+    /// A ConfigMap, Secret, downward API or projected volume that an earlier kubelet has filled.
+    pub(crate) fn already_projected(&self, uid: &str, volume: &Volume) -> Option<Ready> {
+        let directory = self.directory(uid, projected::source(volume)?.0, &volume.name);
+        directory.join("..data").exists().then(|| Ready::own(directory, true))
     }
 
     async fn prepare_one(&self, pod: &Pod, volume: &Volume) -> Result<Ready, VolumeError> {
