@@ -38,6 +38,10 @@ pub type Tell = Arc<dyn Fn(&str, &'static str, String) + Send + Sync>;
 
 /// How often a check is tried that cannot be made.
 const TRIES: usize = 3;
+/// The first startup or readiness probe runs before most servers listen. It is repeated this often
+/// at short intervals, so that a fast server does not wait a whole period.
+const EARLY_RETRIES: u32 = 2;
+const EARLY_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The kinds of probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,27 +238,30 @@ impl Subject {
     }
 
     async fn run(self, kind: Kind, probe: Probe) {
-        let delay = u64::try_from(probe.initial_delay_seconds.unwrap_or(0)).unwrap_or(0);
-        let age = container_runtime::time::elapsed(self.since, container_runtime::time::now());
-        tokio::time::sleep(Duration::from_secs(delay).saturating_sub(age)).await;
+        let age = || container_runtime::time::elapsed(self.since, container_runtime::time::now());
+        let period = seconds(probe.period_seconds, 10);
+        tokio::time::sleep(first_delay(kind, &probe, age(), rand::random())).await;
         // The others begin as soon as the startup probe has passed. The sender is ours: it
         // does not go away.
         if kind != Kind::Startup {
             let mut begun = self.begun.subscribe();
             let _begun = begun.wait_for(|begun| *begun).await.map(drop);
         }
-        let mut ticks = tokio::time::interval(seconds(probe.period_seconds, 10));
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut count = Count::default();
+        let mut early_retries = if kind == Kind::Liveness { 0 } else { EARLY_RETRIES };
         loop {
-            ticks.tick().await;
-            let Some(is_success) = self.check(kind, &probe).await else { continue };
-            let decided = count.take(is_success, &probe);
-            if let Some(result) = decided
-                && self.settle(kind, result)
-            {
+            let (started, is_early) = (tokio::time::Instant::now(), age() < period);
+            let result = self.check(kind, &probe).await;
+            early_retries = if is_early && result != Some(true) { early_retries } else { 0 };
+            // A startup probe grants `failureThreshold` whole periods.
+            let counts = !(kind == Kind::Startup && is_early && result == Some(false));
+            let decided = result.filter(|_| counts).and_then(|is_success| count.take(is_success, &probe));
+            if decided.is_some_and(|result| self.settle(kind, result)) {
                 return;
             }
+            let pause = if early_retries > 0 { EARLY_RETRY_DELAY } else { period };
+            early_retries = early_retries.saturating_sub(1);
+            tokio::time::sleep_until(started + pause).await;
         }
     }
 
@@ -326,6 +333,18 @@ fn before(pod: &Pod, id: &str) -> (bool, bool) {
     (told.started == Some(true), told.ready && is_pod_ready)
 }
 
+/// The time until the first probe of a container of a given age. `jitter` is between 0 and 1.
+fn first_delay(kind: Kind, probe: &Probe, age: Duration, jitter: f64) -> Duration {
+    let (initial, period) = (seconds(probe.initial_delay_seconds, 0), seconds(probe.period_seconds, 10));
+    match kind {
+        // After a restart of the kubelet, the liveness probes of all Pods must not run at once.
+        Kind::Liveness if age > initial + period => period.mul_f64(jitter),
+        // Upstream's first liveness probe runs a period after the Pod's start.
+        Kind::Liveness => initial.max(period).saturating_sub(age),
+        Kind::Startup | Kind::Readiness => initial.saturating_sub(age),
+    }
+}
+
 fn seconds(value: Option<i32>, default: u64) -> Duration {
     let given = value.and_then(|value| u64::try_from(value).ok()).filter(|value| *value > 0);
     Duration::from_secs(given.unwrap_or(default))
@@ -350,6 +369,24 @@ mod tests {
         assert_eq!(of("own", false, false, "False"), (false, false));
         assert_eq!(of("own", true, true, "False"), (true, false), "its node was taken for lost");
         assert_eq!(of("older", true, true, "True"), (false, false), "it was another");
+    }
+
+    #[test]
+    fn a_liveness_probe_leaves_a_new_container_one_period() {
+        for (kind, initial, age, expected) in [
+            (Kind::Liveness, 0, 0, 10),
+            (Kind::Liveness, 30, 5, 25),
+            (Kind::Liveness, 30, 3600, 5),
+            (Kind::Readiness, 0, 0, 0),
+            (Kind::Startup, 3, 1, 2),
+        ] {
+            let probe = Probe { initial_delay_seconds: Some(initial), ..Probe::default() };
+            assert_eq!(
+                first_delay(kind, &probe, Duration::from_secs(age), 0.5).as_secs(),
+                expected,
+                "{kind:?}"
+            );
+        }
     }
 
     #[test]

@@ -158,7 +158,7 @@ impl Mirrors {
         if let Some(pod) = board.static_pods.get(&name) {
             let mirror = board.mirrors.get(&name).filter(|mirror| shows(mirror, pod));
             self.writer.mirror(&pod::id(pod), mirror.map(|mirror| pod::id(mirror)));
-            self.writer.reconcile(&pod::id(pod), mirror.and_then(|mirror| mirror.status.as_ref()));
+            self.writer.set_stored(&pod::id(pod), mirror.and_then(|mirror| mirror.status.as_ref()));
         }
         drop(board);
         self.changed.notify_one();

@@ -5,6 +5,7 @@ use container_runtime::pod::resources::ContainerResources;
 use container_runtime::pod::{self, Role};
 use jiff::Timestamp;
 
+use super::ownership::owns_condition_type;
 use super::{Inputs, api_time};
 use crate::pods::worker::plan::asks_for_all;
 use crate::pods::worker::stage::Stage;
@@ -45,24 +46,13 @@ pub(super) fn conditions(inputs: &Inputs<'_>, status: &PodStatus, now: Timestamp
     let mut all: Vec<PodCondition> =
         own.map(|(name, finding)| condition(inputs, name, finding, &old, now)).collect();
     let is_foreign = |condition: &&PodCondition| {
-        !OURS.contains(&condition.type_.as_str()) && !all.iter().any(|own| own.type_ == condition.type_)
+        !owns_condition_type(&condition.type_) && !all.iter().any(|own| own.type_ == condition.type_)
     };
     let foreign: Vec<PodCondition> = old.iter().filter(is_foreign).cloned().collect();
     all.extend(foreign);
     all
 }
 
-/// The conditions that nobody else sets: ours to take away, too.
-pub(crate) const OURS: [&str; 8] = [
-    "PodReadyToStartContainers",
-    "Initialized",
-    "Ready",
-    "ContainersReady",
-    "PodScheduled",
-    RESTARTING,
-    PENDING,
-    IN_PROGRESS,
-];
 const RESTARTING: &str = "AllContainersRestarting";
 const PENDING: &str = "PodResizePending";
 /// The condition of a pod whose containers are being given their new resources.

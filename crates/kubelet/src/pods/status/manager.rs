@@ -1,6 +1,6 @@
 //! The status manager, the only writer of Pod statuses. It sends the latest status if it changed,
-//! retries failures, and writes a static Pod's status to its mirror Pod. The first Pending status is
-//! delayed briefly, so that a fast start needs one write.
+//! retries failures, repairs a stored status that differs, and writes a static Pod's status to its
+//! mirror Pod. The first Pending status is delayed briefly, so that a fast start needs one write.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::ownership;
 use crate::cluster::{Cluster, ClusterError};
 
 const RETRY_FIRST: Duration = Duration::from_millis(200);
@@ -21,11 +22,26 @@ const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_LONGEST: Duration = Duration::from_secs(1);
 /// How long a first status may wait for one that says more.
 const MOMENT: Duration = Duration::from_millis(500);
+/// How long a stored status may differ before it is repaired. The watch event of a write comes later
+/// than its response, so an immediate repair would repeat every write.
+const REPAIR_DELAY: Duration = Duration::from_secs(2);
+/// The delay doubles up to this while repairs have no effect, as when a webhook changes the status.
+const MAX_REPAIR_DELAY: Duration = Duration::from_secs(32);
+
+/// A scheduled rewrite of a status that the API server has lost.
+struct Repair {
+    /// Nothing while the rewrite is under way.
+    due: Option<Instant>,
+    delay: Duration,
+}
 
 #[derive(Default)]
 struct Board {
     wanted: HashMap<PodId, PodStatus>,
     written: HashMap<PodId, PodStatus>,
+    /// The statuses that the watch reported last.
+    stored: HashMap<PodId, PodStatus>,
+    repairs: HashMap<PodId, Repair>,
     /// Static pods, and the mirror that each has now.
     mirrors: HashMap<PodId, Option<PodId>>,
     /// Pods of which nothing was written yet, and when their first status was set.
@@ -56,10 +72,32 @@ impl Board {
         due
     }
 
+    /// Schedules a repair if the stored status is not the written one, and cancels it otherwise.
+    fn compare_with_stored(&mut self, id: &PodId, now: Instant) {
+        let (Some(written), Some(stored)) = (self.written.get(id), self.stored.get(id)) else { return };
+        if ownership::is_stored(written, stored) {
+            self.repairs.remove(id);
+        } else {
+            let repair = self.repairs.entry(id.clone()).or_insert(Repair { due: None, delay: REPAIR_DELAY });
+            repair.due.get_or_insert(now + repair.delay);
+        }
+    }
+
+    /// Marks the statuses whose repair is due as unwritten, and returns the time until the next one.
+    fn start_repairs(&mut self, now: Instant) -> Option<Duration> {
+        for (id, repair) in &mut self.repairs {
+            if repair.due.take_if(|due| *due <= now).is_some() {
+                repair.delay = (repair.delay * 2).min(MAX_REPAIR_DELAY);
+                self.written.remove(id);
+            }
+        }
+        self.repairs.values().filter_map(|repair| repair.due).min().map(|due| due - now)
+    }
+
     /// The pods whose statuses are to be written now, which are under way from here on;
     /// and when to look again for those that may wait.
     fn claim(&mut self, now: Instant) -> (Vec<PodId>, Option<Duration>) {
-        let mut later: Option<Duration> = None;
+        let mut later = self.start_repairs(now);
         let mut due = Vec::new();
         for (id, status) in &self.wanted {
             if self.under_way.contains(id) || self.due(id).is_none() {
@@ -112,18 +150,13 @@ impl StatusManager {
         is_news
     }
 
-    /// Writes the status again if the node lifecycle controller has marked a ready Pod as unready,
-    /// which it does while the Node is unreachable. That controller leaves `ContainersReady` alone,
-    /// which tells its write from a late watch event of our own.
-    pub(crate) fn reconcile(&self, id: &PodId, published: Option<&PodStatus>) {
-        let holds = |status: Option<&PodStatus>, name: &str| {
-            let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
-            conditions.any(|condition| condition.type_ == name && condition.status == "True")
-        };
-        let is_marked = holds(published, "ContainersReady") && !holds(published, "Ready");
+    /// Records the status that the API server has. If it differs from the node's, as after a restore
+    /// or a write by the node lifecycle controller, it is repaired.
+    pub(crate) fn set_stored(&self, id: &PodId, stored: Option<&PodStatus>) {
         let mut board = self.board.lock();
-        if is_marked && holds(board.written.get(id), "Ready") {
-            board.written.remove(id);
+        board.stored.insert(id.clone(), stored.cloned().unwrap_or_default());
+        board.compare_with_stored(id, monotonic());
+        if board.repairs.contains_key(id) {
             self.work.notify_one();
         }
     }
@@ -169,6 +202,8 @@ impl StatusManager {
         let mut board = self.board.lock();
         board.wanted.remove(id);
         board.written.remove(id);
+        board.stored.remove(id);
+        board.repairs.remove(id);
         board.mirrors.remove(id);
         board.first.remove(id);
     }
@@ -202,14 +237,14 @@ impl StatusManager {
     }
 
     async fn write(&self, cluster: &dyn Cluster, id: &PodId, object: PodId, status: PodStatus) -> bool {
-        let Ok(body) = serde_json::to_value(&status) else { return true };
-        match cluster.patch_pod_status(&object, &body).await {
+        match cluster.patch_pod_status(&object, &ownership::owned_fields(&status)).await {
             // A pod that is gone needs no status.
             Ok(()) | Err(ClusterError::NotFound { .. } | ClusterError::Conflict(_)) => {
                 let mut board = self.board.lock();
-                // Unless a static pod has got another mirror meanwhile.
-                if board.object(id) == Some(&object) {
+                // Unless the Pod was forgotten, or a static Pod has got another mirror meanwhile.
+                if board.wanted.contains_key(id) && board.object(id) == Some(&object) {
                     board.written.insert(id.clone(), status);
+                    board.compare_with_stored(id, monotonic());
                 }
                 drop(board);
                 self.written.notify_waiters();
@@ -244,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readiness_is_restored_after_the_node_was_unreachable() {
+    fn a_stored_status_that_stays_different_is_repaired() {
         let id = PodId { uid: "u".to_owned(), namespace: "n".to_owned(), name: "p".to_owned() };
         let status = |ready: &str, containers: &str| -> PodStatus {
             let conditions = json!([{"type": "Ready", "status": ready}, {"type": "ContainersReady", "status": containers}]);
@@ -253,12 +288,21 @@ mod tests {
         let writer = StatusManager { board: Arc::default(), work: Arc::default(), written: Arc::default() };
         writer.set(&id, status("True", "True"));
         writer.board.lock().written.insert(id.clone(), status("True", "True"));
-        for (ready, containers, is_due) in
-            [("True", "True", false), ("False", "False", false), ("False", "True", true)]
+        let is_due_after = |delay: Duration| !writer.board.lock().claim(monotonic() + delay).0.is_empty();
+        writer.set_stored(&id, Some(&status("False", "False")));
+        assert!(!is_due_after(Duration::ZERO), "the watch may only be late");
+        writer.set_stored(&id, Some(&status("True", "True")));
+        assert!(!is_due_after(REPAIR_DELAY));
+        writer.set_stored(&id, Some(&status("False", "True")));
+        assert!(is_due_after(REPAIR_DELAY));
         {
-            writer.reconcile(&id, Some(&status(ready, containers)));
-            assert_eq!(writer.board.lock().due(&id).is_some(), is_due);
+            let mut board = writer.board.lock();
+            board.written.insert(id.clone(), status("True", "True"));
+            board.compare_with_stored(&id, monotonic());
+            assert_eq!(board.next(&id), None);
         }
+        assert!(!is_due_after(REPAIR_DELAY), "a repair without effect backs off");
+        assert!(is_due_after(2 * REPAIR_DELAY));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 pub(crate) mod conditions;
 mod containers;
 pub mod manager;
+pub(crate) mod ownership;
 #[cfg(test)]
 mod tests;
 

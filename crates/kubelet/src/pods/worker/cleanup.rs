@@ -1,12 +1,50 @@
-//! Cleanup Pods of the local-path provisioner, which complete without a container or an image.
+//! Tears down and removes a terminated Pod, and completes the local-path provisioner's cleanup Pods.
 
 use api::types::core::v1::{Pod, PodStatus};
 use container_runtime::pod;
+use container_runtime::runtime::record::{Observed, State};
 
-use super::task::Worker;
+use super::context::PodContext;
+use super::error::SyncError;
 use crate::volumes::local_path;
 
-impl Worker {
+impl PodContext {
+    /// Releases the Pod's network, volumes, ResourceClaims and cgroup. Exited containers and logs stay.
+    pub(super) async fn tear_down(&self, pod: &Pod, observed: &Observed) -> Result<(), SyncError> {
+        let (runtime, uid) = (&self.tools.runtime, &self.id.uid);
+        for record in observed.containers.iter().filter(|record| record.state == State::Created) {
+            runtime.remove_container(&record.id).await?;
+        }
+        for sandbox in &observed.sandboxes {
+            runtime.release_sandbox(&self.id, &sandbox.id).await?;
+        }
+        self.tools.volumes.remove(uid).await?;
+        if pod::may_mount_images(pod) {
+            runtime.remove_image_views(uid).await?;
+        }
+        self.tools.claims.release(uid).await.map_err(SyncError::ResourceClaims)?;
+        runtime.cgroups().remove_pod(uid).map_err(SyncError::Cgroup)
+    }
+
+    /// Removes the Pod's containers, directory and logs.
+    pub(super) async fn remove(&self, observed: &Observed) -> Result<(), SyncError> {
+        let runtime = &self.tools.runtime;
+        for record in &observed.containers {
+            runtime.remove_container(&record.id).await?;
+        }
+        for sandbox in &observed.sandboxes {
+            runtime.remove_sandbox(&self.id, &sandbox.id).await?;
+        }
+        self.tools.volumes.remove_pod(&self.id.uid).await?;
+        let path = runtime.settings().logs.join(pod::log_directory(&self.id));
+        match tokio::fs::remove_dir_all(&path).await {
+            Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+                Err(SyncError::Logs { path, source })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Deletes the volume and reports the Pod's final phase. Returns false for any other Pod, and
     /// once the API server has that phase. Admission is not asked: a full disk must be freed.
     pub(super) async fn delete_local_path(&self, pod: &Pod) -> bool {

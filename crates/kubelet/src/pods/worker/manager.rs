@@ -1,7 +1,7 @@
 //! The Pod manager: starts a worker per Pod, routes updates to it, and adopts running Pods after a
 //! restart.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +11,13 @@ use container_runtime::runtime::RuntimeEvent;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
+use super::error::Backoff;
 use super::stage::Verdict;
 use super::task::{Dependencies, Desired, Shown, Worker};
 use crate::cluster::{EventMessage, PodChange, Source};
 use crate::pods::sources::mirror::Mirrors;
 use crate::resource_managers::allocation::{Admission, admission};
 
-/// How often pods are looked for that containerd has and nobody knows.
-const LOOK: Duration = Duration::from_secs(30);
 /// How often the share of burstable pods is looked at.
 const SHARES_EVERY: Duration = Duration::from_secs(10);
 
@@ -56,24 +55,25 @@ pub struct PodManager {
 struct State {
     /// By uid.
     entries: HashMap<String, Entry>,
-    /// Static pods that may not start yet: another pod of their name still has a
-    /// worker, or it is not known yet what was left by an earlier kubelet.
+    /// Pods that wait for a predecessor's removal, or for their source to sync.
     held: Vec<Arc<Pod>>,
     /// Whether all manifests were read once.
     knows_files: bool,
     /// Whether all pods of the API server are known.
     knows_api: bool,
-    /// Uids of pods that containerd had the last time, and nobody knew.
-    strangers: HashSet<String>,
 }
 
 impl State {
-    /// Whether another pod stands in the way of a static pod.
-    fn is_taken(&self, id: &PodId) -> bool {
-        self.entries.values().any(|entry| {
+    /// Whether a Pod must wait for a predecessor: one with its UID, as when a manifest is moved out and
+    /// back, or for a static Pod, one with its name.
+    fn must_hold(&self, pod: &Pod) -> bool {
+        let id = pod::id(pod);
+        let has_name = |entry: &Entry| {
             let other = pod::id(&entry.desired.borrow().pod);
-            (&other.namespace, &other.name) == (&id.namespace, &id.name) && other.uid != id.uid
-        })
+            (&other.namespace, &other.name) == (&id.namespace, &id.name)
+        };
+        self.entries.contains_key(&id.uid)
+            || (pod::is_static(pod) && (!self.knows_files || self.entries.values().any(has_name)))
     }
 }
 
@@ -109,22 +109,29 @@ impl PodManager {
         if let Err(error) = self.tools.runtime.remove_leftovers().await {
             tracing::error!(error = %error, "cannot clean up after the previous kubelet");
         }
-        self.adopt_promises().await;
+        self.restore_allocations().await;
         let mut events = self.tools.runtime.events();
-        let mut looks = tokio::time::interval_at(tokio::time::Instant::now() + LOOK, LOOK);
-        loop {
-            tokio::select! {
-                _tick = looks.tick() => self.look_for_strangers().await,
-                change = changes.recv() => match change {
-                    Some(change) => self.take(change).await,
-                    None => return,
-                },
-                event = events.recv() => match event {
-                    Some(event) => self.nudge(&event),
-                    None => return,
-                },
-                () = self.ended.notified() => self.sweep(),
+        // Separate loops: admission can wait for the API server, and an exit must not.
+        let runtime_events = async {
+            while let Some(event) = events.recv().await {
+                self.nudge(&event);
             }
+        };
+        let pod_changes = async {
+            loop {
+                tokio::select! {
+                    change = changes.recv() => match change {
+                        Some(change) => self.take(change).await,
+                        None => return,
+                    },
+                    () = self.ended.notified() => self.sweep(),
+                }
+            }
+        };
+        tokio::select! {
+            () = runtime_events => {}
+            () = pod_changes => {}
+            () = self.run_housekeeping() => {}
         }
     }
 
@@ -141,33 +148,37 @@ impl PodManager {
         }
     }
 
-    /// What an earlier kubelet promised to pods that still run: whoever comes now
-    /// finds only the rest.
-    async fn adopt_promises(&self) {
-        match self.tools.runtime.pods().await {
-            Ok(found) => {
-                found.into_values().flatten().for_each(|pod| self.tools.allocations.adopt(pod));
+    /// Restores the allocations of the Pods that an earlier kubelet admitted and that have not terminated.
+    async fn restore_allocations(&self) {
+        let runtime = &self.tools.runtime;
+        let mut backoff = Backoff::new();
+        let (pods, active) = loop {
+            match tokio::try_join!(runtime.pods(), runtime.placements()) {
+                Ok(found) => break found,
+                Err(error) => tracing::error!(%error, "cannot restore the allocations of running Pods"),
             }
-            Err(error) => tracing::error!(error = %error, "cannot restore the allocations of running Pods"),
+            tokio::time::sleep(backoff.next_delay()).await;
+        };
+        for pod in pods.into_iter().filter(|(id, _)| active.contains_key(&id.uid)).filter_map(|(_, pod)| pod)
+        {
+            self.tools.allocations.adopt(pod);
         }
-        match self.tools.runtime.placements().await {
-            Ok(found) => found.into_iter().for_each(|(uid, own)| self.tools.placement.adopt(&uid, own)),
-            Err(error) => {
-                tracing::error!(error = %error, "cannot restore the device assignments of running Pods")
-            }
-        }
+        active.into_iter().for_each(|(uid, placement)| self.tools.placement.adopt(&uid, placement));
     }
 
     async fn set(&self, pod: Arc<Pod>) {
         let id = pod::id(&pod);
         {
             let mut state = self.state.lock();
-            if let Some(entry) = state.entries.get(&id.uid).filter(|entry| !entry.is_over()) {
+            if let Some(entry) = state.entries.get(&id.uid).filter(|entry| !entry.desired.borrow().is_gone) {
+                if !pod::is_static(&pod) {
+                    self.tools.writer.set_stored(&id, pod.status.as_ref());
+                }
                 entry.desired.send_modify(|desired| desired.pod = pod);
                 return;
             }
-            if pod::is_static(&pod) && (!state.knows_files || state.is_taken(&id)) {
-                state.held.retain(|held| pod::id(held).uid != id.uid);
+            state.held.retain(|held| pod::id(held).uid != id.uid);
+            if state.must_hold(&pod) {
                 state.held.push(pod);
                 return;
             }
@@ -198,6 +209,10 @@ impl PodManager {
         let eviction = daemon::panics::contain("pod-admission", || self.refusal(state, &pod)).unwrap_or_else(
             |panicked| Some(Verdict::refused("UnexpectedAdmissionError", panicked.to_string())),
         );
+        if eviction.is_some() && !state.knows_api && !pod::is_static(&pod) {
+            // Orphans keep their allocations until the API server has listed all Pods.
+            return state.held.push(pod);
+        }
         if let Some(verdict) = &eviction {
             let (reason, message) = (verdict.reason.clone(), verdict.message.clone());
             tracing::info!(pod = %pod::id(&pod), reason, message, "pod refused");
@@ -239,6 +254,8 @@ impl PodManager {
         state.held.retain(|held| pod::id(held).uid != id.uid);
         if let Some(entry) = state.entries.get(&id.uid) {
             entry.desired.send_modify(|desired| desired.is_gone = true);
+            // The scheduler no longer counts the Pod, and may send its replacement at once.
+            self.tools.allocations.release(&id.uid);
         }
     }
 
@@ -257,11 +274,8 @@ impl PodManager {
     }
 
     fn start_held(&self, state: &mut State) {
-        if !state.knows_files {
-            return;
-        }
         for pod in std::mem::take(&mut state.held) {
-            if state.is_taken(&pod::id(&pod)) {
+            if state.must_hold(&pod) {
                 state.held.push(pod);
             } else {
                 self.begin(state, pod);
@@ -269,13 +283,13 @@ impl PodManager {
         }
     }
 
-    /// Wants a pod down, with a verdict; the first one counts.
+    /// Terminates a Pod. The first verdict gives the reason; a later one can shorten the grace period.
     pub fn evict(&self, uid: &str, verdict: Verdict) {
         if let Some(entry) = self.state.lock().entries.get(uid) {
-            entry.desired.send_if_modified(|desired| {
-                let is_new = desired.eviction.is_none();
-                desired.eviction.get_or_insert(verdict);
-                is_new
+            entry.desired.send_modify(|desired| {
+                let grace_seconds = verdict.grace_seconds;
+                let first = desired.eviction.get_or_insert(verdict);
+                first.grace_seconds = first.grace_seconds.into_iter().chain(grace_seconds).min();
             });
         }
     }
@@ -288,6 +302,8 @@ impl PodManager {
         let (shown_sender, shown) = watch::channel(Shown { status, ..Shown::default() });
         if pod::is_static(&pod) {
             self.mirrors.show(&pod);
+        } else {
+            self.tools.writer.set_stored(&pod::id(&pod), pod.status.as_ref());
         }
         let worker = Worker::new(Arc::clone(&self.tools), receiver, Arc::clone(&nudge), shown_sender);
         let ended = Arc::clone(&self.ended);
@@ -298,112 +314,36 @@ impl PodManager {
         state.entries.insert(pod::id(&pod).uid, Entry { desired: sender, shown, nudge, task });
     }
 
-    /// A source is complete. What is left of static pods is known as soon as the
-    /// manifests are; the rest, once the API server has been asked, too.
+    /// A source has reported all of its Pods.
     async fn complete(&self, source: Source) {
-        let knows_all = {
-            let mut state = self.state.lock();
-            match source {
-                Source::Files => state.knows_files = true,
-                Source::Api => state.knows_api = true,
+        match source {
+            Source::Files => self.state.lock().knows_files = true,
+            Source::Api => {
+                self.state.lock().knows_api = true;
+                self.mirrors.synced();
             }
-            state.knows_files && state.knows_api
-        };
-        if source == Source::Api {
-            self.mirrors.synced();
         }
-        if source == Source::Files || knows_all {
-            self.adopt_orphans(knows_all).await;
-        }
-        if knows_all {
-            self.remove_leftovers().await;
-        }
-        let mut state = self.state.lock();
-        self.start_held(&mut state);
+        self.remove_orphans().await;
+        self.start_held(&mut self.state.lock());
     }
 
-    /// containerd may make late what a kubelet asked for that died, or gave up: a pod that
-    /// is there twice without a worker is brought down.
-    async fn look_for_strangers(&self) {
-        if let Err(error) = self.tools.runtime.remove_lost_tasks().await {
-            tracing::debug!(%error, "cannot remove orphaned tasks");
-        }
-        let found = match self.tools.runtime.pods().await {
-            Ok(found) => found,
-            Err(error) => return tracing::debug!(%error, "cannot list the runtime's Pods"),
-        };
+    /// Starts a worker that stops and removes a Pod, unless a source knows the Pod or may yet report it.
+    /// `pod` is its specification, if containerd has one.
+    pub(super) fn remove_if_orphaned(&self, id: &PodId, pod: Option<Arc<Pod>>) {
         let mut state = self.state.lock();
-        if !state.knows_files || !state.knows_api {
+        let is_source_synced = match pod.as_deref().map(pod::is_static) {
+            Some(true) => state.knows_files,
+            Some(false) => state.knows_api,
+            None => state.knows_files && state.knows_api,
+        };
+        let is_held = state.held.iter().any(|held| pod::id(held).uid == id.uid);
+        if !is_source_synced || is_held || state.entries.contains_key(&id.uid) {
             return;
         }
-        let is_known = |id: &PodId| {
-            state.entries.contains_key(&id.uid) || state.held.iter().any(|held| pod::id(held).uid == id.uid)
-        };
-        let strangers: HashMap<_, _> = found.into_iter().filter(|(id, _)| !is_known(id)).collect();
-        let now = strangers.keys().map(|id| id.uid.clone()).collect();
-        let before = std::mem::replace(&mut state.strangers, now);
-        for (id, pod) in strangers.into_iter().filter(|(id, _)| before.contains(&id.uid)) {
-            self.bring_down(&mut state, &id, pod);
-        }
-    }
-
-    /// A pod of no source.
-    fn bring_down(&self, state: &mut State, id: &PodId, pod: Option<Arc<Pod>>) {
-        tracing::info!(namespace = %id.namespace, name = %id.name, uid = %id.uid, "found an orphaned pod");
+        tracing::info!(pod = %id, "found an orphaned pod");
+        self.tools.allocations.release(&id.uid);
         let pod = pod.unwrap_or_else(|| Arc::new(bare(id)));
-        self.start(state, Desired { pod, is_gone: true, eviction: None });
-    }
-
-    /// Pods that containerd knows, but no source does: they are brought down.
-    /// Until everything is known, that can be said of static pods only.
-    async fn adopt_orphans(&self, knows_all: bool) {
-        let found = match self.tools.runtime.pods().await {
-            Ok(found) => found,
-            Err(error) => {
-                tracing::error!(error = %error, "cannot check for orphaned Pods");
-                return;
-            }
-        };
-        let mut state = self.state.lock();
-        for (id, pod) in found {
-            let is_from_file = pod.as_deref().is_some_and(pod::is_static);
-            let is_held = state.held.iter().any(|held| pod::id(held).uid == id.uid);
-            if state.entries.contains_key(&id.uid) || is_held || !(is_from_file || knows_all) {
-                continue;
-            }
-            self.bring_down(&mut state, &id, pod);
-        }
-    }
-
-    /// Directories and control groups of pods that are no more.
-    async fn remove_leftovers(&self) {
-        let known: HashSet<String> = {
-            let state = self.state.lock();
-            let held = state.held.iter().map(|pod| pod::id(pod).uid);
-            state.entries.keys().cloned().chain(held).collect()
-        };
-        for uid in self.tools.volumes.pods().into_iter().filter(|uid| !known.contains(uid)) {
-            if let Err(error) = self.tools.volumes.remove_pod(&uid).await {
-                tracing::warn!(uid, error = %error, "cannot remove orphaned volumes");
-            }
-            if let Err(error) = self.tools.runtime.remove_image_views(&uid).await {
-                tracing::warn!(uid, error = %error, "cannot remove orphaned image volumes");
-            }
-        }
-        for uid in self.tools.runtime.cgroups().pods().into_iter().filter(|uid| !known.contains(uid)) {
-            if let Err(error) = self.tools.runtime.cgroups().remove_pod(&uid) {
-                tracing::warn!(uid, error = %error, "cannot remove an orphaned cgroup");
-            }
-        }
-        let logs = &self.tools.runtime.settings().logs;
-        for entry in std::fs::read_dir(logs).into_iter().flatten().flatten() {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            // NAMESPACE_NAME_UID
-            let is_orphan = name.rsplit_once('_').is_some_and(|(_, uid)| !known.contains(uid));
-            if is_orphan && let Err(error) = std::fs::remove_dir_all(entry.path()) {
-                tracing::warn!(directory = name, error = %error, "cannot remove orphaned logs");
-            }
-        }
+        self.start(&mut state, Desired { pod, is_gone: true, eviction: None });
     }
 
     /// Records the node's new address, and has every pod's status follow it.

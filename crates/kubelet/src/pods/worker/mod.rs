@@ -1,17 +1,31 @@
-//! Pod workers: one task per pod, which decides by pure functions and acts.
+//! Pod workers. Each Pod has several loops, and none of them waits for another:
 //!
-//! The diagram of a pod's stages is in [`stage`].
+//! | Loop | File | Job |
+//! |---|---|---|
+//! | sync | [`task`] | observes containerd, decides by the pure [`stage`] machine, and starts operations |
+//! | status | `context` | publishes the status after every change of probes, conditions or devices |
+//! | one per volume | `setup` | mounts the volume, then refreshes it until the Pod has terminated |
+//! | one per probe | [`crate::pods::probes`] | runs the probe |
+//!
+//! Steps that can take long are operations, each in a task of its own: starting containers, with
+//! image pulls and `postStart` hooks (`start`), and stopping one (`stop`). Loops and operations
+//! share the state in `context`.
 
 mod cleanup;
+mod context;
+mod dependencies;
+mod error;
 #[cfg(test)]
 mod extremes;
-mod halt;
 pub mod hooks;
 pub mod manager;
+mod orphans;
 pub mod plan;
 #[cfg(test)]
 mod properties;
 mod pull;
+mod resize;
+mod setup;
 pub mod stage;
 mod start;
 mod stop;

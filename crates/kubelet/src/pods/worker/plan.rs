@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use api::Quantity;
-use api::types::core::v1::{Container, Pod};
+use api::types::core::v1::{Container, ContainerState, Pod};
 use container_runtime::pod::resources::ContainerResources;
 use container_runtime::pod::{self, Role};
 use container_runtime::runtime::record::{ContainerRecord, ContainerStart, Observed, State};
@@ -138,6 +138,7 @@ pub fn plan(pod: &Pod, observed: &Observed, probes: &ProbeResults, now: Timestam
     }
     for container in pod::ephemeral_containers(pod) {
         match observed.latest(&container.name) {
+            None if has_run_without_record(pod, Role::Ephemeral, &container) => {}
             None => plan.start.push(start(pod, Role::Ephemeral, &container, None)),
             Some(record) if record.state == State::Created => plan.start.push(again(record)),
             Some(_) => {}
@@ -152,6 +153,25 @@ pub fn plan(pod: &Pod, observed: &Observed, probes: &ProbeResults, now: Timestam
     }
     plan.resize.sort_by_key(|resize| is_growing(&resize.from, &resize.to));
     plan
+}
+
+/// Whether the Pod's status shows that a container, which containerd has lost, ran and must not run
+/// again. Init containers are not considered, because each new sandbox runs them.
+pub(super) fn has_run_without_record(pod: &Pod, role: Role, container: &Container) -> bool {
+    let statuses = pod.status.as_ref().and_then(|status| match role {
+        Role::Main => status.container_statuses.as_ref(),
+        Role::Ephemeral => status.ephemeral_container_statuses.as_ref(),
+        Role::Init | Role::Sidecar => None,
+    });
+    let Some(status) = statuses.into_iter().flatten().find(|status| status.name == container.name) else {
+        return false;
+    };
+    let exit_code = |state: &ContainerState| match &state.terminated {
+        Some(terminated) => Some(terminated.exit_code),
+        None => state.running.is_some().then_some(137),
+    };
+    let code = status.state.iter().chain(&status.last_state).find_map(exit_code);
+    code.is_some_and(|code| role == Role::Ephemeral || !pod::should_restart(pod, role, container, code))
 }
 
 fn is_growing(from: &ContainerResources, to: &ContainerResources) -> bool {
@@ -270,7 +290,9 @@ impl View<'_> {
     fn plan_container(&self, role: Role, container: &Container, plan: &mut Plan) {
         let latest = self.observed.latest(&container.name);
         let Some(record) = latest else {
-            plan.start.push(start(self.pod, role, container, None));
+            if !has_run_without_record(self.pod, role, container) {
+                plan.start.push(start(self.pod, role, container, None));
+            }
             return;
         };
         match &record.state {

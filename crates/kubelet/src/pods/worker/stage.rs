@@ -199,10 +199,10 @@ pub fn advance(stage: Stage, inputs: &Inputs<'_>, now: Timestamp) -> (Stage, Vec
         Stage::Terminating(ending) => {
             // A pod that vanished from the API was deleted by force; a manifest
             // that vanished is the usual end of a static pod.
-            let by_force = inputs.is_gone
-                && inputs.pod.metadata.deletion_timestamp.is_none()
-                && !pod::is_static(inputs.pod);
-            let most = ending.verdict.as_ref().and_then(|verdict| verdict.grace_seconds).unwrap_or(i64::MAX);
+            let by_force = inputs.is_gone && !pod::is_static(inputs.pod);
+            // An eviction or a node shutdown also shortens a termination that has begun.
+            let verdicts = ending.verdict.iter().chain(inputs.eviction);
+            let most = verdicts.filter_map(|verdict| verdict.grace_seconds).min().unwrap_or(i64::MAX);
             let grace_seconds = if by_force { 1 } else { pod::grace_seconds(inputs.pod).min(most.max(1)) };
             (Stage::Terminating(ending), vec![Action::Stop { grace_seconds }])
         }
@@ -215,7 +215,10 @@ pub fn advance(stage: Stage, inputs: &Inputs<'_>, now: Timestamp) -> (Stage, Vec
 
 fn sync(inputs: &Inputs<'_>, now: Timestamp) -> Vec<Action> {
     if !inputs.is_prepared {
-        return vec![Action::Prepare];
+        return [Action::Prepare]
+            .into_iter()
+            .chain(deadline_left(inputs.pod, now).map(Action::Wake))
+            .collect();
     }
     let plan = plan::plan(inputs.pod, inputs.observed, inputs.probes, now);
     let wake = [plan.wake_after(), deadline_left(inputs.pod, now)].into_iter().flatten().min();
@@ -260,8 +263,7 @@ fn ending(inputs: &Inputs<'_>, now: Timestamp) -> Option<Ending> {
 pub fn has_finished(pod: &Pod, observed: &Observed) -> bool {
     let is_over = |role: Role, container: &Container| match observed.latest(&container.name) {
         Some(record) => record.is_over(pod, role, container),
-        None => lost_exit(pod, &container.name)
-            .is_some_and(|code| !pod::should_restart(pod, role, container, code)),
+        None => plan::has_run_without_record(pod, role, container),
     };
     let init_failed = pod::init_containers(pod).iter().any(|container| {
         pod::init_role(container) == Role::Init
@@ -273,15 +275,6 @@ pub fn has_finished(pod: &Pod, observed: &Observed) -> bool {
     });
     let main = &pod::spec(pod).containers;
     init_failed || (!main.is_empty() && main.iter().all(|container| is_over(Role::Main, container)))
-}
-
-/// How a main container ended that the runtime knows nothing of, although it ran: what runs
-/// once must not run twice.
-fn lost_exit(pod: &Pod, name: &str) -> Option<i32> {
-    let told = pod.status.as_ref()?.container_statuses.iter().flatten().find(|told| told.name == name)?;
-    let state = told.state.as_ref()?;
-    let ended = state.terminated.as_ref().map(|ended| ended.exit_code);
-    ended.or_else(|| state.running.is_some().then_some(137))
 }
 
 /// Time left until the pod's active deadline.

@@ -1,165 +1,155 @@
-//! Stops containers within the grace period: `preStop` hooks, sidecar ordering and signals.
+//! The stop operation of one container: its `preStop` hook, the wait for the containers that must
+//! exit before it, the stop signal, and SIGKILL when the grace period expires.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::types::core::v1::Pod;
+use container_runtime::containerd::RuntimeError;
 use container_runtime::pod::{self, Role};
 use container_runtime::runtime::record::{ContainerRecord, Observed};
-use jiff::Timestamp;
+use futures::FutureExt as _;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use super::task::{Next, Trouble, Worker};
+use super::context::{PodContext, Task, spawn};
+use super::error::{Backoff, SyncError};
+use crate::pods::probes::target::Target;
 
-/// Whatever hooks and turns took, a container gets this long between the signals
-/// (upstream's rule).
-const LEAST_GRACE: Duration = Duration::from_secs(2);
+/// The least time between the stop signal and SIGKILL, however long the hook took (upstream's).
+const MINIMUM_GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// The API accepts grace periods that would overflow a deadline.
+const MAXIMUM_GRACE_PERIOD: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const SIGNAL_RETRY: Duration = Duration::from_secs(1);
 
-/// For each container that runs, the places in the list of those that must have
-/// ended before it is stopped: a sidecar outlives the main containers and the
-/// sidecars that were started after it.
-fn turns(pod: &Pod, running: &[&ContainerRecord]) -> Vec<Vec<usize>> {
-    let order = |record: &ContainerRecord| {
-        pod::init_containers(pod)
-            .iter()
-            .position(|container| container.name == record.name)
-            .filter(|_| record.role == Role::Sidecar)
+/// A container to stop.
+pub(super) struct StopRequest {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// The message of the `Killing` Event.
+    pub(super) message: String,
+    /// Counted from now, not from `deletionTimestamp`: the kubelet may have been away.
+    pub(super) grace_seconds: i64,
+    /// IDs of the containers that must exit first.
+    pub(super) after: Vec<String>,
+}
+
+/// A running stop operation. The sync loop drops it when the container has exited.
+pub(super) struct StopOperation {
+    deadline: watch::Sender<Instant>,
+    pub(super) task: Task,
+}
+
+impl StopOperation {
+    pub(super) fn start(context: &Arc<PodContext>, request: StopRequest) -> Self {
+        let (deadline, receiver) = watch::channel(deadline_after(request.grace_seconds));
+        context.normal("Killing", request.message.clone(), Some(&request.name));
+        context.state.send_modify(|state| _ = state.stopping.insert(request.id.clone()));
+        let context = Arc::clone(context);
+        let task = spawn("stop-container", async move {
+            let stopped = context.contain(context.stop_container(&request, receiver).boxed()).await;
+            if let Err(error) = stopped.map_err(SyncError::from).and_then(|stopped| Ok(stopped?)) {
+                context.record_kill_failure(&request.name, &error);
+                tokio::time::sleep(SIGNAL_RETRY).await;
+                // The sync loop starts over once containerd answers, with a whole grace period.
+                context.state.send_modify(|state| _ = state.stopping.remove(&request.id));
+            }
+            context.resync.notify_one();
+        });
+        Self { deadline, task }
+    }
+
+    /// Moves the deadline forward, if a grace period that starts now ends before it.
+    pub(super) fn shorten(&self, grace_seconds: i64) {
+        self.deadline.send_modify(|deadline| *deadline = deadline_after(grace_seconds).min(*deadline));
+    }
+}
+
+/// The containers that must exit before `record` is stopped. A sidecar outlives the main containers,
+/// and the sidecars that come after it.
+pub(super) fn predecessors(pod: &Pod, observed: &Observed, record: &ContainerRecord) -> Vec<String> {
+    let sidecar_index = |record: &ContainerRecord| {
+        let index = pod::init_containers(pod).iter().position(|container| container.name == record.name);
+        index.filter(|_| record.role == Role::Sidecar)
     };
-    let comes_before = |other: &ContainerRecord, own: Option<usize>| match (order(other), own) {
-        (_, None) => false,
-        (None, Some(_)) => true,
-        (Some(other), Some(own)) => other > own,
-    };
-    running
-        .iter()
-        .map(|record| {
-            let own = order(record);
-            (0..running.len()).filter(|other| comes_before(running[*other], own)).collect()
-        })
+    let Some(own) = sidecar_index(record) else { return Vec::new() };
+    observed
+        .running()
+        .filter(|other| other.role != Role::Ephemeral && sidecar_index(other).is_none_or(|index| index > own))
+        .map(|other| other.id.clone())
         .collect()
 }
 
-/// Seconds until a grace period ends. The API tells that time without its fraction of a second:
-/// it may be almost one later, and nobody gets less than was promised.
-fn left(end: Timestamp, now: Timestamp, grace_seconds: i64) -> i64 {
-    let latest = end.duration_since(now).as_secs_f64() + 1.0;
-    #[expect(clippy::cast_possible_truncation, reason = "seconds of a grace period are few")]
-    let whole = latest.ceil() as i64;
-    whole.clamp(1, grace_seconds.max(1))
-}
-
-impl Worker {
-    /// Stops everything. All stop hooks begin at once; the main containers are
-    /// stopped together, then the sidecars, the last first. Begins anew when the
-    /// grace period is shortened.
-    pub(super) async fn stop(
+impl PodContext {
+    /// Fails only while the container has not received its stop signal, so it never gets a second.
+    async fn stop_container(
         &self,
-        pod: &Arc<Pod>,
-        observed: &Observed,
-        grace_seconds: i64,
-    ) -> Result<Next, Trouble> {
-        // The API's deletion time is when the grace period ends.
-        let end = pod.metadata.deletion_timestamp.as_ref().map(|time| time.0);
-        let left = end.map_or(grace_seconds, |end| left(end, container_runtime::time::now(), grace_seconds));
-        let mut desired = self.desired.clone();
-        let is_shorter = async {
-            while desired.changed().await.is_ok() {
-                let told = desired.borrow_and_update();
-                let is_forced = told.is_gone && !pod::is_static(pod);
-                if pod::grace_seconds(&told.pod) < grace_seconds || is_forced {
-                    return;
-                }
-            }
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            done = self.stop_all(pod, observed, left) => done?,
-            () = is_shorter => {}
-            () = self.tell_readiness(pod, observed) => {}
-        }
-        Ok(Next::Again)
-    }
-
-    /// Goes on telling whether containers are ready, which they may be while they stop; for
-    /// ever.
-    async fn tell_readiness(&self, pod: &Arc<Pod>, observed: &Observed) {
-        loop {
-            self.nudge.notified().await;
-            self.report(pod, observed, &self.prober.results());
-        }
-    }
-
-    async fn stop_all(&self, pod: &Arc<Pod>, observed: &Observed, grace: i64) -> Result<(), Trouble> {
-        let running: Vec<&ContainerRecord> = observed.running().collect();
-        let ends: Vec<watch::Sender<bool>> = running.iter().map(|_| watch::channel(false).0).collect();
-        let stops = running.iter().zip(turns(pod, &running)).enumerate().map(|(number, (record, before))| {
-            let waits: Vec<watch::Receiver<bool>> =
-                before.into_iter().map(|other| ends[other].subscribe()).collect();
-            let turn = async move {
-                for mut other in waits {
-                    // A container whose stop failed is not waited for.
-                    let _ended = other.wait_for(|has_ended| *has_ended).await;
-                }
+        request: &StopRequest,
+        deadline: watch::Receiver<Instant>,
+    ) -> Result<(), RuntimeError> {
+        let id = &request.id;
+        if request.grace_seconds > 0 && !self.state.borrow().pre_stop_done.contains(id) {
+            let is_done = tokio::select! {
+                has_succeeded = self.run_pre_stop(request) => has_succeeded,
+                () = expired(deadline.clone()) => true,
             };
-            let ends = &ends;
-            async move {
-                let message = format!("Stopping container {}", record.name);
-                self.tell(pod, false, "Killing", message, Some(&record.name));
-                let stopped = self.stop_one(pod, &record.id, &record.name, grace, turn).await;
-                ends[number].send_replace(true);
-                stopped
+            if is_done {
+                self.state.send_modify(|state| _ = state.pre_stop_done.insert(id.clone()));
             }
-        });
-        futures::future::join_all(stops).await.into_iter().collect()
-    }
-
-    /// Stops one container: its stop hook, then its turn, then the signals, all
-    /// within the grace period.
-    pub(super) async fn stop_one(
-        &self,
-        pod: &Pod,
-        id: &str,
-        name: &str,
-        grace_seconds: i64,
-        turn: impl Future<Output = ()>,
-    ) -> Result<(), Trouble> {
-        let grace = Duration::from_secs(u64::try_from(grace_seconds).unwrap_or(1));
-        let begun = container_runtime::time::monotonic();
-        self.pre_stop(pod, id, name, grace).await;
-        // Out of time is out of turn.
-        let _in_turn = tokio::time::timeout(grace.saturating_sub(begun.elapsed()), turn).await;
-        let left = grace.saturating_sub(begun.elapsed()).max(LEAST_GRACE);
-        self.tools.runtime.stop_container(id, left).await.inspect_err(|error| {
-            self.tell(
-                pod,
-                true,
-                "FailedKillPod",
-                format!("error killing container {name}: {error}"),
-                Some(name),
-            );
-        })?;
+        }
+        tokio::select! {
+            () = self.wait_for(|state| !request.after.iter().any(|other| state.is_running(other))) => {}
+            () = expired(deadline.clone()) => {}
+        }
+        self.tools.runtime.send_stop_signal(id).await?;
+        tokio::join!(tokio::time::sleep(MINIMUM_GRACE_PERIOD), expired(deadline));
+        let mut backoff = Backoff::new();
+        while let Err(error) = self.tools.runtime.force_stop(id).await {
+            self.record_kill_failure(&request.name, &error);
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
         Ok(())
     }
 
-    /// Runs the stop hook, once.
-    async fn pre_stop(&self, pod: &Pod, id: &str, name: &str, grace: Duration) {
-        let Some((_, container)) = pod::container(pod, name) else { return };
+    /// Runs the `preStop` hook, and returns whether it succeeded.
+    async fn run_pre_stop(&self, request: &StopRequest) -> bool {
+        let pod = self.pod();
+        let Some((_, container)) = pod::container(&pod, &request.name) else { return true };
         let hook = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref());
-        let Some(hook) = hook else { return };
-        if !self.stopped.lock().insert(id.to_owned()) {
-            return;
+        let Some(hook) = hook else { return true };
+        let host = self.addresses(&pod, &self.state.borrow().observed).first().copied();
+        let target = Target { container: &request.id, specification: &container, host };
+        let timeout = grace_period(request.grace_seconds) + MINIMUM_GRACE_PERIOD;
+        let outcome = super::hooks::run(&self.tools.runtime, hook, &target, timeout, &self.id).await;
+        if let Err(error) = &outcome {
+            // The hook's output can contain secrets, so the Event omits it.
+            tracing::warn!(container = request.name, pod = %self.id, error, "preStop hook failed");
+            self.warning("FailedPreStopHook", "PreStopHook failed".to_owned(), Some(&request.name));
         }
-        let host = self.addresses(pod, &self.shown.borrow().observed).first().copied();
-        let target = crate::pods::probes::target::Target { container: id, specification: &container, host };
-        let outcome = tokio::select! {
-            outcome = super::hooks::run(&self.tools.runtime, hook, &target, grace, &self.id) => outcome,
-            // There is nobody left to stop.
-            _ended = self.tools.runtime.wait(id) => Ok(()),
-        };
-        if let Err(why) = outcome {
-            // What a hook says may be a secret, and an event is none.
-            tracing::warn!(container = name, pod = %self.id, why, "preStop hook failed");
-            self.tell(pod, true, "FailedPreStopHook", "PreStopHook failed".to_owned(), Some(name));
+        outcome.is_ok()
+    }
+
+    fn record_kill_failure(&self, name: &str, error: &dyn std::error::Error) {
+        let message = format!("error killing container {name}: {}", api::text::chain(error));
+        self.warning("FailedKillPod", message, Some(name));
+    }
+}
+
+fn grace_period(seconds: i64) -> Duration {
+    Duration::from_secs(u64::try_from(seconds).unwrap_or(0)).min(MAXIMUM_GRACE_PERIOD)
+}
+
+fn deadline_after(grace_seconds: i64) -> Instant {
+    Instant::now() + grace_period(grace_seconds)
+}
+
+/// Waits for a deadline that can move.
+async fn expired(mut deadline: watch::Receiver<Instant>) {
+    loop {
+        let current = *deadline.borrow_and_update();
+        tokio::select! {
+            () = tokio::time::sleep_until(current) => return,
+            Ok(()) = deadline.changed() => {}
         }
     }
 }
@@ -168,31 +158,34 @@ impl Worker {
 mod tests {
     use serde_json::json;
 
-    use super::{left, turns};
+    use super::*;
     use crate::pods::worker::tests::{RUNNING, a_pod, record};
 
     #[test]
-    fn nobody_gets_less_than_was_promised() {
-        let at = |text: &str| text.parse().expect("a time");
-        // Deleted at 0.9 seconds, with 30 seconds of grace.
-        let end = at("2026-01-01T00:00:30Z");
-        assert_eq!(left(end, at("2026-01-01T00:00:00.9Z"), 30), 30);
-        assert_eq!(left(end, at("2026-01-01T00:00:01.2Z"), 30), 30);
-        assert_eq!(left(end, at("2026-01-01T00:00:20.5Z"), 30), 11, "after a restart");
-        assert_eq!((left(end, at("2026-01-01T00:01:00Z"), 30), left(end, end, 0)), (1, 1));
-    }
-
-    #[test]
-    fn sidecars_end_last_in_reverse() {
+    fn sidecars_stop_last_in_reverse_order() {
         let pod = a_pod(json!({
             "initContainers": [
                 {"name": "first", "restartPolicy": "Always"}, {"name": "init"},
                 {"name": "second", "restartPolicy": "Always"},
             ],
             "containers": [{"name": "a"}, {"name": "b"}],
+            "ephemeralContainers": [{"name": "debugger"}],
         }));
-        let records = ["a", "first", "b", "second"].map(|name| record(&pod, name, 0, RUNNING));
-        let running: Vec<_> = records.iter().collect();
-        assert_eq!(turns(&pod, &running), [vec![], vec![0, 2, 3], vec![], vec![0, 2]]);
+        let containers = ["a", "first", "b", "second", "debugger"].map(|name| record(&pod, name, 0, RUNNING));
+        let observed = Observed { containers: containers.to_vec(), ..Observed::default() };
+        let ids = |indexes: &[usize]| indexes.iter().map(|index| containers[*index].id.clone()).collect();
+        let expected: [Vec<String>; 5] = [vec![], ids(&[0, 2, 3]), vec![], ids(&[0, 2]), vec![]];
+        assert_eq!(containers.each_ref().map(|record| predecessors(&pod, &observed, record)), expected);
+    }
+
+    #[tokio::test]
+    async fn a_grace_period_can_only_be_shortened() {
+        let (deadline, receiver) = watch::channel(deadline_after(i64::MAX));
+        let operation = StopOperation { deadline, task: spawn("test", async {}) };
+        let mut expiry = std::pin::pin!(expired(receiver));
+        assert!(futures::poll!(&mut expiry).is_pending());
+        operation.shorten(0);
+        operation.shorten(3600);
+        tokio::time::timeout(Duration::from_secs(60), expiry).await.expect("the shortest grace period");
     }
 }

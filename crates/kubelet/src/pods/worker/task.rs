@@ -1,164 +1,65 @@
-//! A pod's worker: observe, decide ([`super::stage`]), act, report; then wait
-//! for the next change. One task per pod uid. How containers are started and
-//! stopped is in [`super::start`] and [`super::stop`].
+//! The sync loop of a Pod: observe, decide ([`super::stage`]), publish the status, act, and wait
+//! for the next change. It makes short calls to containerd itself, and leaves the rest to operations.
 
-use std::collections::{HashMap, HashSet};
-use std::net::IpAddr;
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use api::types::core::v1::{Pod, PodStatus, ResourceStatus};
+use api::types::core::v1::Pod;
+use api::types::node::v1::RuntimeClass;
+use container_runtime::containerd::RuntimeError;
 use container_runtime::pod::allocation::{Grant, grant_of};
-use container_runtime::pod::{self, PodId, Role};
-use container_runtime::runtime::Runtime;
-use container_runtime::runtime::record::{Observed, State};
-use container_runtime::time::monotonic;
+use container_runtime::pod::{self, Role};
+use container_runtime::runtime::etc_files;
+use container_runtime::runtime::record::{ContainerRecord, ContainerStart, Observed};
+use container_runtime::time::{go_duration, monotonic, now};
 use futures::FutureExt as _;
-use parking_lot::Mutex;
-use serde_json::json;
 use tokio::sync::{Notify, watch};
 
-use super::plan::{Plan, ProbeResults};
+use super::context::{PodContext, PodState, PostStart, SYNC_PERIOD, Task, resize_summary, spawn};
+pub use super::dependencies::{Dependencies, Desired, Shown};
+use super::error::{Backoff, SyncError};
+use super::plan::{Kill, Plan};
 use super::stage::{Action, Inputs, Stage, Verdict, advance};
-use crate::cluster::{Cluster, ClusterError, EventMessage};
-use crate::metrics::Metrics;
-use crate::node::capacity::Devices as Count;
-use crate::pods::images::ImageManager;
-use crate::pods::probes::{Counts, Prober, Tell};
-use crate::pods::status::conditions::{IN_PROGRESS, OURS};
-use crate::pods::status::manager::StatusManager;
-use crate::pods::status::{self, Waiting, pod_status};
-use crate::resource_managers::allocation::{Allocations, Pending};
-use crate::resource_managers::devices::DeviceManager;
-use crate::resource_managers::devices::dra::DraManager;
-use crate::resource_managers::topology_manager::TopologyManager;
-use crate::volumes::{Ready, VolumeManager};
+use super::stop::{StopOperation, StopRequest, predecessors};
+use crate::cluster::{self, ClusterError};
+use crate::pods::status::Waiting;
+use crate::resource_managers::allocation::Pending;
 
-/// How often a worker looks without being told, to renew what volumes hold.
-pub(super) const REFRESH: Duration = Duration::from_secs(60);
-/// First pause after a failure.
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-/// Longest pause after failures.
-pub(super) const RETRY_LONGEST: Duration = Duration::from_secs(20);
+const RESIZE_RETRY: Duration = Duration::from_secs(10);
 
-/// What workers work with.
-pub struct Dependencies {
-    /// Containers.
-    pub runtime: Runtime,
-    /// Images.
-    pub images: ImageManager,
-    /// Volumes.
-    pub volumes: VolumeManager,
-    /// The API server.
-    pub cluster: Arc<dyn Cluster>,
-    /// Statuses on their way to it.
-    pub writer: StatusManager,
-    /// What the node has promised to its pods.
-    pub allocations: Arc<Allocations>,
-    /// Devices of plugins.
-    pub devices: Arc<DeviceManager>,
-    /// Devices that pods claim.
-    pub claims: Arc<DraManager>,
-    /// What containers have alone of the machine.
-    pub placement: TopologyManager,
-    /// The node's addresses at start; see [`Dependencies::node_addresses`].
-    pub addresses: Vec<IpAddr>,
-    /// What was done, for monitoring.
-    pub metrics: Metrics,
-}
-
-impl Dependencies {
-    /// The node's current addresses, the primary one first.
-    #[must_use]
-    pub fn node_addresses(&self) -> Vec<IpAddr> {
-        self.runtime.changed_address.lock().map_or_else(|| self.addresses.clone(), |address| vec![address])
-    }
-}
-
-/// What a worker is told.
-#[derive(Clone, Debug)]
-pub struct Desired {
-    /// The pod as last seen.
-    pub pod: Arc<Pod>,
-    /// It is gone from its source.
-    pub is_gone: bool,
-    /// The kubelet wants it down.
-    pub eviction: Option<Verdict>,
-}
-
-/// What others may know of a pod.
-#[derive(Clone, Debug, Default)]
-pub struct Shown {
-    /// The runtime's records, as last observed.
-    pub observed: Observed,
-    /// The status, as last computed.
-    pub status: PodStatus,
-    /// How often its probes had which result.
-    pub probed: Arc<Mutex<Counts>>,
-}
-
-/// A worker's task, until it retires.
+/// The worker of one Pod.
 pub struct Worker {
-    pub(super) tools: Arc<Dependencies>,
-    pub(super) id: PodId,
-    pub(super) desired: watch::Receiver<Desired>,
-    pub(super) nudge: Arc<Notify>,
-    pub(super) shown: watch::Sender<Shown>,
-    stage: Stage,
-    pub(super) prober: Prober,
-    /// Why containers wait, by name.
-    pub(super) waiting: HashMap<String, Waiting>,
-    /// The volumes; nothing until they were prepared.
-    pub(super) volumes: Option<HashMap<String, Ready>>,
-    /// What was last remembered of the containers' resources.
-    granted: Grant,
-    /// Why the pod has not got the resources that it asks for.
-    pending: Option<Pending>,
+    context: Arc<PodContext>,
+    desired: watch::Receiver<Desired>,
+    /// Signals that a deferred resize of some Pod was granted.
     grants: watch::Receiver<u64>,
-    /// News of devices.
-    devices: watch::Receiver<Vec<(String, Count)>>,
-    claimed: watch::Receiver<()>,
-    /// Why its containers have not got what it was granted.
-    pub(super) resize_error: Option<String>,
-    /// What its containers have alone is not remembered as it is now.
-    pub(super) is_placement_new: bool,
-    /// The pod's group may have the limits of an earlier grant.
-    pub(super) is_group_old: bool,
+    /// The allocated resources, as checkpointed with the sandbox.
+    granted: Grant,
+    /// The Pod's cgroup may have the limits of an earlier allocation.
+    is_cgroup_stale: bool,
     is_torn_down: bool,
-    /// The last step found the API server to have the latest status.
+    /// The last step found the API server to have the final status.
     is_status_final: bool,
-    /// Containers whose start hook runs.
-    pub(super) starting: HashSet<String>,
-    /// Containers whose stop hook was run.
-    pub(super) stopped: Arc<Mutex<HashSet<String>>>,
-    retry: Duration,
-    /// When the pod came, as far as this kubelet knows.
-    begun: Instant,
+    setup: Option<Task>,
+    starts: Vec<Task>,
+    /// By container ID.
+    stops: HashMap<String, StopOperation>,
 }
 
-/// Something went wrong; it is tried again.
-#[derive(Debug)]
-pub(super) struct Trouble(pub(super) String);
-
-impl<E: std::error::Error> From<E> for Trouble {
-    fn from(error: E) -> Self {
-        Self(api::text::chain(&error))
-    }
+/// When the next step runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Next {
+    Never,
+    Now,
+    /// After the next change, or after this time.
+    Within(Duration),
 }
 
-/// What to do after the actions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    /// Look again at once.
-    Again,
-    /// Wait, at most this long.
-    Wait(Duration),
-    /// End.
-    Retire,
-}
+const IDLE: Next = Next::Within(SYNC_PERIOD);
 
 impl Worker {
-    /// A worker that has not begun.
+    /// A worker that has not begun. `nudge` is notified when one of the Pod's containers exits.
     #[must_use]
     pub fn new(
         tools: Arc<Dependencies>,
@@ -166,383 +67,400 @@ impl Worker {
         nudge: Arc<Notify>,
         shown: watch::Sender<Shown>,
     ) -> Self {
-        let id = pod::id(&desired.borrow().pod);
-        let granted = tools.allocations.grant(&id.uid).unwrap_or_default();
-        let (grants, devices) = (tools.allocations.grants(), tools.devices.counts());
-        let claimed = tools.claims.news();
-        let prober = Prober::new(tools.runtime.clone(), Arc::clone(&nudge));
+        let context = Arc::new(PodContext::new(tools, desired.clone(), nudge, shown));
         Self {
-            tools,
-            id,
             desired,
-            nudge,
-            shown,
-            stage: Stage::Syncing,
-            prober,
-            waiting: HashMap::new(),
-            volumes: None,
-            granted,
-            pending: None,
-            grants,
-            devices,
-            claimed,
-            resize_error: None,
-            is_placement_new: false,
-            is_group_old: false,
+            grants: context.tools.allocations.grants(),
+            granted: context.tools.allocations.grant(&context.id.uid).unwrap_or_default(),
+            is_cgroup_stale: false,
             is_torn_down: false,
             is_status_final: false,
-            starting: HashSet::new(),
-            stopped: Arc::default(),
-            retry: RETRY_FIRST,
-            begun: monotonic(),
+            setup: None,
+            starts: Vec::new(),
+            stops: HashMap::new(),
+            context,
         }
     }
 
-    /// Works until the pod is gone.
+    /// Runs until the Pod has been removed.
     pub async fn run(mut self) {
+        let context = Arc::clone(&self.context);
+        tokio::select! {
+            () = self.run_sync_loop() => {}
+            () = context.run_status_loop() => return,
+        }
+        context.tools.writer.forget(&context.id);
+        context.tools.images.forget(&context.id.uid);
+        context.tools.runtime.forget(&context.id.uid);
+        tracing::info!(pod = %context.id, "Pod removed");
+    }
+
+    async fn run_sync_loop(&mut self) {
+        let context = Arc::clone(&self.context);
+        let mut backoff = Backoff::new();
         let mut is_first = true;
         loop {
             let begun = monotonic();
             // Each step starts from what containerd reports, so one that panicked can be retried.
-            let done = daemon::panics::contain_future("pod-worker", self.step().boxed())
-                .await
-                .unwrap_or_else(|panicked| {
-                    let pod = Arc::clone(&self.desired.borrow().pod);
-                    self.tell(&pod, true, "FailedSync", panicked.to_string(), None);
-                    Err(panicked.into())
-                });
-            self.tools.metrics.step(std::mem::take(&mut is_first), begun.elapsed());
-            let next = match done {
+            let outcome =
+                context.contain(self.step().boxed()).await.unwrap_or_else(|panic| Err(panic.into()));
+            context.tools.metrics.step(std::mem::take(&mut is_first), begun.elapsed());
+            let next = match outcome {
                 Ok(next) => {
-                    self.retry = RETRY_FIRST;
+                    backoff = Backoff::new();
                     next
                 }
-                Err(Trouble(why)) => {
-                    tracing::warn!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, error = %why, "Pod sync failed");
-                    let pause = self.retry;
-                    self.retry = (self.retry * 2).min(RETRY_LONGEST);
-                    Next::Wait(pause)
+                Err(error) => {
+                    let error = api::text::chain(&error);
+                    tracing::warn!(pod = %context.id, error, "Pod sync failed");
+                    Next::Within(backoff.next_delay())
                 }
             };
             match next {
-                Next::Again => {}
-                Next::Retire => break,
-                Next::Wait(longest) => {
-                    let writer = self.tools.writer.clone();
-                    let waits_for_write = matches!(self.stage, Stage::Terminated(_)) && !self.is_status_final;
-                    let has_devices =
-                        self.tools.placement.of_pod(&self.id.uid).iter().any(|own| !own.devices.is_empty());
-                    let has_claims = pod::spec(&self.desired.borrow().pod).resource_claims.is_some();
-                    tokio::select! {
-                        changed = self.desired.changed() => if changed.is_err() { return },
-                        () = self.nudge.notified() => {}
-                        () = writer.until_written(&self.id), if waits_for_write => {}
-                        _granted = self.grants.changed(), if self.pending.is_some() => {}
-                        _news = self.devices.changed(), if has_devices => {}
-                        _news = self.claimed.changed(), if has_claims => {}
-                        () = tokio::time::sleep(longest) => {}
-                    }
-                }
+                Next::Never => return,
+                Next::Now => {}
+                Next::Within(timeout) => self.wait_for_change(timeout).await,
             }
         }
-        self.tools.writer.forget(&self.id);
-        self.tools.images.forget(&self.id.uid);
-        self.tools.runtime.forget(&self.id.uid);
-        tracing::info!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, "Pod removed");
     }
 
-    /// One round: observe, decide, report, act.
-    async fn step(&mut self) -> Result<Next, Trouble> {
-        let desired = self.desired.borrow_and_update().clone();
-        let observed = self.tools.runtime.observe(&self.id.uid).await?;
-        if !desired.is_gone && observed.containers.is_empty() && self.delete_local_path(&desired.pod).await {
-            return Ok(Next::Wait(REFRESH));
-        }
-        let pod = self.settle(&desired.pod, &observed).await?;
-        self.follow_probes(&pod, &observed);
-        let probes = self.prober.results();
-        self.tools.writer.reconcile(&self.id, desired.pod.status.as_ref());
-        self.is_status_final = self.tools.writer.is_written(&self.id);
-        let (stage, actions) = {
-            let inputs = Inputs {
-                pod: &pod,
-                is_gone: desired.is_gone,
-                eviction: desired.eviction.as_ref(),
-                observed: &observed,
-                probes: &probes,
-                is_prepared: self.volumes.is_some(),
-                is_torn_down: self.is_torn_down,
-                is_status_final: self.is_status_final,
-            };
-            advance(self.stage.clone(), &inputs, container_runtime::time::now())
+    async fn wait_for_change(&mut self, timeout: Duration) {
+        let context = &self.context;
+        let (is_terminated, is_deferred) = {
+            let state = context.state.borrow();
+            (matches!(state.stage, Stage::Terminated(_)), state.pending_resize.is_some())
         };
-        if stage != self.stage {
-            tracing::info!(namespace = %self.id.namespace, name = %self.id.name, uid = %self.id.uid, stage = ?stage, "pod stage");
-            if let Some(verdict) = stage.verdict().filter(|verdict| **verdict == Verdict::deadline())
-                && self.stage == Stage::Syncing
-            {
-                self.tell(&pod, false, "DeadlineExceeded", verdict.message.clone(), None);
+        tokio::select! {
+            Ok(()) = self.desired.changed() => {}
+            () = context.resync.notified() => {}
+            () = context.tools.writer.until_written(&context.id), if is_terminated && !self.is_status_final => {}
+            Ok(()) = self.grants.changed(), if is_deferred => {}
+            () = tokio::time::sleep(timeout) => {}
+        }
+    }
+
+    async fn step(&mut self) -> Result<Next, SyncError> {
+        let context = Arc::clone(&self.context);
+        let _lock = context.runtime_lock.lock().await;
+        // A failed step must not be repeated at once because the final status is written.
+        self.is_status_final |= context.tools.writer.is_written(&context.id);
+        let desired = self.desired.borrow_and_update().clone();
+        let observed = context.tools.runtime.observe(&context.id.uid).await?;
+        if !desired.is_gone && observed.containers.is_empty() && context.delete_local_path(&desired.pod).await
+        {
+            return Ok(IDLE);
+        }
+        let (pod, pending_resize) = self.allocate(&desired.pod, &observed).await?;
+        let (stage, actions) = self.decide(&desired, &pod, &observed);
+        self.enter(&stage, &observed).await;
+        let needs_refresh = needs_volume_refresh(&context.state.borrow(), &pod, &observed);
+        context.update(|state| {
+            if state.pod.metadata.generation != pod.metadata.generation {
+                state.retry_at.clear();
             }
-        }
-        self.stage = stage;
-        if matches!(self.stage, Stage::Terminating(_)) {
-            self.prober.quieten();
-        }
-        if matches!(self.stage, Stage::Terminated(_)) {
-            self.prober.stop();
-            // Before anybody hears of the end, and sends the next pod.
-            self.tools.allocations.release(&self.id.uid);
-            self.tools.placement.release(&self.id.uid);
-        }
-        for action in &actions {
-            if let Action::Run(plan) = action {
-                self.note_back_off(&pod, plan, &observed);
-            }
-        }
-        self.report(&pod, &observed, &probes);
-        let mut next = Next::Wait(REFRESH);
-        for action in actions {
-            match self.act(&pod, &observed, action).boxed().await? {
-                Next::Retire => return Ok(Next::Retire),
-                Next::Again => next = Next::Again,
-                Next::Wait(time) => {
-                    if let Next::Wait(longest) = next {
-                        next = Next::Wait(longest.min(time));
-                    }
+            state.pod = Arc::clone(&pod);
+            state.stage = stage;
+            state.pending_resize = pending_resize;
+            state.set_observed(observed.clone());
+            for action in &actions {
+                if let Action::Run(plan) = action {
+                    record_back_offs(&context, state, plan);
                 }
             }
+        });
+        if needs_refresh {
+            context.refresh_volumes.send_replace(());
+        }
+        let mut next = IDLE;
+        for action in actions {
+            next = next.min(self.act(&pod, &observed, action).boxed().await?);
         }
         Ok(next)
     }
 
-    /// The pod with the resources that it was granted; a new grant is remembered with
-    /// its sandbox before anything follows from it.
-    async fn settle(&mut self, pod: &Arc<Pod>, observed: &Observed) -> Result<Arc<Pod>, Trouble> {
-        let (settled, pending) = self.tools.allocations.settle(pod);
-        let grant = grant_of(&settled);
-        if grant != self.granted && matches!(self.stage, Stage::Syncing) {
+    /// The Pod with its allocated resources, and the reason if they are not the desired ones. A new
+    /// allocation is checkpointed before anything follows from it.
+    async fn allocate(
+        &mut self,
+        pod: &Arc<Pod>,
+        observed: &Observed,
+    ) -> Result<(Arc<Pod>, Option<Pending>), SyncError> {
+        let context = &self.context;
+        let (allocated, pending) = context.tools.allocations.settle(pod);
+        let grant = grant_of(&allocated);
+        if grant != self.granted && context.state.borrow().stage == Stage::Syncing {
             if let Some(sandbox) = observed.sandbox() {
-                self.tools.runtime.remember_grant(&sandbox.id, &grant).await?;
-                self.tell(pod, false, "ResizeStarted", summary("Pod resize started", &settled, None), None);
+                context.tools.runtime.remember_grant(&sandbox.id, &grant).await?;
+                context.normal("ResizeStarted", resize_summary("Pod resize started", &allocated, None), None);
             }
-            self.is_group_old = !self.granted.is_empty();
+            self.is_cgroup_stale = !self.granted.is_empty();
             self.granted = grant;
-            self.resize_error = None;
+            context.state.send_modify(|state| state.resize_error = None);
         }
-        let news = |pending: &Pending| (pending.reason, pending.generation);
-        if let Some(pending) = &pending
-            && self.pending.as_ref().map(news) != Some(news(pending))
-        {
+        let identity = |pending: &Pending| (pending.reason, pending.generation);
+        let previous = context.state.borrow().pending_resize.as_ref().map(identity);
+        if let Some(pending) = pending.as_ref().filter(|pending| previous != Some(identity(pending))) {
             let reason = if pending.reason == "Deferred" { "ResizeDeferred" } else { "ResizeInfeasible" };
-            let message = format!("Pod resize {}", pending.reason);
-            self.tell(pod, true, reason, summary(&message, pod, Some(&pending.message)), None);
+            let sentence = format!("Pod resize {}", pending.reason);
+            context.warning(reason, resize_summary(&sentence, pod, Some(&pending.message)), None);
         }
-        self.pending = pending;
-        Ok(settled)
+        Ok((allocated, pending))
     }
 
-    fn follow_probes(&mut self, pod: &Arc<Pod>, observed: &Observed) {
-        let addresses = self.addresses(pod, observed);
-        let tell: Tell = {
-            let (cluster, pod) = (Arc::clone(&self.tools.cluster), Arc::clone(pod));
-            Arc::new(move |container, reason, message| {
-                let field_path = Some(field_path(&pod, container));
-                cluster.tell_pod(
-                    &pod,
-                    EventMessage { is_warning: true, reason: reason.into(), message, field_path },
-                );
-            })
+    fn decide(&mut self, desired: &Desired, pod: &Arc<Pod>, observed: &Observed) -> (Stage, Vec<Action>) {
+        let context = &self.context;
+        let probes = context.sync_probes(pod, observed);
+        let (stage, is_prepared) = {
+            let state = context.state.borrow();
+            (state.stage.clone(), state.is_prepared())
         };
-        if matches!(self.stage, Stage::Syncing) {
-            self.prober.follow(pod, observed, &self.starting, &addresses, &tell);
-        }
-    }
-
-    pub(super) fn report(&self, pod: &Arc<Pod>, observed: &Observed, probes: &ProbeResults) {
-        // The status in the API may be older than ours: build on the newer.
-        let mut base = Pod::clone(pod);
-        let last = self.shown.borrow().status.clone();
-        if last.phase.is_some() {
-            base.status = Some(merged(pod.status.clone(), last));
-        }
-        let inputs = status::Inputs {
-            pod: &base,
-            stage: &self.stage,
+        self.is_status_final =
+            matches!(stage, Stage::Terminated(_)) && context.tools.writer.is_written(&context.id);
+        let inputs = Inputs {
+            pod: &context.with_latest_status(pod),
+            is_gone: desired.is_gone,
+            eviction: desired.eviction.as_ref(),
             observed,
-            probes,
-            waiting: &self.waiting,
-            host_addresses: &self.tools.node_addresses(),
-            pending: self.pending.as_ref(),
-            resize_error: self.resize_error.as_deref(),
+            probes: &probes,
+            is_prepared,
+            is_torn_down: self.is_torn_down,
+            is_status_final: self.is_status_final,
         };
-        let mut status = pod_status(&inputs, container_runtime::time::now());
-        for container in status.container_statuses.iter_mut().flatten() {
-            let health = self.health_of_devices(pod, &container.name);
-            container.allocated_resources_status = Some(health).filter(|health| !health.is_empty());
-        }
-        let is_resizing = |status: &PodStatus| {
-            status.conditions.iter().flatten().any(|condition| condition.type_ == IN_PROGRESS)
-        };
-        if matches!(self.stage, Stage::Syncing)
-            && is_resizing(&self.shown.borrow().status)
-            && !is_resizing(&status)
-        {
-            self.tell(pod, false, "ResizeCompleted", summary("Pod resize completed", pod, None), None);
-        }
-        self.tools.metrics.changed(&self.shown.borrow().status, &status, self.begun.elapsed());
-        let probed = self.prober.counts();
-        self.shown.send_replace(Shown { observed: observed.clone(), status: status.clone(), probed });
-        self.tools.writer.set(&self.id, status);
+        advance(stage, &inputs, now())
     }
 
-    /// How the devices are that a container was given or has claimed.
-    fn health_of_devices(&self, pod: &Pod, container: &str) -> Vec<ResourceStatus> {
-        let given = self.tools.placement.of(&self.id.uid, container).devices;
-        let mut all = self.tools.devices.health(&given);
-        let own = pod::spec(pod).containers.iter().find(|one| one.name == container);
-        all.extend(own.map(|own| self.tools.claims.health(pod, own)).unwrap_or_default());
-        all
-    }
-
-    fn note_back_off(&mut self, pod: &Pod, plan: &Plan, observed: &Observed) {
-        let before: HashMap<String, Waiting> =
-            self.waiting.extract_if(|_, waiting| waiting.reason == "CrashLoopBackOff").collect();
-        for name in plan.backing_off.keys() {
-            let seconds = observed.latest(name).map_or(0, |record| record.backoff_seconds);
-            let back_off = container_runtime::time::go_duration(Duration::from_secs(u64::from(seconds)));
-            let full_name = self.id.full_name();
-            let message = format!("back-off {back_off} restarting failed container={name} pod={full_name}");
-            let waiting = Waiting { reason: "CrashLoopBackOff".to_owned(), message };
-            if before.get(name) != Some(&waiting) {
-                let message = format!("Back-off restarting failed container {name} in pod {full_name}");
-                self.tell(pod, true, "BackOff", message, Some(name));
-            }
-            self.waiting.insert(name.clone(), waiting);
+    /// Ends the operations and probes that a stage and an observation have made obsolete.
+    async fn enter(&mut self, stage: &Stage, observed: &Observed) {
+        let context = &self.context;
+        let previous = context.state.borrow().stage.clone();
+        if *stage != previous {
+            tracing::info!(pod = %context.id, ?stage, "pod stage");
+        }
+        if previous == Stage::Syncing && stage.verdict() == Some(&Verdict::deadline()) {
+            context.normal("DeadlineExceeded", Verdict::deadline().message, None);
+        }
+        let has_exited = |id: &String| !observed.running().any(|record| record.id == *id);
+        let mut obsolete: Vec<Task> =
+            self.stops.extract_if(|id, _| has_exited(id)).map(|(_, stop)| stop.task).collect();
+        self.starts.retain(|task| !task.is_finished());
+        if *stage != Stage::Syncing {
+            obsolete.append(&mut self.starts);
+            context.stop_liveness_probes();
+        }
+        for task in obsolete {
+            task.abort();
+            let _cancelled = task.await;
+        }
+        if matches!(stage, Stage::Terminated(_)) {
+            // Before the final status, after which the scheduler may send the next Pod.
+            context.tools.allocations.release(&context.id.uid);
+            context.tools.placement.release(&context.id.uid);
         }
     }
 
-    async fn act(&mut self, pod: &Arc<Pod>, observed: &Observed, action: Action) -> Result<Next, Trouble> {
+    async fn act(&mut self, pod: &Arc<Pod>, observed: &Observed, action: Action) -> Result<Next, SyncError> {
+        let context = Arc::clone(&self.context);
         match action {
-            Action::Prepare => self.prepare(pod).await,
-            Action::Run(plan) => self.run_plan(pod, observed, plan).await,
-            Action::Stop { grace_seconds } => self.stop(pod, observed, grace_seconds).await,
-            Action::TearDown => {
-                for record in observed.containers.iter().filter(|record| record.state == State::Created) {
-                    self.tools.runtime.remove_container(&record.id).await?;
-                }
-                for sandbox in &observed.sandboxes {
-                    self.tools.runtime.release_sandbox(&self.id, &sandbox.id).await?;
-                }
-                self.tools.volumes.remove(&self.id.uid).await?;
-                if pod::may_mount_images(pod) {
-                    self.tools.runtime.remove_image_views(&self.id.uid).await?;
-                }
-                self.tools.claims.release(&self.id.uid).await.map_err(Trouble)?;
-                self.tools.runtime.cgroups().remove_pod(&self.id.uid)?;
-                self.is_torn_down = true;
-                Ok(Next::Again)
+            Action::Prepare if self.setup.is_none() => {
+                self.ensure_cgroup(pod)?;
+                self.start_setup_loops();
             }
-            Action::Remove => self.remove(observed).await,
-            Action::FinishDeletion => match self.tools.cluster.delete_pod(&self.id).await {
-                Ok(()) | Err(ClusterError::NotFound { .. } | ClusterError::Conflict(_)) => {
-                    Ok(Next::Wait(REFRESH))
+            Action::Prepare => {}
+            Action::Run(plan) => return self.run_plan(pod, observed, plan).await,
+            Action::Stop { grace_seconds } => {
+                self.start_setup_loops();
+                for record in observed.running() {
+                    let message = format!("Stopping container {}", record.name);
+                    self.stop(record, message, grace_seconds, predecessors(pod, observed, record));
                 }
-                Err(error) => Err(error.into()),
+            }
+            Action::TearDown => {
+                if let Some(setup) = self.setup.take() {
+                    let _panic_is_logged = setup.await;
+                }
+                context.tear_down(pod, observed).await?;
+                self.is_torn_down = true;
+                return Ok(Next::Now);
+            }
+            Action::Remove => context.remove(observed).await?,
+            Action::FinishDeletion => match context.tools.cluster.delete_pod(&context.id).await {
+                Ok(()) | Err(ClusterError::NotFound { .. } | ClusterError::Conflict(_)) => {}
+                Err(error) => return Err(error.into()),
             },
-            Action::Retire => Ok(Next::Retire),
-            Action::Wake(time) => Ok(Next::Wait(time)),
+            Action::Retire => return Ok(Next::Never),
+            Action::Wake(timeout) => return Ok(Next::Within(timeout)),
         }
+        Ok(IDLE)
     }
 
-    /// Removes containers, logs and files.
-    async fn remove(&self, observed: &Observed) -> Result<Next, Trouble> {
-        let runtime = &self.tools.runtime;
-        for record in &observed.containers {
-            runtime.remove_container(&record.id).await?;
+    async fn run_plan(&mut self, pod: &Arc<Pod>, observed: &Observed, plan: Plan) -> Result<Next, SyncError> {
+        let context = Arc::clone(&self.context);
+        self.prune(observed, &plan).await?;
+        let hooks = context.state.borrow().post_start.clone();
+        for record in observed.running().filter(|record| hooks.get(&record.id) == Some(&PostStart::Failed)) {
+            self.stop(record, "FailedPostStartHook".to_owned(), pod::grace_seconds(pod), Vec::new());
         }
-        for sandbox in &observed.sandboxes {
-            runtime.remove_sandbox(&self.id, &sandbox.id).await?;
+        let is_starting =
+            pod::containers(pod).any(|(_, one)| context.state.borrow().starting.contains(&one.name));
+        if !plan.begin_anew.is_empty() && is_starting {
+            // Each container runs once before RestartAllContainers takes effect.
+            return Ok(IDLE);
         }
-        self.tools.volumes.remove_pod(&self.id.uid).await?;
-        let logs = runtime.settings().logs.join(pod::log_directory(&self.id));
-        match std::fs::remove_dir_all(&logs) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
-            _ => Ok(Next::Wait(REFRESH)),
+        for kill in &plan.kill {
+            self.kill(pod, observed, kill).await?;
         }
+        let mut next = IDLE;
+        if plan.kill.is_empty() {
+            for id in &plan.begin_anew {
+                context.tools.runtime.dismiss(id).await?;
+            }
+            if let Some(attempt) = plan.create_sandbox {
+                self.create_sandbox(pod, observed, attempt).await?;
+            }
+            if !plan.begin_anew.is_empty() || plan.create_sandbox.is_some() {
+                return Ok(Next::Now);
+            }
+            if plan.resize.is_empty() {
+                if self.is_cgroup_stale {
+                    self.ensure_cgroup(pod)?;
+                    self.is_cgroup_stale = false;
+                }
+            } else if context.resize(pod, &plan.resize).await {
+                return Ok(Next::Now);
+            } else {
+                next = Next::Within(RESIZE_RETRY);
+            }
+        } else if self.is_cgroup_stale {
+            // A container must not start under the Pod's old limits.
+            return Ok(IDLE);
+        }
+        Ok(next.min(self.start(observed, plan.start)))
     }
 
-    /// The pod's addresses, as its containers and probes see them.
-    pub(super) fn addresses(&self, pod: &Pod, observed: &Observed) -> Vec<IpAddr> {
-        if pod::uses_host_network(pod) {
-            return self.tools.node_addresses();
+    async fn prune(&self, observed: &Observed, plan: &Plan) -> Result<(), RuntimeError> {
+        let runtime = &self.context.tools.runtime;
+        for record in observed.containers.iter().filter(|record| plan.prune.contains(&record.id)) {
+            // A container that never started shares its log with the one that took its place.
+            match record.exit() {
+                Some(_) => runtime.prune_container(&record.id).await?,
+                None => runtime.remove_container(&record.id).await?,
+            }
         }
-        let own = observed.sandbox().map(|sandbox| sandbox.addresses.as_slice()).unwrap_or_default();
-        pod::shown_addresses(own, &self.tools.node_addresses())
+        for id in &plan.prune_sandboxes {
+            runtime.remove_sandbox(&self.context.id, id).await?;
+        }
+        Ok(())
     }
 
-    /// Waits until the pod is to go down: deleted, gone, or evicted.
-    pub(super) async fn wanted_down(mut desired: watch::Receiver<Desired>) {
-        let is_wanted_down = |desired: &Desired| {
-            desired.is_gone || desired.eviction.is_some() || desired.pod.metadata.deletion_timestamp.is_some()
-        };
-        // Without a sender nothing will change.
-        if desired.wait_for(is_wanted_down).await.is_err() {
-            std::future::pending::<()>().await;
-        }
+    fn ensure_cgroup(&self, pod: &Pod) -> Result<(), SyncError> {
+        let cgroups = self.context.tools.runtime.cgroups();
+        cgroups.ensure_pod(pod, self.context.cpu_limit(None)).map_err(SyncError::Cgroup)?;
+        Ok(())
     }
 
-    pub(super) fn tell(
+    fn start_setup_loops(&mut self) {
+        let context = Arc::clone(&self.context);
+        self.setup
+            .get_or_insert_with(|| spawn("pod-volumes", async move { context.run_setup_loops().await }));
+    }
+
+    async fn create_sandbox(
         &self,
-        pod: &Pod,
-        is_warning: bool,
-        reason: &'static str,
-        message: String,
-        container: Option<&str>,
-    ) {
-        let field_path = container.map(|name| field_path(pod, name));
-        self.tools
-            .cluster
-            .tell_pod(pod, EventMessage { is_warning, reason: reason.into(), message, field_path });
-    }
-}
-
-/// Where a container is in its pod, as events have it.
-fn field_path(pod: &Pod, name: &str) -> String {
-    let list = match pod::container(pod, name) {
-        Some((Role::Init | Role::Sidecar, _)) => "initContainers",
-        Some((Role::Ephemeral, _)) => "ephemeralContainers",
-        _ => "containers",
-    };
-    format!("spec.{list}{{{name}}}")
-}
-
-/// Our last status, with the conditions that others own as the API has them.
-fn merged(from_api: Option<PodStatus>, mut own: PodStatus) -> PodStatus {
-    let foreign = from_api.and_then(|status| status.conditions).unwrap_or_default();
-    let conditions = own.conditions.get_or_insert_default();
-    conditions.retain(|condition| OURS.contains(&condition.type_.as_str()));
-    conditions.extend(foreign.into_iter().filter(|condition| !OURS.contains(&condition.type_.as_str())));
-    own
-}
-
-/// An event's text about a change of resources, as upstream has it: a sentence, and
-/// what the containers are to have.
-fn summary(sentence: &str, pod: &Pod, error: Option<&str>) -> String {
-    let list = |containers: &[api::types::core::v1::Container]| -> Vec<serde_json::Value> {
-        let of =
-            |one: &api::types::core::v1::Container| json!({"name": one.name, "resources": one.resources});
-        containers.iter().map(of).collect()
-    };
-    let mut whole = json!({"generation": pod.metadata.generation.unwrap_or_default()});
-    for (key, containers) in
-        [("initContainers", pod::init_containers(pod)), ("containers", pod::spec(pod).containers.as_slice())]
-    {
-        if !containers.is_empty() {
-            whole[key] = list(containers).into();
+        pod: &Arc<Pod>,
+        observed: &Observed,
+        attempt: u32,
+    ) -> Result<(), SyncError> {
+        let (context, tools) = (&self.context, &self.context.tools);
+        for old in &observed.sandboxes {
+            tools.runtime.remove_sandbox(&context.id, &old.id).await?;
         }
+        let created = async {
+            let handler = match pod::spec(pod).runtime_class_name.as_deref() {
+                None | Some("") => String::new(),
+                Some(name) => cluster::get::<RuntimeClass>(tools.cluster.as_ref(), "", name).await?.handler,
+            };
+            let placement = tools.placement.of_pod(&context.id.uid);
+            tools.runtime.create_sandbox(pod, attempt, &handler, &placement).await?;
+            Ok(())
+        };
+        let created: Result<(), SyncError> = created.await;
+        for (reason, message) in etc_files::resolver(pod, &tools.runtime.settings().dns).remarks {
+            context.warning(reason, message, None);
+        }
+        tools.metrics.sandbox(created.is_ok());
+        created.inspect_err(|error| {
+            let message = format!("Failed to create pod sandbox: {}", api::text::chain(error));
+            context.warning("FailedCreatePodSandBox", message, None);
+        })
     }
-    if let Some(error) = error {
-        whole["error"] = error.into();
+
+    /// Launches start operations for the containers that have none and need not wait for a retry.
+    /// An ephemeral container gets its own, so that its pull holds back no other container.
+    fn start(&mut self, observed: &Observed, mut starts: Vec<ContainerStart>) -> Next {
+        let Some(sandbox) = observed.sandbox().filter(|_| !starts.is_empty()) else { return IDLE };
+        let mut next = IDLE;
+        self.context.state.send_modify(|state| {
+            starts.retain(|start| {
+                let delay =
+                    state.retry_at.get(&start.name).and_then(|at| at.checked_duration_since(monotonic()));
+                next = next.min(delay.map_or(IDLE, Next::Within));
+                delay.is_none() && state.starting.insert(start.name.clone())
+            });
+        });
+        for batch in starts.chunk_by(|a, b| a.role != Role::Ephemeral && b.role != Role::Ephemeral) {
+            let (context, sandbox, batch) = (Arc::clone(&self.context), sandbox.clone(), batch.to_vec());
+            let operation = async move { context.start_containers(&sandbox, &batch).await };
+            self.starts.push(spawn("start-containers", operation));
+        }
+        next
     }
-    format!("{sentence}: {whole}")
+
+    async fn kill(&mut self, pod: &Pod, observed: &Observed, kill: &Kill) -> Result<(), RuntimeError> {
+        let Some(record) = observed.running().find(|record| record.id == kill.id) else { return Ok(()) };
+        if kill.is_replaced && !record.is_replaced {
+            self.context.tools.runtime.mark_replaced(&kill.id).await?;
+        }
+        let stops_all = observed.sandbox().is_none();
+        let after = if stops_all { predecessors(pod, observed, record) } else { Vec::new() };
+        let grace_seconds = kill.grace_override.unwrap_or_else(|| pod::grace_seconds(pod));
+        self.stop(record, kill.message.clone(), grace_seconds, after);
+        Ok(())
+    }
+
+    /// Launches a stop operation, or shortens the grace period of the running one.
+    fn stop(&mut self, record: &ContainerRecord, message: String, grace_seconds: i64, after: Vec<String>) {
+        let is_stopping = self.context.state.borrow().stopping.contains(&record.id);
+        if let Some(operation) = self.stops.get(&record.id).filter(|_| is_stopping) {
+            return operation.shorten(grace_seconds);
+        }
+        let request =
+            StopRequest { id: record.id.clone(), name: record.name.clone(), message, grace_seconds, after };
+        self.stops.insert(record.id.clone(), StopOperation::start(&self.context, request));
+    }
+}
+
+/// Whether the downward API has new values, or a container has exited and may be about to restart.
+fn needs_volume_refresh(state: &PodState, pod: &Pod, observed: &Observed) -> bool {
+    let (old, new) = (&state.pod.metadata, &pod.metadata);
+    (&old.labels, &old.annotations) != (&new.labels, &new.annotations)
+        || state.pod.spec != pod.spec
+        || observed.containers.iter().any(|record| !record.is_running() && state.is_running(&record.id))
+}
+
+/// Sets `CrashLoopBackOff` on exactly the containers that back off, with an Event for each new one.
+fn record_back_offs(context: &PodContext, state: &mut PodState, plan: &Plan) {
+    let previous: HashMap<String, Waiting> =
+        state.waiting.extract_if(|_, waiting| waiting.reason == "CrashLoopBackOff").collect();
+    let full_name = context.id.full_name();
+    for name in plan.backing_off.keys() {
+        let seconds = state.observed.latest(name).map_or(0, |record| record.backoff_seconds);
+        let back_off = go_duration(Duration::from_secs(u64::from(seconds)));
+        let message = format!("back-off {back_off} restarting failed container={name} pod={full_name}");
+        let waiting = Waiting { reason: "CrashLoopBackOff".to_owned(), message };
+        if previous.get(name) != Some(&waiting) {
+            let message = format!("Back-off restarting failed container {name} in pod {full_name}");
+            context.warning("BackOff", message, Some(name));
+        }
+        state.waiting.insert(name.clone(), waiting);
+    }
 }

@@ -438,3 +438,44 @@ fn a_verdict_survives_a_restart() {
     let (stage, _) = step(Stage::Syncing, &pod, &running, |_| {});
     assert_eq!(stage, Stage::Terminating(Ending { verdict: Some(Verdict::evicted("why", None)) }));
 }
+
+#[test]
+fn a_termination_is_shortened_by_a_shutdown_or_a_forced_deletion() {
+    let mut pod = a_pod(json!({"containers": [{"name": "c"}]}));
+    pod.metadata.deletion_timestamp = Some(api::metav1::Time(now()));
+    pod.metadata.deletion_grace_period_seconds = Some(300);
+    let (running, probes) = (with_sandbox(vec![record(&pod, "c", 0, RUNNING)]), ProbeResults::default());
+    let shutdown = Verdict::shutdown(20);
+    for (eviction, is_gone, grace_seconds) in
+        [(None, false, 300), (Some(&shutdown), false, 20), (None, true, 1)]
+    {
+        let inputs = Inputs {
+            pod: &pod,
+            is_gone,
+            eviction,
+            observed: &running,
+            probes: &probes,
+            is_prepared: true,
+            is_torn_down: false,
+            is_status_final: false,
+        };
+        assert_eq!(advance(Stage::Terminating(PLAIN), &inputs, now()).1, [Action::Stop { grace_seconds }]);
+    }
+}
+
+#[test]
+fn a_container_that_containerd_lost_runs_again_only_by_its_policy() {
+    let status = |name: &str, state: Value| json!({"name": name, "image": "i", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+    for (policy, expected) in [("Never", vec!["new"]), ("OnFailure", vec!["ran", "new"])] {
+        let mut pod = a_pod(json!({"restartPolicy": policy, "ephemeralContainers": [{"name": "debugger"}],
+            "containers": [{"name": "done"}, {"name": "ran"}, {"name": "new"}]}));
+        let statuses = json!({
+            "containerStatuses": [status("done", json!({"terminated": {"exitCode": 0}})),
+                status("ran", json!({"running": {}})), status("new", json!({"waiting": {}}))],
+            "ephemeralContainerStatuses": [status("debugger", json!({"running": {}}))],
+        });
+        pod.status = serde_json::from_value(statuses).expect("a status");
+        let plan = planned(&pod, &with_sandbox(Vec::new()), &ProbeResults::default());
+        assert_eq!(plan.start.iter().map(|start| &start.name).collect::<Vec<_>>(), expected, "{policy}");
+    }
+}
