@@ -3,6 +3,7 @@
 //! another protocol.
 
 use std::io;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -22,6 +23,11 @@ use tokio_util::io::{CopyToBytes, SinkWriter, StreamReader};
 const MAX_MESSAGE: usize = 1 << 20;
 /// v5 of the channel protocol: the next byte is the channel to close.
 pub(crate) const CLOSE: u8 = 255;
+/// Output bytes between two heartbeats. The answers to a slow reader's pings wait behind megabytes
+/// of output, so the output itself has to carry pongs.
+const HEARTBEAT_BYTES: usize = 16 << 10;
+/// How long a silent client may take to answer the close frame. Each ping extends it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
@@ -90,14 +96,17 @@ pub struct Receiver {
 pub struct Sender {
     socket: SplitSink<Socket, Message>,
     coding: Coding,
+    /// Bytes sent since the last heartbeat; `None` for protocols whose clients expect none.
+    since_heartbeat: Option<usize>,
 }
 
 /// Opens the channels of a connection.
 pub async fn channels(upgraded: Upgraded, protocol: &str) -> (Sender, Receiver) {
     let coding = Coding::of(protocol);
     let (sink, stream) = open(upgraded, Role::Server).await.split();
-    let can_close = protocol.starts_with("v5.");
-    (Sender { socket: sink, coding }, Receiver { socket: stream, coding, can_close })
+    let is_v5 = protocol.starts_with("v5.");
+    let sender = Sender { socket: sink, coding, since_heartbeat: is_v5.then_some(0) };
+    (sender, Receiver { socket: stream, coding, can_close: is_v5 })
 }
 
 impl Receiver {
@@ -128,7 +137,21 @@ impl Receiver {
 impl Sender {
     /// Sends on a channel; false where the client is gone.
     pub async fn send(&mut self, channel: u8, data: &[u8]) -> bool {
+        if self.since_heartbeat.is_some_and(|sent| sent >= HEARTBEAT_BYTES) && !self.heartbeat().await {
+            return false;
+        }
+        self.since_heartbeat = self.since_heartbeat.map(|sent| sent + data.len());
         self.socket.send(self.coding.message(Some(channel), data)).await.is_ok()
+    }
+
+    /// Sends an unsolicited pong to a v5 client; false where the client is gone.
+    ///
+    /// client-go ends a session after a minute without a pong, and its pings wait behind any input
+    /// that the command has not read yet.
+    pub async fn heartbeat(&mut self) -> bool {
+        let Some(sent) = &mut self.since_heartbeat else { return true };
+        *sent = 0;
+        self.socket.send(Message::Pong(Bytes::new())).await.is_ok()
     }
 
     /// Sends a piece of the only stream; false where the client is gone.
@@ -142,6 +165,17 @@ impl Sender {
         // The client may be gone already.
         drop(self.socket.send(Message::Close(Some(frame))).await);
         drop(self.socket.close().await);
+    }
+
+    /// Like [`Sender::close`], and then waits for the client's close frame.
+    ///
+    /// A ping or input that reaches a closed socket resets the TCP connection, which discards the
+    /// output that the client has not read yet.
+    pub async fn shut_down(self, mut receiver: Receiver) {
+        let discarding = async {
+            while let Ok(Some(Ok(_))) = tokio::time::timeout(CLOSE_TIMEOUT, receiver.socket.next()).await {}
+        };
+        tokio::join!(self.close(), discarding);
     }
 }
 
@@ -170,9 +204,61 @@ pub(crate) fn byte_stream(socket: Socket) -> impl AsyncRead + AsyncWrite + Send 
 
 #[cfg(test)]
 mod tests {
+    use hyper::body::Incoming;
+    use hyper::{Request, Response, StatusCode};
     use proptest::prelude::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
     use super::*;
+
+    /// Both halves of a server, and its client.
+    async fn connect(protocol: &str) -> (Sender, Receiver, WebSocketStream<DuplexStream>) {
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        let head = b"GET / HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
+        client.write_all(head).await.expect("request");
+        let (upgrades, mut upgrade) = tokio::sync::mpsc::unbounded_channel();
+        let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+            assert!(upgrades.send(hyper::upgrade::on(request)).is_ok());
+            let response = Response::builder().status(StatusCode::SWITCHING_PROTOCOLS);
+            std::future::ready(response.body(String::new()))
+        });
+        let serving =
+            hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server), service);
+        serving.with_upgrades().await.expect("serves");
+        let mut response = Vec::new();
+        while !response.ends_with(b"\r\n\r\n") {
+            response.push(client.read_u8().await.expect("response"));
+        }
+        let upgraded = upgrade.recv().await.expect("a request").await.expect("upgraded");
+        let (sender, receiver) = channels(upgraded, protocol).await;
+        (sender, receiver, WebSocketStream::from_raw_socket(client, Role::Client, None).await)
+    }
+
+    #[tokio::test]
+    async fn the_connection_stays_open_until_the_client_has_read_everything() {
+        let (mut sender, receiver, mut client) = connect("v5.channel.k8s.io").await;
+        assert!(sender.send(1, b"last").await);
+        let mut closing = std::pin::pin!(sender.shut_down(receiver));
+        assert!(futures::poll!(&mut closing).is_pending());
+        client.send(Message::Ping(Bytes::new())).await.expect("a late ping is accepted");
+        assert!(futures::poll!(&mut closing).is_pending());
+        let (received, ()) =
+            tokio::join!(client.map(|message| message.expect("no reset")).collect::<Vec<_>>(), closing);
+        assert!(matches!(received[..], [Message::Binary(_), Message::Close(_)]), "{received:?}");
+    }
+
+    #[tokio::test]
+    async fn v5_output_carries_pongs() {
+        for (protocol, expected) in [("v5.channel.k8s.io", 2), ("v4.channel.k8s.io", 0)] {
+            let (mut sender, receiver, client) = connect(protocol).await;
+            for _ in 0..3 {
+                assert!(sender.send(1, &[0; HEARTBEAT_BYTES]).await);
+            }
+            let pongs = client.filter(|message| std::future::ready(matches!(message, Ok(Message::Pong(_)))));
+            let (pongs, ()) = tokio::join!(pongs.count(), sender.shut_down(receiver));
+            assert_eq!(pongs, expected, "{protocol}");
+        }
+    }
 
     #[test]
     fn messages_are_coded() {

@@ -103,5 +103,5 @@ async fn over_web_socket(connection: OnUpgrade, protocol: &str, mut chunks: Stre
             }
         }
     }
-    to_client.close().await;
+    to_client.shut_down(from_client).await;
 }

@@ -242,7 +242,7 @@ impl PodPorts {
             () = outward => {}
             () = inward => {}
         }
-        to_client.close().await;
+        to_client.shut_down(from_client).await;
     }
 }
 

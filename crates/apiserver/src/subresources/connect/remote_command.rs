@@ -43,6 +43,10 @@ const OFFER: Offer = Offer {
 };
 /// How long a SPDY client may take to open its streams, as upstream.
 const STREAMS_OPEN: Duration = Duration::from_secs(30);
+/// Interval of unsolicited pongs to a WebSocket client.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a command may take to read the input of a client that has disconnected.
+const STDIN_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Messages under way to the node.
 const QUEUE: usize = 16;
 /// More than any terminal's size needs.
@@ -132,7 +136,7 @@ impl RemoteCommand {
             Ok(opened) => opened,
             Err(status) => {
                 to_client.send(ERROR, &self.ending(&status.to_bytes())).await;
-                return to_client.close().await;
+                return to_client.shut_down(from_client).await;
             }
         };
         // Tells the client that the command is about to run.
@@ -144,7 +148,18 @@ impl RemoteCommand {
         // Both at once: a command may write before it has read all, and end before that.
         let outward = async {
             let mut is_open = to_client.send(first, &[]).await;
-            while is_open && let Some(output) = outputs.next().await {
+            let start = tokio::time::Instant::now() + HEARTBEAT_INTERVAL;
+            let mut heartbeats = tokio::time::interval_at(start, HEARTBEAT_INTERVAL);
+            heartbeats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            while is_open {
+                let output = tokio::select! {
+                    output = outputs.next() => output,
+                    _ = heartbeats.tick() => {
+                        is_open = to_client.heartbeat().await;
+                        continue;
+                    }
+                };
+                let Some(output) = output else { break };
                 let (channel, data) = match said(output) {
                     Some((ERROR, status)) => (ERROR, self.ending(&status)),
                     Some(other) => other,
@@ -153,6 +168,7 @@ impl RemoteCommand {
                 is_open = to_client.send(channel, &data).await && channel != ERROR;
             }
         };
+        let mut has_input = false;
         let inward = async {
             while let Some(said) = from_client.next().await {
                 let message = match said {
@@ -164,6 +180,7 @@ impl RemoteCommand {
                     },
                     _ => continue,
                 };
+                has_input |= matches!(message, Input::Stdin(_));
                 // A command that has ended takes nothing, and its last words are on their way.
                 drop(input.send(ExecInput { input: Some(message) }).await);
             }
@@ -172,7 +189,14 @@ impl RemoteCommand {
             () = outward => {}
             () = inward => {}
         }
-        to_client.close().await;
+        drop(input);
+        // Clients without a half-close send their input and disconnect. Cancelling the call at once
+        // would discard the input that is still under way.
+        let draining = async move { while has_input && !self.start.tty && outputs.next().await.is_some() {} };
+        let (_timed_out, ()) = tokio::join!(
+            tokio::time::timeout(STDIN_DRAIN_TIMEOUT, draining),
+            to_client.shut_down(from_client)
+        );
     }
 
     async fn over_spdy(mut self, upgraded: Upgraded) {
