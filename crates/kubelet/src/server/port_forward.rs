@@ -36,7 +36,14 @@ pub(super) async fn forward(
     let (reader, writer) = connection.into_split();
     let (sender, receiver) = mpsc::channel(64);
     daemon::tasks::spawn_contained("port-forward", async move {
-        let both = async { tokio::try_join!(inward(input, writer), outward(reader, &sender)) };
+        // A server may respond and close without reading the whole request. Its response still counts.
+        let writing = async {
+            if let Err(error) = inward(input, writer).await {
+                tracing::debug!(port, %error, "cannot write to a forwarded port");
+            }
+            std::io::Result::Ok(())
+        };
+        let both = async { tokio::try_join!(writing, outward(reader, &sender)) };
         tokio::select! {
             passed = both => if let Err(error) = passed {
                 tracing::debug!(port, error = %error, "port-forward connection failed");

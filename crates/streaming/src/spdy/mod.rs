@@ -9,6 +9,8 @@ mod headers;
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use daemon::tasks;
@@ -33,6 +35,7 @@ pub struct SpdyStream {
     headers: Headers,
     received: mpsc::Receiver<Bytes>,
     sender: mpsc::Sender<Sent>,
+    is_reset: Arc<AtomicBool>,
 }
 
 /// The sending half of a stream.
@@ -40,6 +43,7 @@ pub struct SpdyStream {
 pub struct StreamSender {
     id: u32,
     sender: mpsc::Sender<Sent>,
+    is_reset: Arc<AtomicBool>,
 }
 
 impl SpdyStream {
@@ -55,7 +59,7 @@ impl SpdyStream {
 
     /// Parts it into its halves.
     pub fn split(self) -> (StreamSender, mpsc::Receiver<Bytes>) {
-        (StreamSender { id: self.id, sender: self.sender }, self.received)
+        (StreamSender { id: self.id, sender: self.sender, is_reset: self.is_reset }, self.received)
     }
 
     /// Ends the stream at once.
@@ -66,8 +70,11 @@ impl SpdyStream {
 }
 
 impl StreamSender {
-    /// Sends data; false where the connection is gone.
+    /// Sends data; false where the connection is gone or the client has reset the stream.
     pub async fn send(&self, mut data: Bytes) -> bool {
+        if self.is_reset.load(Ordering::Relaxed) {
+            return false;
+        }
         while !data.is_empty() {
             let piece = data.split_to(data.len().min(LARGEST));
             if self.sender.send(Sent::Data { stream: self.id, data: piece, fin: false }).await.is_err() {
@@ -124,7 +131,7 @@ where
         drop(writing);
     });
     tasks::spawn_contained("spdy-read", async move {
-        let mut inbox = Inbox { streams: HashMap::new(), sender: weak, opened };
+        let mut inbox = Inbox { streams: HashMap::new(), resets: HashMap::new(), sender: weak, opened };
         if let Err(error) = inbox.read_all(Reader::new(read)).await {
             tracing::debug!(%error, "a SPDY connection broke while it was read");
         }
@@ -154,6 +161,8 @@ async fn write_all(
 /// Where received frames go.
 struct Inbox {
     streams: HashMap<u32, mpsc::Sender<Bytes>>,
+    /// Reset flags of the streams that can still send, including half-closed ones.
+    resets: HashMap<u32, Weak<AtomicBool>>,
     /// Weak: whoever reads must not keep the writer alive.
     sender: mpsc::WeakSender<Sent>,
     opened: mpsc::Sender<SpdyStream>,
@@ -180,7 +189,12 @@ impl Inbox {
                         self.streams.remove(&stream);
                     }
                 }
-                Received::Reset { stream } => drop(self.streams.remove(&stream)),
+                Received::Reset { stream } => {
+                    if let Some(flag) = self.resets.remove(&stream).and_then(|flag| flag.upgrade()) {
+                        flag.store(true, Ordering::Relaxed);
+                    }
+                    self.streams.remove(&stream);
+                }
                 Received::Ping { id } => self.say(Sent::Ping { id }).await,
                 Received::GoAway => return Ok(()),
                 Received::Other => {}
@@ -208,7 +222,10 @@ impl Inbox {
             self.streams.insert(id, to);
         }
         self.say(Sent::Reply { stream: id }).await;
-        let stream = SpdyStream { id, headers, received, sender };
+        let is_reset = Arc::new(AtomicBool::new(false));
+        self.resets.retain(|_, flag| flag.strong_count() > 0);
+        self.resets.insert(id, Arc::downgrade(&is_reset));
+        let stream = SpdyStream { id, headers, received, sender, is_reset };
         if self.opened.send(stream).await.is_err() {
             self.streams.remove(&id);
             self.say(Sent::Reset { stream: id, why: Reset::Refused }).await;
@@ -256,5 +273,19 @@ mod tests {
         let mut session = serve(server).expect("session");
         drop(client);
         assert!(session.streams.recv().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_reset_stream_takes_no_more_data() {
+        let (mut client, server) = tokio::io::duplex(1 << 16);
+        let mut session = serve(server).expect("session");
+        let mut compressor = Compressor::new().expect("dictionary");
+        let opening = frame::testing::open(&mut compressor, 1, &[("streamtype", "data")], false);
+        client.write_all(&opening).await.expect("open");
+        let (sender, mut received) = session.streams.recv().await.expect("stream").split();
+        assert!(sender.send(Bytes::from_static(b"wanted")).await);
+        client.write_all(&[0x80, 3, 0, 3, 0, 0, 0, 8, 0, 0, 0, 1, 0, 0, 0, 5]).await.expect("RST_STREAM");
+        assert_eq!(received.recv().await, None);
+        assert!(!sender.send(Bytes::from_static(b"unwanted")).await);
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::Status;
 use bytes::Bytes;
 use daemon::tasks;
+use futures::StreamExt as _;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::upgrade::Upgraded;
@@ -177,18 +178,20 @@ impl PodPorts {
         let inward = async {
             while let Some(data) = received(&mut from_pod).await {
                 if !to_client.send(data).await {
-                    return;
+                    return error.finish().await;
                 }
             }
             to_client.finish().await;
+            // client-go keeps its local connection until the error stream ends.
+            error.finish().await;
+            // The Pod may still be reading. The node ends the call once it has delivered everything.
+            while from_pod.next().await.is_some() {}
         };
         tokio::pin!(outward, inward);
-        // What the pod says last decides; the client may have closed its half before.
         tokio::select! {
             () = &mut inward => {}
             () = &mut outward => inward.await,
         }
-        error.finish().await;
     }
 
     /// Channel 2n carries the data of port n, channel 2n+1 its errors; each starts
