@@ -36,25 +36,41 @@ impl Kubelets {
     /// # Errors
     /// The node does not exist or has no address.
     pub fn node(&self, cache: &WatchCache, name: &str) -> Result<NodeClient, Status> {
-        let found = cache.resource("", "nodes").get("", name);
-        let node = found.ok_or_else(|| Status::not_found("", "nodes", name))?;
-        let node = node.object().map_err(Status::internal)?;
-        let (host, port) = endpoint(&node).ok_or_else(|| {
-            Status::internal(format!("node {name:?} has no address, so its kubelet cannot be reached"))
-        })?;
-        let host = if host.contains(':') { format!("[{host}]") } else { host };
-        let uri = format!("https://{host}:{port}");
+        let uri = uri_of(cache, name)?;
         let key = format!("{name} {uri}");
         if let Some(channel) = self.channels.lock().get(&key) {
             return Ok(client_over(channel.clone()));
         }
-        let mut files = self.files.clone();
-        // A kubelet's certificate is for its node's name, whatever the address.
-        files.server_name = Some(name.to_owned());
-        let channel = client::grpc_channel(&uri, files).map_err(Status::internal)?;
+        let channel = self.channel(name, &uri)?;
         self.channels.lock().insert(key, channel.clone());
         Ok(client_over(channel))
     }
+
+    /// Like [`Kubelets::node`], on a connection of its own, for streams whose pace a user sets.
+    ///
+    /// The streams of a connection share one HTTP/2 flow-control window, so a few stalled ones would
+    /// block every other session and webhook call to the node.
+    pub(crate) fn dedicated(&self, cache: &WatchCache, name: &str) -> Result<NodeClient, Status> {
+        self.channel(name, &uri_of(cache, name)?).map(client_over)
+    }
+
+    fn channel(&self, name: &str, uri: &str) -> Result<Channel, Status> {
+        let mut files = self.files.clone();
+        // A kubelet's certificate is for its node's name, whatever the address.
+        files.server_name = Some(name.to_owned());
+        client::grpc_channel(uri, files).map_err(Status::internal)
+    }
+}
+
+fn uri_of(cache: &WatchCache, name: &str) -> Result<String, Status> {
+    let found = cache.resource("", "nodes").get("", name);
+    let node = found.ok_or_else(|| Status::not_found("", "nodes", name))?;
+    let node = node.object().map_err(Status::internal)?;
+    let (host, port) = endpoint(&node).ok_or_else(|| {
+        Status::internal(format!("node {name:?} has no address, so its kubelet cannot be reached"))
+    })?;
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    Ok(format!("https://{host}:{port}"))
 }
 
 fn client_over(channel: Channel) -> NodeClient {

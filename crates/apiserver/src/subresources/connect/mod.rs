@@ -115,7 +115,7 @@ impl Connector {
         if node_name.is_empty() {
             return Err(Status::bad_request(format!("pod {} does not have a host assigned", address.name)));
         }
-        let node = self.kubelets.node(api_service.registry().cache(), &node_name)?;
+        let node = self.kubelets.dedicated(api_service.registry().cache(), &node_name)?;
         Ok(Located { pod, node, node_name })
     }
 }
