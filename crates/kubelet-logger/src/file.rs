@@ -1,17 +1,18 @@
 //! The file that lines are written to, in the CRI format (`TIME STREAM TAG TEXT`; the tag is
 //! `F` for a whole line or its end, `P` for a part), and rotated by size.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::PathBuf;
 
 use super::LoggerConfig;
 
 /// A container's log.
 pub(super) struct Log {
     plan: LoggerConfig,
-    file: File,
+    /// The open file with its device and inode; `None` while it cannot be created.
+    file: Option<(File, (u64, u64))>,
     /// What is in the file, in bytes.
     size: u64,
     /// What is still to be written.
@@ -22,9 +23,30 @@ impl Log {
     /// The directory is the kubelet's to make: a logger that comes up late, after
     /// its pod is gone, leaves nothing.
     pub(super) fn open(plan: LoggerConfig) -> io::Result<Self> {
-        let file = open_file(&plan.file)?;
-        let size = file.metadata()?.len();
-        Ok(Self { plan, file, size, waiting: Vec::new() })
+        let mut log = Self { plan, file: None, size: 0, waiting: Vec::new() };
+        match log.reopen() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
+            // A full disk must not end the logger: the container would get SIGPIPE.
+            _ => Ok(log),
+        }
+    }
+
+    /// Opens the log's path, unless it still names the open file.
+    pub(super) fn reopen(&mut self) -> io::Result<()> {
+        let identity = |metadata: &Metadata| (metadata.dev(), metadata.ino());
+        if let Some((_, open)) = &self.file
+            && let Ok(metadata) = std::fs::metadata(&self.plan.file)
+            && identity(&metadata) == *open
+        {
+            // The file may have been truncated.
+            self.size = metadata.len();
+            return Ok(());
+        }
+        self.file = None;
+        let file = OpenOptions::new().create(true).append(true).mode(0o640).open(&self.plan.file)?;
+        let metadata = file.metadata()?;
+        (self.file, self.size) = (Some((file, identity(&metadata))), metadata.len());
+        Ok(())
     }
 
     /// Adds a line, or a part of one, to what the next [`Log::flush`] writes.
@@ -42,16 +64,28 @@ impl Log {
         if self.waiting.is_empty() {
             return;
         }
-        match self.file.write_all(&self.waiting) {
-            Ok(()) => self.size += self.waiting.len() as u64,
-            // Half a line would spoil the next one. If this fails, too, there is no file to spoil.
-            Err(_) => drop(self.file.set_len(self.size)),
-        }
+        drop(self.append());
         self.waiting.clear();
-        if self.plan.max_size > 0 && self.size >= self.plan.max_size {
-            // Without a new file the old one goes on.
-            drop(self.rotate());
+    }
+
+    fn append(&mut self) -> io::Result<()> {
+        if self.reopen().is_err()
+            && let Some(directory) = self.plan.file.parent()
+        {
+            // Output shows that the container still runs, so its directory is still wanted.
+            std::fs::create_dir_all(directory)?;
+            self.reopen()?;
         }
+        let Some((file, _)) = &mut self.file else { return Ok(()) };
+        if file.write_all(&self.waiting).is_err() {
+            // Half a line would spoil the next one.
+            return file.set_len(self.size);
+        }
+        self.size += self.waiting.len() as u64;
+        if self.plan.max_size > 0 && self.size >= self.plan.max_size {
+            self.rotate()?;
+        }
+        Ok(())
     }
 
     /// `0.log` becomes `0.log.1`, that `0.log.2`, and so on.
@@ -68,14 +102,8 @@ impl Log {
             }
         }
         std::fs::rename(&self.plan.file, numbered(1))?;
-        self.file = open_file(&self.plan.file)?;
-        self.size = 0;
-        Ok(())
+        self.reopen()
     }
-}
-
-fn open_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }
 
 /// The time as the CRI format has it: always nine digits of a second.
@@ -131,7 +159,6 @@ mod tests {
 
     #[test]
     fn output_without_newlines_is_rotated_and_private() {
-        use std::os::unix::fs::MetadataExt as _;
         let dir = tempfile::tempdir().expect("temp dir");
         let mut log = Log::open(plan(dir.path().join("0.log"))).expect("open");
         for _ in 0..50 {
@@ -142,5 +169,40 @@ mod tests {
             let metadata = std::fs::metadata(dir.path().join(name)).expect(name);
             assert!(metadata.len() < 200 && metadata.mode() & 0o007 == 0, "{metadata:?}");
         }
+    }
+
+    #[test]
+    fn a_deleted_log_is_created_again() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (directory, path) = (dir.path().join("c"), dir.path().join("c/0.log"));
+        std::fs::create_dir(&directory).expect("mkdir");
+        let mut log = Log::open(plan(path.clone())).expect("open");
+        let mut assert_logs = |text: &str| {
+            log.write("stdout", true, text.as_bytes());
+            log.flush();
+            let written = std::fs::read_to_string(&path).expect("read");
+            assert!(written.ends_with(&format!(" F {text}\n")) && written.lines().count() == 1, "{written}");
+        };
+        assert_logs("first");
+        std::fs::remove_file(&path).expect("remove");
+        assert_logs("without the file");
+        std::fs::remove_dir_all(&directory).expect("remove");
+        assert_logs("without the directory");
+        std::fs::write(&path, "").expect("truncate");
+        assert_logs("after truncation");
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_created_is_retried() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("0.log");
+        std::fs::create_dir(&path).expect("an obstacle");
+        let mut log = Log::open(plan(path.clone())).expect("the logger carries on");
+        log.write("stdout", true, b"lost");
+        log.flush();
+        std::fs::remove_dir(&path).expect("remove");
+        log.write("stdout", true, b"kept");
+        log.flush();
+        assert!(std::fs::read_to_string(&path).expect("read").ends_with(" F kept\n"));
     }
 }

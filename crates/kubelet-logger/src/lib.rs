@@ -35,6 +35,9 @@ pub const PROGRAM: &str = "kubelet-logger";
 pub const ARGUMENT: &str = "logger";
 /// A container that does not open its pipes in this time was never started.
 const OPEN: Duration = Duration::from_secs(30);
+/// How often an idle logger checks that its file still exists (upstream's
+/// `containerLogMonitorInterval`).
+const MONITOR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What a logger is to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,15 +138,18 @@ fn follow(stdout: File, stderr: File, mut log: Log) -> io::Result<()> {
     let mut streams = vec![Stream::new("stdout", stdout), Stream::new("stderr", stderr)];
     while !streams.is_empty() {
         let now = Instant::now();
-        let wait = streams.iter().filter_map(|stream| stream.patience(now)).min();
-        let timeout = wait.map_or(PollTimeout::NONE, |wait| {
-            // A millisecond too late, never too early: it would be asked for nothing.
-            PollTimeout::try_from(wait + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
-        });
+        let wait = streams.iter().filter_map(|stream| stream.patience(now)).min().unwrap_or(MONITOR_INTERVAL);
+        // A millisecond too late, never too early: it would be asked for nothing.
+        let timeout = PollTimeout::try_from(wait + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX);
         let mut polled: Vec<PollFd<'_>> =
             streams.iter().map(|stream| PollFd::new(stream.descriptor(), PollFlags::POLLIN)).collect();
         match poll(&mut polled, timeout) {
             Err(Errno::EINTR) => continue,
+            Ok(0) => {
+                // A failure is retried at the next write.
+                drop(log.reopen());
+                0
+            }
             polled => polled?,
         };
         let ready: Vec<bool> = polled.iter().map(|one| one.any() != Some(false)).collect();
