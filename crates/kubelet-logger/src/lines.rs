@@ -62,7 +62,7 @@ impl Stream {
         self.pending.extend(rest);
         write(log, self.name, &mut self.pending);
         if self.has_ended && !self.pending.is_empty() {
-            log.write(self.name, true, &self.pending);
+            log.write(self.name, false, &self.pending);
             self.pending.clear();
         }
         self.since = Some(now).filter(|_| !self.pending.is_empty());
@@ -133,7 +133,7 @@ mod tests {
         }
         drop(container);
         stream.read(&mut log, at(230));
-        assert_eq!(told(&mut log), [("F".to_owned(), 2)], "the last line needs no end");
+        assert_eq!(told(&mut log), [("P".to_owned(), 2)], "no newline is added");
         assert!(stream.has_ended() && stream.patience(at(230)).is_none());
     }
 }
