@@ -3,7 +3,8 @@
 //!
 //! The shim hands over standard output as descriptor 3, standard error as 4, and waits
 //! until 5 is closed. How lines are told apart is in [`lines`], how they are written in
-//! [`file`]. SIGTERM is ignored: the end of the pipes ends us.
+//! [`file`], how attached clients get the raw bytes in [`attach`]. SIGTERM is ignored: the end of
+//! the pipes ends us.
 //!
 //! The shim's `binary://` gives a container no standard input, unless it has a terminal.
 //! For such a container the kubelet starts the logger, which reads named pipes.
@@ -14,6 +15,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "reads the clocks directly to avoid linking the daemon crate")]
 
+pub mod attach;
 mod file;
 mod lines;
 
@@ -22,6 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use attach::Server;
 use file::Log;
 use lines::Stream;
 use nix::errno::Errno;
@@ -68,6 +71,25 @@ pub struct Pipes {
 }
 
 impl LoggerConfig {
+    /// The address that containerd gets, for a logger without an attach socket.
+    #[must_use]
+    pub fn uri(&self, executable: &Path) -> String {
+        Invocation { config: self.clone(), attach_socket: None }.uri(executable)
+    }
+}
+
+/// The logger's argument, which is passed as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invocation {
+    /// The log and the pipes.
+    #[serde(flatten)]
+    pub config: LoggerConfig,
+    /// Path of the [`attach`] socket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attach_socket: Option<PathBuf>,
+}
+
+impl Invocation {
     /// The address that containerd gets.
     #[must_use]
     pub fn uri(&self, executable: &Path) -> String {
@@ -91,7 +113,9 @@ pub fn lock(path: &Path, how: nix::fcntl::FlockArg) -> io::Result<nix::fcntl::Fl
 /// # Errors
 /// When the plan is malformed, or the log cannot be opened.
 pub fn run(plan: &str) -> io::Result<()> {
-    let plan: LoggerConfig = serde_json::from_str(plan)?;
+    let Invocation { config: plan, attach_socket } = serde_json::from_str(plan)?;
+    // Without the socket, the kubelet serves attach from the log.
+    let listen = || attach_socket.clone().and_then(|path| Server::bind(path).ok());
     [Signal::SIGTERM, Signal::SIGINT].into_iter().collect::<SigSet>().thread_block()?;
     let _held = match &plan.hold {
         Some(path) => Some(OpenOptions::new().read(true).write(true).open(path)?),
@@ -100,17 +124,20 @@ pub fn run(plan: &str) -> io::Result<()> {
     let Some(pipes) = plan.pipes.clone() else {
         let (stdout, stderr) = (File::from(descriptor(3)), File::from(descriptor(4)));
         let log = Log::open(plan)?;
+        let server = listen();
         // Closing it says that we are ready.
         drop(descriptor(5));
-        return follow(stdout, stderr, log);
+        return follow(stdout, stderr, log, server);
     };
     let Ok(_locked) = lock(&pipes.lock, nix::fcntl::FlockArg::LockExclusiveNonblock) else {
         // Another is at work.
         return Ok(());
     };
+    // Before the pipes are opened, which lets the container start.
+    let server = listen();
     let (stdout, stderr) = (open(pipes.stdout), open(pipes.stderr));
     let opened = |pipe: std::sync::mpsc::Receiver<_>| pipe.recv_timeout(OPEN).map_err(io::Error::other)?;
-    follow(opened(stdout)?, opened(stderr)?, Log::open(plan)?)
+    follow(opened(stdout)?, opened(stderr)?, Log::open(plan)?, server)
 }
 
 /// A descriptor that we were started with.
@@ -134,34 +161,53 @@ fn open(path: PathBuf) -> std::sync::mpsc::Receiver<io::Result<File>> {
 }
 
 /// Writes down what a container says until both streams end.
-fn follow(stdout: File, stderr: File, mut log: Log) -> io::Result<()> {
-    let mut streams = vec![Stream::new("stdout", stdout), Stream::new("stderr", stderr)];
+fn follow(stdout: File, stderr: File, mut log: Log, mut server: Option<Server>) -> io::Result<()> {
+    let mut streams = vec![
+        (attach::STDOUT, Stream::new("stdout", stdout)),
+        (attach::STDERR, Stream::new("stderr", stderr)),
+    ];
     while !streams.is_empty() {
         let now = Instant::now();
-        let wait = streams.iter().filter_map(|stream| stream.patience(now)).min().unwrap_or(MONITOR_INTERVAL);
+        let wait =
+            streams.iter().filter_map(|(_, stream)| stream.patience(now)).min().unwrap_or(MONITOR_INTERVAL);
         // A millisecond too late, never too early: it would be asked for nothing.
         let timeout = PollTimeout::try_from(wait + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX);
+        let pipes = streams.iter().map(|(_, stream)| stream.descriptor());
+        let descriptors = pipes.chain(server.as_ref().map(Server::descriptor));
         let mut polled: Vec<PollFd<'_>> =
-            streams.iter().map(|stream| PollFd::new(stream.descriptor(), PollFlags::POLLIN)).collect();
+            descriptors.map(|descriptor| PollFd::new(descriptor, PollFlags::POLLIN)).collect();
         match poll(&mut polled, timeout) {
             Err(Errno::EINTR) => continue,
-            Ok(0) => {
-                // A failure is retried at the next write.
-                drop(log.reopen());
-                0
-            }
-            polled => polled?,
-        };
+            Err(errno) => return Err(errno.into()),
+            // A failure is retried at the next write.
+            Ok(0) => drop(log.reopen()),
+            Ok(_) => {}
+        }
         let ready: Vec<bool> = polled.iter().map(|one| one.any() != Some(false)).collect();
-        for (stream, is_ready) in streams.iter_mut().zip(ready) {
-            if is_ready {
-                stream.read(&mut log, Instant::now());
-            } else {
+        if let Some(server) = &mut server
+            && ready.last() == Some(&true)
+        {
+            server.accept();
+        }
+        for ((kind, stream), is_ready) in streams.iter_mut().zip(ready) {
+            if !is_ready {
                 stream.lose_patience(&mut log, Instant::now());
+                continue;
+            }
+            let data = stream.read(&mut log, Instant::now());
+            // The log comes first, because a client may block.
+            log.flush();
+            if let Some(server) = &mut server
+                && !data.is_empty()
+            {
+                server.send(*kind, data);
             }
         }
         log.flush();
-        streams.retain(|stream| !stream.has_ended());
+        streams.retain(|(_, stream)| !stream.has_ended());
+    }
+    if let Some(server) = server {
+        server.finish();
     }
     Ok(())
 }
@@ -182,5 +228,16 @@ mod tests {
         let uri = plan.uri(Path::new("/bin/kubelet-logger"));
         assert!(uri.starts_with("binary:///bin/kubelet-logger?logger=%7B%22file"), "{uri}");
         assert!(!uri.contains(' '));
+    }
+
+    #[test]
+    fn the_attach_socket_is_optional() {
+        let released = r#"{"file":"/0.log","max_size":1,"max_files":2,"hold":null,"pipes":null}"#;
+        let mut invocation: Invocation = serde_json::from_str(released).expect("parses");
+        assert_eq!(serde_json::to_string(&invocation).expect("JSON"), released);
+        invocation.attach_socket = Some("/attach".into());
+        let text = serde_json::to_string(&invocation).expect("JSON");
+        assert_eq!(serde_json::from_str::<LoggerConfig>(&text).expect("parses"), invocation.config);
+        assert_eq!(serde_json::from_str::<Invocation>(&text).expect("parses"), invocation);
     }
 }

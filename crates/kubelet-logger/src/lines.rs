@@ -43,11 +43,11 @@ impl Stream {
         Some(PATIENCE.saturating_sub(now.saturating_duration_since(self.since?)))
     }
 
-    /// Reads what is there.
-    pub(super) fn read(&mut self, log: &mut Log, now: Instant) {
+    /// Reads the available bytes into the log, and returns them.
+    pub(super) fn read(&mut self, log: &mut Log, now: Instant) -> &[u8] {
         let length = match self.pipe.read(&mut self.buffer) {
             Ok(length) => length,
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => return,
+            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => return &[],
             Err(_) => 0,
         };
         self.has_ended = length == 0;
@@ -66,6 +66,7 @@ impl Stream {
             self.pending.clear();
         }
         self.since = Some(now).filter(|_| !self.pending.is_empty());
+        &self.buffer[..length]
     }
 
     /// Writes what there is of a line whose rest does not come.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use kubelet_logger::{ARGUMENT, LoggerConfig, Pipes, lock};
+use kubelet_logger::{ARGUMENT, Invocation, LoggerConfig, Pipes, lock};
 
 /// The time for the last lines after a container's end.
 const DRAIN: Duration = Duration::from_secs(5);
@@ -14,7 +14,11 @@ const DRAIN: Duration = Duration::from_secs(5);
 /// # Errors
 /// When it cannot be started.
 pub fn start(executable: &Path, plan: &LoggerConfig) -> io::Result<()> {
-    let text = serde_json::to_string(plan)?;
+    spawn(executable, &Invocation { config: plan.clone(), attach_socket: None })
+}
+
+pub(super) fn spawn(executable: &Path, invocation: &Invocation) -> io::Result<()> {
+    let text = serde_json::to_string(invocation)?;
     let mut child = tokio::process::Command::new(executable)
         .args([ARGUMENT, &text])
         .current_dir("/")

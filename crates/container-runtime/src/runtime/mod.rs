@@ -7,6 +7,7 @@
 //! ([`pause`]). All state is in containerd's records, under the labels of
 //! [`labels`]; this module remembers nothing but their names ([`index`]).
 
+pub mod attach;
 mod cgroup;
 mod container_mounts;
 pub mod containers;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use kubelet_logger::{LoggerConfig, Pipes};
+use kubelet_logger::{Invocation, LoggerConfig, Pipes};
 
 use super::handlers::Handler;
 use super::new_container::NewContainer;
@@ -12,7 +12,7 @@ use crate::containerd::RuntimeError;
 use crate::pod;
 
 /// What follows a container's id in the names of its pipes.
-const SUFFIXES: [&str; 4] = ["-stdin", "-stdout", "-stderr", "-logger"];
+const SUFFIXES: [&str; 5] = ["-stdin", "-stdout", "-stderr", "-logger", "-attach"];
 
 /// Addresses as containerd takes them; empty where there is nothing.
 pub(super) struct Stdio {
@@ -35,6 +35,11 @@ impl Runtime {
     #[must_use]
     pub fn stdin_path(&self, id: &str) -> PathBuf {
         self.pipe(id, "-stdin")
+    }
+
+    /// The socket on which a container's logger serves its output.
+    pub(super) fn attach_socket(&self, id: &str) -> PathBuf {
+        self.pipe(id, "-attach")
     }
 
     /// The logger of a container: the shim's, or ours where the shim's would cost
@@ -69,7 +74,8 @@ impl Runtime {
         handler: &Handler,
     ) -> Result<Stdio, RuntimeError> {
         let plan = self.logger_plan(id, new, handler);
-        if let Some(directory) = plan.file.parent() {
+        let socket = self.attach_socket(id);
+        for directory in [plan.file.parent(), socket.parent()].into_iter().flatten() {
             std::fs::create_dir_all(directory)
                 .map_err(RuntimeError::io(format!("create {}", directory.display())))?;
         }
@@ -88,7 +94,8 @@ impl Runtime {
             }
             self.start_logger(&plan)?;
         } else {
-            stdio.stdout = plan.uri(&self.settings.logger);
+            stdio.stdout =
+                Invocation { config: plan, attach_socket: Some(socket) }.uri(&self.settings.logger);
             if new.container.tty != Some(true) {
                 stdio.stderr.clone_from(&stdio.stdout);
             }
@@ -98,7 +105,10 @@ impl Runtime {
 
     /// Starts a logger for a plan with pipes; one too many leaves at once.
     pub(super) fn start_logger(&self, plan: &LoggerConfig) -> Result<(), RuntimeError> {
-        crate::runtime::logger_process::start(&self.settings.logger, plan)
+        let id = plan.pipes.as_ref().and_then(|pipes| owner(pipes.lock.file_name()?.to_str()?));
+        let invocation =
+            Invocation { config: plan.clone(), attach_socket: id.map(|id| self.attach_socket(id)) };
+        crate::runtime::logger_process::spawn(&self.settings.logger, &invocation)
             .map_err(RuntimeError::io(format!("start the logger of {}", plan.file.display())))
     }
 

@@ -221,8 +221,8 @@ async fn exec(machine: &Machine) {
     drop(session);
     until("the end of the process", async || (!is_running(&mut other).await).then_some(())).await;
     until("the end of all pipes", async || {
-        let left = std::fs::read_dir(machine.path("state/io")).expect("state").count();
-        (left == 0).then_some(())
+        let mut left = std::fs::read_dir(machine.path("state/io")).expect("state").flatten();
+        left.all(|entry| entry.file_name().to_string_lossy().ends_with("-attach")).then_some(())
     })
     .await;
     kubelet.crash().await;
