@@ -3,13 +3,16 @@
 //! The HTTP endpoints of stock tools
 //! ([`endpoints`]) are for whom the API server allows them ([`auth`]).
 
+mod attach;
 mod auth;
+mod container_logs;
 pub(crate) mod cri;
 mod endpoints;
 mod exec;
 mod images;
 mod journal;
 mod port_forward;
+mod remote_command;
 mod response;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -21,7 +24,6 @@ use anyhow::Context as _;
 use api::types::core::v1::Pod;
 use api::{Reason, Status as ApiStatus};
 use auth::Access;
-use bytes::Bytes;
 use container_runtime::runtime::record::{ContainerRecord, State};
 use container_runtime::{logs, pod};
 use daemon::server::{Limits, Peer, Service};
@@ -34,8 +36,6 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use images::Sharing;
 use response::Page;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 use wire::node as pb;
 use wire::node::images_server::ImagesServer;
@@ -347,14 +347,11 @@ impl Node for NodeService {
         let root = &self.pods.tools().runtime.settings().logs;
         let path = logs::path(root, &id, &found.container, record.attempt);
         let over = self.pods.end_of(&id, &record.id);
-        let (sender, receiver) = mpsc::channel::<Bytes>(64);
-        daemon::tasks::spawn_contained("logs", async move {
-            if let Err(error) = logs::read::stream(&path, &options, over, &sender).await {
-                tracing::warn!(path = %path.display(), error = %error, "cannot read a container log");
-            }
-        });
         use tokio_stream::StreamExt as _;
-        let chunks = ReceiverStream::new(receiver).map(|data| Ok(pb::Chunk { data }));
+        let chunks = container_logs::read(path, options, over).map(|data| match data {
+            Ok(data) => Ok(pb::Chunk { data }),
+            Err(error) => Err(Status::internal(format!("read the container's log: {error}"))),
+        });
         Ok(tonic::Response::new(Box::pin(chunks)))
     }
 
@@ -362,10 +359,10 @@ impl Node for NodeService {
         &self,
         request: tonic::Request<Streaming<pb::ExecInput>>,
     ) -> Result<tonic::Response<Self::ExecStream>, Status> {
-        let (start, input) = exec::begin(request.into_inner()).await?;
+        let (start, input) = remote_command::begin(request.into_inner()).await?;
         let found = self.find(start.pod.as_ref())?;
         let container = found.running()?.id.clone();
-        let output = exec::exec(&self.pods.tools().runtime, &container, &start, input).await?;
+        let output = exec::exec(&self.pods.tools().runtime, &container, start, input).await?;
         Ok(tonic::Response::new(output))
     }
 
@@ -373,10 +370,10 @@ impl Node for NodeService {
         &self,
         request: tonic::Request<Streaming<pb::ExecInput>>,
     ) -> Result<tonic::Response<Self::AttachStream>, Status> {
-        let (start, input) = exec::begin(request.into_inner()).await?;
+        let (start, input) = remote_command::begin(request.into_inner()).await?;
         let found = self.find(start.pod.as_ref())?;
         let record = found.running()?.clone();
-        Ok(tonic::Response::new(exec::attach(&self.pods, &found.pod, &record, &start, input)))
+        Ok(tonic::Response::new(attach::attach(&self.pods, &found.pod, record, start, input).await?))
     }
 
     async fn port_forward(

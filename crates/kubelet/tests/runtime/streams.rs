@@ -54,6 +54,7 @@ async fn serve(machine: &Machine, pods: &[Value]) -> (Kubelet, Client) {
         }
     });
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}")).expect("an address");
+    let endpoint = endpoint.initial_connection_window_size(64 << 20);
     let client = NodeClient::new(endpoint.connect().await.expect("connects"));
     (kubelet, client)
 }
@@ -415,6 +416,65 @@ async fn logs(machine: &Machine) {
     let own = read_log(&mut client, ask()).await;
     assert_eq!(own, "", "the second attempt has said nothing yet");
     kubelet.crash().await;
+}
+
+/// Output waits for slow clients, also when the container exits meanwhile.
+async fn slow_attach(machine: &Machine) {
+    // Far more than the log keeps.
+    const LENGTH: usize = 40_000_003;
+    let script = format!("read go; yes 0123456 | head -c {LENGTH}; echo -n end >&2; exit 7");
+    let large = json!({"stdin": true, "stdinOnce": true, "command": ["sh", "-c", script]});
+    let (kubelet, mut client) = serve(machine, &[a_pod("large", large, false)]).await;
+    let mut first = Session::attach(&mut client, "large", false).await;
+    let start = pb::ExecStart { pod: reference("large"), stdout: true, ..Default::default() };
+    let mut second = Session::begin(&mut client, start.clone(), true).await;
+    let mut leaving = Session::begin(&mut client, start, true).await;
+    first.write("go\n").await;
+    first.send(Input::CloseStdin(true)).await;
+    assert!(leaving.take().await.is_none());
+    drop(leaving);
+    let slowly = async {
+        loop {
+            let before = second.stdout.len() >> 20;
+            if let Some(status) = second.take().await {
+                return status;
+            }
+            if second.stdout.len() >> 20 > before {
+                // The pace of a slow reader.
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    };
+    let (status, other) = tokio::join!(first.end(), slowly);
+    assert_eq!((exit_code(&status), exit_code(&other)), ("7", "7"));
+    let expected = b"0123456\n".repeat(LENGTH / 8 + 1);
+    for session in [&first, &second] {
+        assert!(session.stdout == expected[..LENGTH], "{} bytes", session.stdout.len());
+    }
+    assert_eq!((first.stderr.as_slice(), second.stderr.as_slice()), (&b"end"[..], &b""[..]));
+    kubelet.crash().await;
+}
+
+#[test]
+fn attach_is_byte_exact_for_slow_clients() {
+    run(async |machine| slow_attach(machine).await);
+}
+
+#[test]
+fn attach_follows_the_log_of_a_logger_without_a_socket() {
+    run(async |machine| {
+        let cat = json!({"stdin": true, "stdinOnce": true, "command": ["cat"]});
+        let (kubelet, mut client) = serve(machine, &[a_pod("old", cat, false)]).await;
+        let (_, shown) = kubelet.pods.find("default", "old", "").expect("the Pod");
+        let id = &shown.observed.latest("c").expect("its container").id;
+        std::fs::remove_file(machine.path(&format!("state/io/{id}-attach"))).expect("the socket");
+        let mut session = Session::attach(&mut client, "old", false).await;
+        session.write("one\ntwo").await;
+        session.send(Input::CloseStdin(true)).await;
+        assert_eq!(session.end().await["status"], "Success");
+        assert_eq!(session.stdout, b"one\ntwo");
+        kubelet.crash().await;
+    });
 }
 
 #[test]
