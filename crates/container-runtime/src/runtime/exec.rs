@@ -1,14 +1,17 @@
 //! Exec: additional processes in a running container.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use containerd_client::services::v1 as services;
 use prost_types::Any;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
+use tokio::sync::oneshot;
 
 use super::Runtime;
+use super::exec_mark::ExecMark;
 use super::stdio::make_fifo;
 use crate::containerd::{RuntimeError, decode_spec, encode_spec, failed, gone_is_fine};
 
@@ -23,11 +26,11 @@ pub struct Command {
     pub stdin: bool,
 }
 
-/// A process that runs in a container. Its pipes are removed when it is dropped.
+/// A process that runs in a container. Dropping it removes its pipes and, unless it was deleted,
+/// kills and deletes it.
 pub struct Process {
-    runtime: Runtime,
-    container: String,
-    id: String,
+    handle: Handle,
+    is_deleted: AtomicBool,
     directory: PathBuf,
     /// Where its input goes.
     pub stdin: Option<pipe::Sender>,
@@ -37,10 +40,20 @@ pub struct Process {
     pub stderr: Option<pipe::Receiver>,
 }
 
+/// An exec process in containerd.
+#[derive(Clone)]
+struct Handle {
+    runtime: Runtime,
+    container: String,
+    id: String,
+}
+
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nobody is left to tell; the directory is on a temporary file system.
-        let _ignored = std::fs::remove_dir_all(&self.directory);
+        self.remove_pipes();
+        if !*self.is_deleted.get_mut() && tokio::runtime::Handle::try_current().is_ok() {
+            daemon::tasks::spawn_contained("exec-cleanup", self.handle.clone().clean_up());
+        }
     }
 }
 
@@ -55,6 +68,10 @@ pub struct Outcome {
 
 /// The most that is kept of a process's output.
 const LONGEST_OUTPUT: u64 = 16 << 10;
+/// How long a killed process may take to exit before it is deleted anyway.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Reply = oneshot::Sender<Result<Outcome, RuntimeError>>;
 
 impl Runtime {
     /// Starts a process in a container.
@@ -62,13 +79,27 @@ impl Runtime {
     /// # Errors
     /// When the container does not run, or the program cannot be started.
     pub async fn exec(&self, container: &str, command: &Command) -> Result<Process, RuntimeError> {
+        let (runtime, container, command) = (self.clone(), container.to_owned(), command.clone());
+        // In a task, because a cancelled start could leave a process that nobody knows of.
+        let starting = async move { runtime.start_exec(&container, &command, None).await };
+        match daemon::tasks::spawn_contained("exec-start", starting).await {
+            Ok(Ok(started)) => started,
+            _ => Err(aborted()),
+        }
+    }
+
+    async fn start_exec(
+        &self,
+        container: &str,
+        command: &Command,
+        mark: Option<ExecMark>,
+    ) -> Result<Process, RuntimeError> {
         let id = format!("exec-{}", uuid::Uuid::new_v4().simple());
         let directory = self.settings.state.join("io").join(&id);
-        let process_spec = self.process_spec(container, command).await?;
+        let process_spec = self.process_spec(container, command, mark).await?;
         let mut process = Process {
-            runtime: self.clone(),
-            container: container.to_owned(),
-            id: id.clone(),
+            handle: Handle { runtime: self.clone(), container: container.to_owned(), id: id.clone() },
+            is_deleted: AtomicBool::new(false),
             directory: directory.clone(),
             stdin: None,
             stdout: None,
@@ -109,18 +140,19 @@ impl Runtime {
         let what = || failed(format!("exec {:?}", command.arguments));
         self.containerd.tasks().exec(self.containerd.request(request)).await.map_err(what())?;
         let start = services::StartRequest { container_id: container.to_owned(), exec_id: id.clone() };
-        if let Err(error) =
-            self.containerd.tasks().start(self.containerd.request(start)).await.map_err(what())
-        {
-            process.delete().await?;
-            return Err(error);
-        }
+        self.containerd.tasks().start(self.containerd.request(start)).await.map_err(what())?;
         Ok(process)
     }
 
     /// The container's own process with other arguments.
-    async fn process_spec(&self, container: &str, command: &Command) -> Result<Any, RuntimeError> {
-        let spec = self.record(container).await?.as_ref().and_then(decode_spec);
+    async fn process_spec(
+        &self,
+        container: &str,
+        command: &Command,
+        mark: Option<ExecMark>,
+    ) -> Result<Any, RuntimeError> {
+        let record = self.record(container).await?;
+        let spec = record.as_ref().and_then(decode_spec);
         let process = spec.and_then(|mut spec| spec.process_mut().take());
         let mut process =
             process.ok_or_else(|| RuntimeError::Unfit(format!("container {container} not found")))?;
@@ -129,10 +161,19 @@ impl Runtime {
         if command.terminal && !environment.iter().any(|entry| entry.starts_with("TERM=")) {
             environment.push("TERM=xterm".to_owned());
         }
+        // The processes of other shims may run in a VM, where the mark cannot be read.
+        let is_runc =
+            record.and_then(|record| record.runtime).is_some_and(|shim| shim.name.contains(".runc."));
+        if let Some(mark) = mark.filter(|_| is_runc) {
+            mark.apply(&mut process);
+        }
         encode_spec("Process", &process)
     }
 
-    /// Runs a program to its end, which comes in time, or by force.
+    /// Runs a program until it has exited and its output has ended, for at most `limit`.
+    ///
+    /// If it still runs then, or when this future is dropped, it is killed with all its descendants.
+    /// The descendants of a program that has exited are left running.
     ///
     /// # Errors
     /// When it cannot be started, or containerd fails.
@@ -143,26 +184,51 @@ impl Runtime {
         limit: Duration,
     ) -> Result<Outcome, RuntimeError> {
         let command = Command { arguments: arguments.to_vec(), terminal: false, stdin: false };
-        let begun = crate::time::monotonic();
-        let late = || Ok(Outcome { code: None, output: Vec::new() });
-        let mut process = match self.exec(container, &command).await {
+        let (runtime, container) = (self.clone(), container.to_owned());
+        let (reply, outcome) = oneshot::channel();
+        daemon::tasks::spawn_contained("exec-sync", async move {
+            runtime.exec_sync(&container, &command, limit, reply).await;
+        });
+        outcome.await.unwrap_or_else(|_| Err(aborted()))
+    }
+
+    /// Outlives its caller, so a failure to send the reply is no error.
+    async fn exec_sync(&self, container: &str, command: &Command, limit: Duration, mut reply: Reply) {
+        let (begun, mark) = (crate::time::monotonic(), ExecMark::random());
+        let timed_out = Outcome { code: None, output: Vec::new() };
+        let mut process = match self.start_exec(container, command, Some(mark)).await {
             Ok(process) => process,
             // A container that takes nobody in any more.
-            Err(_) if begun.elapsed() >= limit => return late(),
-            Err(error) => return Err(error),
+            Err(_) if begun.elapsed() >= limit => return drop(reply.send(Ok(timed_out))),
+            Err(error) => return drop(reply.send(Err(error))),
         };
-        let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
-        let all = async { tokio::join!(process.wait(), collect(stdout), collect(stderr)) };
-        let ended = tokio::time::timeout(limit, all).await;
-        let Ok((code, mut output, error_output)) = ended else {
-            process.kill().await?;
-            process.wait().await?;
-            process.delete().await?;
-            return late();
+        let (mut stdout, mut stderr) = (process.stdout.take(), process.stderr.take());
+        let (mut code, mut output, mut error_output) = (None, Vec::new(), Vec::new());
+        let waiting = async { code = Some(process.wait().await) };
+        let all = async {
+            tokio::join!(waiting, collect(&mut stdout, &mut output), collect(&mut stderr, &mut error_output));
         };
-        process.delete().await?;
+        tokio::select! {
+            _ = tokio::time::timeout(limit, all) => {}
+            () = reply.closed() => {}
+        }
+        process.remove_pipes();
+        let Some(code) = code else {
+            if let Err(error) = tokio::task::spawn_blocking(move || mark.kill_all()).await {
+                tracing::warn!(container, %error, "cannot kill the children of an exec process");
+            }
+            return drop(reply.send(Ok(timed_out)));
+        };
         output.extend(error_output);
-        Ok(Outcome { code: Some(code?), output })
+        let has_exited = code.is_ok();
+        drop(reply.send(code.map(|code| Outcome { code: Some(code), output })));
+        if has_exited {
+            // Deleting closes the pipes, and a daemon that inherited them would die of SIGPIPE.
+            tokio::join!(discard(&mut stdout), discard(&mut stderr));
+            if let Err(error) = process.delete().await {
+                tracing::debug!(container, %error, "cannot delete an exec process");
+            }
+        }
     }
 
     /// Sets the size of a container's terminal.
@@ -209,22 +275,28 @@ impl Runtime {
     }
 }
 
-async fn collect(pipe: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    if let Some(mut pipe) = pipe {
-        // What cannot be read is not there; the exit code tells the rest.
-        let _ignored = (&mut pipe).take(LONGEST_OUTPUT).read_to_end(&mut bytes).await;
-        let _ignored = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
-    }
-    bytes
+fn aborted() -> RuntimeError {
+    RuntimeError::Unfit("the exec task was aborted".to_owned())
 }
 
-impl Process {
-    /// Waits for the end; gives the exit code.
-    ///
-    /// # Errors
-    /// When containerd fails.
-    pub async fn wait(&self) -> Result<i32, RuntimeError> {
+/// Reads a pipe to its end, and keeps the beginning.
+async fn collect(pipe: &mut Option<pipe::Receiver>, bytes: &mut Vec<u8>) {
+    if let Some(pipe) = pipe.as_mut() {
+        // What cannot be read is not there; the exit code tells the rest.
+        let _ignored = pipe.take(LONGEST_OUTPUT).read_to_end(bytes).await;
+    }
+    discard(pipe).await;
+}
+
+async fn discard(pipe: &mut Option<pipe::Receiver>) {
+    if let Some(pipe) = pipe.as_mut() {
+        // An error ends the output as well.
+        let _ignored = tokio::io::copy(pipe, &mut tokio::io::sink()).await;
+    }
+}
+
+impl Handle {
+    async fn wait(&self) -> Result<i32, RuntimeError> {
         let request =
             services::WaitRequest { container_id: self.container.clone(), exec_id: self.id.clone() };
         let containerd = &self.runtime.containerd;
@@ -233,11 +305,7 @@ impl Process {
         Ok(i32::try_from(answer.into_inner().exit_status).unwrap_or(255))
     }
 
-    /// Ends it.
-    ///
-    /// # Errors
-    /// When containerd fails.
-    pub async fn kill(&self) -> Result<(), RuntimeError> {
+    async fn kill(&self) -> Result<(), RuntimeError> {
         let request = services::KillRequest {
             container_id: self.container.clone(),
             exec_id: self.id.clone(),
@@ -251,12 +319,48 @@ impl Process {
         }
     }
 
+    async fn delete(&self) -> Result<(), RuntimeError> {
+        let request =
+            services::DeleteProcessRequest { container_id: self.container.clone(), exec_id: self.id.clone() };
+        let containerd = &self.runtime.containerd;
+        let deleted = containerd.tasks().delete_process(containerd.request(request)).await;
+        gone_is_fine(deleted.map_err(failed("delete exec")))
+    }
+
+    async fn clean_up(self) {
+        // A process that never started cannot be killed. The deletion reports any other failure.
+        if self.kill().await.is_ok() {
+            drop(tokio::time::timeout(KILL_TIMEOUT, self.wait()).await);
+        }
+        if let Err(error) = self.delete().await {
+            tracing::debug!(container = self.container, %error, "cannot delete an exec process");
+        }
+    }
+}
+
+impl Process {
+    /// Waits for the end; gives the exit code.
+    ///
+    /// # Errors
+    /// When containerd fails.
+    pub async fn wait(&self) -> Result<i32, RuntimeError> {
+        self.handle.wait().await
+    }
+
+    /// Ends it.
+    ///
+    /// # Errors
+    /// When containerd fails.
+    pub async fn kill(&self) -> Result<(), RuntimeError> {
+        self.handle.kill().await
+    }
+
     /// Sets the size of its terminal.
     ///
     /// # Errors
     /// When containerd fails.
     pub async fn resize(&self, width: u32, height: u32) -> Result<(), RuntimeError> {
-        self.runtime.resize_process(&self.container, &self.id, width, height).await
+        self.handle.runtime.resize_process(&self.handle.container, &self.handle.id, width, height).await
     }
 
     /// Says that no more input follows.
@@ -264,7 +368,7 @@ impl Process {
     /// # Errors
     /// When containerd fails.
     pub async fn close_stdin(&self) -> Result<(), RuntimeError> {
-        self.runtime.close_stdin_of(&self.container, &self.id).await
+        self.handle.runtime.close_stdin_of(&self.handle.container, &self.handle.id).await
     }
 
     /// Removes what containerd remembers of it.
@@ -272,10 +376,13 @@ impl Process {
     /// # Errors
     /// When containerd fails.
     pub async fn delete(&self) -> Result<(), RuntimeError> {
-        let request =
-            services::DeleteProcessRequest { container_id: self.container.clone(), exec_id: self.id.clone() };
-        let containerd = &self.runtime.containerd;
-        let deleted = containerd.tasks().delete_process(containerd.request(request)).await;
-        gone_is_fine(deleted.map_err(failed("delete exec")))
+        self.handle.delete().await?;
+        self.is_deleted.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn remove_pipes(&self) {
+        // Nobody is left to tell; the directory is on a temporary file system.
+        let _ignored = std::fs::remove_dir_all(&self.directory);
     }
 }

@@ -14,6 +14,7 @@ pub mod containers;
 pub mod etc_files;
 mod events;
 pub mod exec;
+mod exec_mark;
 pub mod handlers;
 pub mod ids;
 mod image_volumes;

@@ -12,6 +12,7 @@
 )]
 
 mod churn;
+mod exec_cleanup;
 mod fake;
 mod http;
 mod life;
