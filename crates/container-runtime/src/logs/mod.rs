@@ -1,5 +1,6 @@
 //! Container logs: their paths, and the reader ([`read`]). [`kubelet_logger`] writes them.
 
+mod cursor;
 pub mod read;
 
 use std::path::{Path, PathBuf};

@@ -1,16 +1,21 @@
 //! Reads container logs in the CRI log format, with the options of `kubectl logs`.
 
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use inotify::{Inotify, WatchMask};
 use jiff::Timestamp;
-use tokio::fs::File;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncSeekExt as _, BufReader};
 use tokio::sync::mpsc;
+
+use super::cursor::Cursor;
+
+/// How often a followed log is read without an inotify event.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+type Events = inotify::EventStream<[u8; 4096]>;
 
 /// What to read.
 #[derive(Clone, Debug, Default)]
@@ -83,118 +88,6 @@ impl Output<'_> {
     }
 }
 
-/// The files of a log, the oldest first.
-fn files(path: &Path) -> Vec<PathBuf> {
-    let numbered = |number: u32| PathBuf::from(format!("{}.{number}", path.display()));
-    let mut files: Vec<PathBuf> = (1..1000).map(numbered).take_while(|file| file.exists()).collect();
-    files.reverse();
-    files.push(path.to_owned());
-    files
-}
-
-/// A place in a log that spans several files: rotation renames them, so a file
-/// is known by its inode.
-struct Cursor<'a> {
-    path: &'a Path,
-    open: Option<(BufReader<File>, u64)>,
-    /// A line whose end is not written yet.
-    partial: Vec<u8>,
-}
-
-impl Cursor<'_> {
-    /// All files with their inodes, the oldest first.
-    async fn open_all(&self) -> io::Result<Vec<(u64, File)>> {
-        let mut found = Vec::new();
-        for path in files(self.path) {
-            match File::open(&path).await {
-                Ok(file) => found.push((file.metadata().await?.ino(), file)),
-                // Renamed or removed meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(found)
-    }
-
-    /// Moves to the start of the last `lines` entries, reading backwards from the end.
-    async fn seek_tail(&mut self, mut lines: usize) -> io::Result<()> {
-        const BLOCK: u64 = 32 << 10;
-        let mut block = Vec::new();
-        for (inode, mut file) in self.open_all().await?.into_iter().rev() {
-            let mut end = file.metadata().await?.len();
-            while end > 0 {
-                let start = end.saturating_sub(BLOCK);
-                block.clear();
-                file.seek(io::SeekFrom::Start(start)).await?;
-                (&mut file).take(end - start).read_to_end(&mut block).await?;
-                for newline in (0..block.len()).rev().filter(|at| block[*at] == b'\n') {
-                    if lines == 0 {
-                        file.seek(io::SeekFrom::Start(start + newline as u64 + 1)).await?;
-                        self.open = Some((BufReader::new(file), inode));
-                        return Ok(());
-                    }
-                    lines -= 1;
-                }
-                end = start;
-            }
-        }
-        Ok(())
-    }
-
-    /// The next whole line; nothing at the end of what is written.
-    async fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
-        loop {
-            let Some((reader, _)) = &mut self.open else {
-                if self.advance().await? {
-                    continue;
-                }
-                return Ok(None);
-            };
-            let length = reader.read_until(b'\n', &mut self.partial).await?;
-            if length > 0 && self.partial.ends_with(b"\n") {
-                self.partial.pop();
-                return Ok(Some(std::mem::take(&mut self.partial)));
-            }
-            if length == 0 && !self.advance().await? {
-                return Ok(None);
-            }
-        }
-    }
-
-    /// Goes on to the next newer file, if there is one and the current one is
-    /// read; whether there may be more to read.
-    async fn advance(&mut self) -> io::Result<bool> {
-        let inode = self.open.as_ref().map(|(_, inode)| *inode);
-        let mut found = self.open_all().await?;
-        // A current file that has been removed was the oldest of all.
-        let at = found.iter().position(|(other, _)| Some(*other) == inode);
-        let next = at.map_or(0, |at| at + 1);
-        if next >= found.len() {
-            return Ok(false);
-        }
-        if let Some((reader, _)) = &mut self.open
-            && reader.read_until(b'\n', &mut self.partial).await? > 0
-        {
-            // Written between the last read and the rotation.
-            return self.give_back().await;
-        }
-        self.partial.clear();
-        let (inode, file) = found.swap_remove(next);
-        self.open = Some((BufReader::new(file), inode));
-        Ok(true)
-    }
-
-    /// Undoes the read of a line that the caller is to read by itself.
-    async fn give_back(&mut self) -> io::Result<bool> {
-        let length = i64::try_from(self.partial.len()).unwrap_or_default();
-        self.partial.clear();
-        if let Some((reader, _)) = &mut self.open {
-            let _position = reader.seek(io::SeekFrom::Current(-length)).await?;
-        }
-        Ok(true)
-    }
-}
-
 /// Sends a log to `sender` until its end; when following, until `over` says that
 /// nothing will be added, or nobody listens.
 ///
@@ -207,30 +100,13 @@ pub async fn stream(
     sender: &mpsc::Sender<Bytes>,
 ) -> io::Result<()> {
     let mut output = Output { options, left: options.limit.unwrap_or(u64::MAX), in_line: false };
-    // The watch comes first, so that nothing falls between it and the reads.
-    let mut watch = if options.follow { Some(watch(path)?) } else { None };
-    let mut cursor = Cursor { path, open: None, partial: Vec::new() };
-    if let Some(lines) = options.tail {
-        cursor.seek_tail(lines).await?;
-    }
-    while let Some(line) = cursor.line().await? {
-        if send(&mut output, &line, sender).await {
-            return Ok(());
-        }
-    }
+    // The watch comes first, so that nothing falls between it and the reads. Without one, as when
+    // the node has run out of inotify instances, the log is polled.
+    let mut events = if options.follow { watch(path).ok() } else { None };
+    let mut cursor = Cursor::open(path, options.follow, options.tail).await?;
+    let mut is_over = !options.follow;
     tokio::pin!(over);
-    while let Some(events) = &mut watch {
-        let is_over = tokio::select! {
-            () = &mut over => true,
-            () = sender.closed() => return Ok(()),
-            event = events.next() => match event {
-                Some(event) => {
-                    event?;
-                    false
-                }
-                None => true,
-            },
-        };
+    loop {
         // Read after the question, so that nothing written before the end is lost.
         while let Some(line) = cursor.line().await? {
             if send(&mut output, &line, sender).await {
@@ -240,12 +116,24 @@ pub async fn stream(
         if is_over {
             return Ok(());
         }
+        tokio::select! {
+            () = &mut over => is_over = true,
+            () = sender.closed() => return Ok(()),
+            _ = tokio::time::timeout(POLL_INTERVAL, changed(&mut events)) => {}
+        }
     }
-    Ok(())
+}
+
+/// Waits for an inotify event. A watch that fails is dropped.
+async fn changed(events: &mut Option<Events>) {
+    let Some(watch) = events.as_mut() else { return std::future::pending().await };
+    if !matches!(watch.next().await, Some(Ok(_))) {
+        *events = None;
+    }
 }
 
 /// Watches the directory of a log: its files are written, renamed and made anew.
-fn watch(path: &Path) -> io::Result<inotify::EventStream<[u8; 4096]>> {
+fn watch(path: &Path) -> io::Result<Events> {
     let directory = path.parent().unwrap_or(path);
     let inotify = Inotify::init()?;
     inotify.watches().add(directory, WatchMask::MODIFY | WatchMask::CREATE | WatchMask::MOVED_TO)?;
@@ -367,5 +255,19 @@ mod tests {
             assert_eq!(receiver.len(), tail);
             assert_eq!(receiver.try_recv().ok(), (tail > 0).then(|| format!("{}\n", 5_002 - tail).into()));
         }
+    }
+
+    #[tokio::test]
+    async fn a_log_that_cannot_be_watched_is_polled() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("missing/0.log");
+        let options = Options { follow: true, limit: Some(4), ..Options::default() };
+        let (sender, mut receiver) = mpsc::channel(4);
+        let mut reading = std::pin::pin!(stream(&path, &options, std::future::pending(), &sender));
+        assert!(futures::poll!(&mut reading).is_pending());
+        std::fs::create_dir(dir.path().join("missing")).expect("mkdir");
+        std::fs::write(&path, LOG).expect("write");
+        reading.await.expect("reads");
+        assert_eq!(receiver.try_recv().expect("a line"), "one\n");
     }
 }
