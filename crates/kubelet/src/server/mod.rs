@@ -280,11 +280,8 @@ fn without_log(shown: &Shown, container: &str, pod: &str, previous: bool) -> Str
     if previous {
         return format!("previous terminated container \"{container}\" in pod \"{pod}\" not found");
     }
-    let status = &shown.status;
-    let lists =
-        [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
-    let mut all = lists.into_iter().flatten().flatten();
-    let waiting = all.find(|one| one.name == container).and_then(|one| one.state.as_ref()?.waiting.as_ref());
+    let status = container_logs::container_status(&shown.status, container);
+    let waiting = status.and_then(|one| one.state.as_ref()?.waiting.as_ref());
     let why = match waiting.and_then(|waiting| waiting.reason.as_deref()) {
         Some("ErrImagePull") => "image can't be pulled",
         Some("ImagePullBackOff") => "trying and failing to pull image",
@@ -334,7 +331,9 @@ impl Node for NodeService {
         let id = pod::id(&found.pod);
         let observed = &found.shown.observed;
         let record = if request.previous {
-            observed.previous(&found.container).filter(|record| record.exit().is_some())
+            let last = container_logs::last_terminated(&found.shown.status, &found.container);
+            let named = observed.containers.iter().find(|record| Some(record.id.as_str()) == last);
+            named.or_else(|| observed.previous(&found.container)).filter(|record| record.exit().is_some())
         } else {
             // While one cannot be started, people want to know how the one before it ended.
             let has_run = |record: &&ContainerRecord| record.state != State::Created;
