@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::Status;
+use api::{FieldError, Path, Status};
 use daemon::tasks;
 use futures::{StreamExt as _, stream};
 use http::{HeaderValue, Request, Response, header};
@@ -34,25 +34,18 @@ pub(super) async fn answer(
     let query = Query::parse(request.uri().query().unwrap_or_default());
     let located = connector.locate(api_service, address).await?;
     let container = located.container(query.get("container"))?;
-    let positive = |name: &str| -> Result<Option<i64>, Status> {
-        match query.number(name)? {
-            Some(value) if value < 0 => Err(Status::bad_request(format!(
-                "{name}: Invalid value: {value}: must be greater than or equal to 0"
-            ))),
-            other => Ok(other),
-        }
-    };
     let wanted = LogsRequest {
         pod: Some(located.reference(&container)),
         follow: query.flag("follow"),
         previous: query.flag("previous"),
-        since_seconds: positive("sinceSeconds")?,
+        since_seconds: query.number("sinceSeconds")?,
         since_time: query.get("sinceTime").unwrap_or_default().to_owned(),
         timestamps: query.flag("timestamps"),
-        tail_lines: positive("tailLines")?,
-        limit_bytes: positive("limitBytes")?,
+        tail_lines: query.number("tailLines")?,
+        limit_bytes: query.number("limitBytes")?,
         stream: query.get("stream").unwrap_or_default().to_owned(),
     };
+    validate(&address.name, &wanted)?;
     let mut node = located.node;
     let upgrade = match upgrade::wants_web_socket(request.headers()) {
         true => Some(upgrade::agree(&mut request, &OFFER)?),
@@ -82,6 +75,26 @@ pub(super) async fn answer(
     Ok(response)
 }
 
+/// The limits of upstream's `ValidatePodLogOptions`.
+fn validate(pod: &str, options: &LogsRequest) -> Result<(), Status> {
+    let numbers = [
+        ("tailLines", options.tail_lines, 0, "must be greater than or equal to 0"),
+        ("limitBytes", options.limit_bytes, 1, "must be greater than 0"),
+        ("sinceSeconds", options.since_seconds, 1, "must be greater than 0"),
+    ];
+    let mut errors = Vec::new();
+    for (name, value, least, detail) in numbers {
+        if let Some(value) = value.filter(|value| *value < least) {
+            errors.push(FieldError::invalid(&Path::new(name), value, detail));
+        }
+    }
+    if options.since_seconds.is_some() && !options.since_time.is_empty() {
+        let detail = "at most one of `sinceTime` or `sinceSeconds` may be specified";
+        errors.push(FieldError::forbidden(&Path::new(""), detail));
+    }
+    if errors.is_empty() { Ok(()) } else { Err(Status::invalid("", "PodLogOptions", pod, &errors)) }
+}
+
 async fn over_web_socket(connection: OnUpgrade, protocol: &str, mut chunks: Streaming<Chunk>) {
     let upgraded = match connection.await {
         Ok(upgraded) => upgraded,
@@ -104,4 +117,28 @@ async fn over_web_socket(connection: OnUpgrade, protocol: &str, mut chunks: Stre
         }
     }
     to_client.shut_down(from_client).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_validated() {
+        let none = LogsRequest::default;
+        let since_time = "2026-01-01T00:00:00Z".to_owned();
+        for (options, is_valid) in [
+            (
+                LogsRequest { tail_lines: Some(0), limit_bytes: Some(1), since_seconds: Some(1), ..none() },
+                true,
+            ),
+            (LogsRequest { tail_lines: Some(-1), ..none() }, false),
+            (LogsRequest { limit_bytes: Some(0), ..none() }, false),
+            (LogsRequest { since_seconds: Some(0), ..none() }, false),
+            (LogsRequest { since_seconds: Some(1), since_time, ..none() }, false),
+        ] {
+            let code = validate("p", &options).err().map(|status| status.code);
+            assert_eq!(code, (!is_valid).then_some(422), "{options:?}");
+        }
+    }
 }
