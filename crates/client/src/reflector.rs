@@ -162,7 +162,7 @@ async fn list_and_watch(
             Ok(Ended::ByUs) => return,
             Ok(Ended::ByServer) => {}
             Err(status) => {
-                if matches!(status.reason, Reason::Expired | Reason::Gone) {
+                if is_revision_unavailable(&status) {
                     tracing::info!(resource = %watched.target.resource, "watch expired, listing again");
                     revision = None;
                 } else {
@@ -182,6 +182,13 @@ async fn list_and_watch(
             }
         }
     }
+}
+
+/// Whether the watch's revision is compacted, or lies ahead of a store that was restored from a backup.
+fn is_revision_unavailable(status: &Status) -> bool {
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    matches!(status.reason, Reason::Expired | Reason::Gone)
+        || causes.any(|cause| cause.reason == "ResourceVersionTooLarge")
 }
 
 /// Whether a watch may never get past its revision, for example at an event that cannot be converted.

@@ -135,3 +135,22 @@ async fn a_released_or_taken_lease_changes_hands_before_it_expires() -> Result<(
         .await?;
     Ok(timeout(DEADLINE, second.lost()).await?)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_informer_follows_a_store_with_lower_revisions() -> Result<()> {
+    let plane = ControlPlane::start().await?;
+    let restored = ControlPlane::start_in(plane.folder_beside()?, |_| Vec::new()).await?;
+    for number in 0..50 {
+        create(&plane.admin()?, &format!("lost-{number}")).await?;
+    }
+    create(&restored.admin()?, "kept").await?;
+    let (session, link) = relayed(&plane).await?;
+    let list = plane.folder().join("api-servers");
+    let informer = informer(&Session { servers_file: Some(list.clone()), ..session }).await?;
+    let before = informer.revision();
+    std::fs::write(list, restored.server())?;
+    link.send(Link::Down)?;
+    eventually("the informer has relisted", || async { informer.revision() < before }).await?;
+    assert!(informer.get("default", "kept").is_some() && informer.get("default", "lost-0").is_none());
+    Ok(())
+}

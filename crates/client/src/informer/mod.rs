@@ -481,6 +481,10 @@ impl<K: Cached> Sink for Feed<K> {
     fn replace(&mut self, items: Vec<Listed<K>>, revision: u64) -> bool {
         let Some(cache) = self.0.upgrade() else { return false };
         long_pass(items.len(), || cache.replace_with(items, revision));
+        // A store that was restored from a backup may be behind the cache.
+        if (1..cache.revision()).contains(&revision) {
+            cache.revision.send_replace(revision);
+        }
         true
     }
 
