@@ -2,9 +2,11 @@
 //! untyped. Nothing is retried here; a caller knows whether it may.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::openapi::{Metadata, Resource};
 use api::{Object, Reason, Status, metav1};
+use futures::TryFutureExt as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::codegen::InterceptedService;
@@ -19,7 +21,7 @@ use wire::verdicts::verdicts_client::VerdictsClient;
 use crate::material::Material;
 use crate::metrics::observed;
 use crate::relist::Relists;
-use crate::session::Session;
+use crate::session::{Impersonation, Session};
 pub use crate::status::{of_grpc, to_grpc};
 
 /// The largest message that is taken from the server: a page, an object, or an
@@ -37,6 +39,8 @@ pub struct Client {
     channel: Channel,
     token: Option<Material>,
     pub(crate) relists: Relists,
+    session: Arc<Session>,
+    timeout: Option<Duration>,
 }
 
 /// Puts the bearer token on each request.
@@ -186,11 +190,11 @@ impl Client {
             impersonation.push((key, value.parse().map_err(|_| no_header())?));
         }
         let credentials = Credentials { token: session.token.clone(), impersonation: impersonation.into() };
-        Ok(Self::over(session.server.trim_start_matches("https://").into(), channel, credentials, manager))
+        Ok(Self::over(Arc::new(session.clone()), channel, credentials, manager))
     }
 
     /// A client over a channel that is there already.
-    fn over(host: Arc<str>, channel: Channel, credentials: Credentials, manager: &str) -> Self {
+    fn over(session: Arc<Session>, channel: Channel, credentials: Credentials, manager: &str) -> Self {
         let objects = ObjectsClient::with_interceptor(channel.clone(), credentials.clone())
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE);
@@ -199,7 +203,7 @@ impl Client {
         let token = credentials.token.clone();
         let service = InterceptedService::new(channel.clone(), credentials);
         Self {
-            host,
+            host: session.server.trim_start_matches("https://").into(),
             objects,
             node,
             service,
@@ -207,7 +211,35 @@ impl Client {
             channel,
             token,
             relists: Relists::new(),
+            session,
+            timeout: None,
         }
+    }
+
+    /// Limits the time of each verb. Watches and the lists of reflectors have no limit.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    /// A client of the same session and timeout on a connection of its own. A server limits the
+    /// streams of a connection, and further requests wait until one ends.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_new_connection(&self) -> Result<Self, Status> {
+        Ok(Self { timeout: self.timeout, ..Self::new(&self.session, &self.manager)? })
+    }
+
+    /// Not an `async fn`, whose future would hold the request twice.
+    fn limited<T>(
+        &self,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> impl Future<Output = Result<T, Status>> {
+        let timeout = self.timeout.unwrap_or(Duration::MAX);
+        tokio::time::timeout(timeout, request).unwrap_or_else(move |_| {
+            Err(Status::new(Reason::Timeout, format!("the API server did not respond within {timeout:?}")))
+        })
     }
 
     /// A client on the same connection that impersonates `user`.
@@ -220,7 +252,12 @@ impl Client {
         let credentials = Credentials { token: self.token.clone(), impersonation };
         Ok(Self {
             relists: self.relists.clone(),
-            ..Self::over(self.host.clone(), self.channel.clone(), credentials, &self.manager)
+            session: Arc::new(Session {
+                impersonation: Impersonation { user: user.to_owned(), ..Impersonation::default() },
+                ..Session::clone(&self.session)
+            }),
+            timeout: self.timeout,
+            ..Self::over(Arc::clone(&self.session), self.channel.clone(), credentials, &self.manager)
         })
     }
 
@@ -403,7 +440,7 @@ impl Client {
     /// The server's status.
     pub async fn get_json(&self, target: Target) -> Result<pb::Object, Status> {
         let request = pb::GetRequest { target: Some(target), ..Default::default() };
-        observed(&self.host, "GET", self.objects().get(request)).await
+        self.limited(observed(&self.host, "GET", self.objects().get(request))).await
     }
 
     /// Reads the JSON of objects.
@@ -424,9 +461,9 @@ impl Client {
             continue_token: options.continue_token.clone(),
             ..Default::default()
         };
-        let mut pages = observed(&self.host, "GET", self.objects().list(request)).await?;
+        let mut pages = self.limited(observed(&self.host, "GET", self.objects().list(request))).await?;
         let mut list = List { items: Vec::new(), revision: 0, continue_token: String::new() };
-        while let Some(page) = pages.message().await.map_err(failed)? {
+        while let Some(page) = self.limited(pages.message().map_err(failed)).await? {
             list.items.extend(page.items);
             list.revision = list.revision.max(page.revision);
             if !page.continue_token.is_empty() {
@@ -453,7 +490,7 @@ impl Client {
             field_manager: self.manager.to_string(),
             field_validation: validation(options),
         };
-        observed(&self.host, "POST", self.objects().create(request)).await
+        self.limited(observed(&self.host, "POST", self.objects().create(request))).await
     }
 
     /// Replaces with JSON.
@@ -473,7 +510,7 @@ impl Client {
             field_manager: self.manager.to_string(),
             field_validation: validation(options),
         };
-        observed(&self.host, "PUT", self.objects().update(request)).await
+        self.limited(observed(&self.host, "PUT", self.objects().update(request))).await
     }
 
     /// Changes an object by a patch.
@@ -502,7 +539,7 @@ impl Client {
             field_validation: validation(options),
             force: options.force,
         };
-        observed(&self.host, "PATCH", self.objects().patch(request)).await
+        self.limited(observed(&self.host, "PATCH", self.objects().patch(request))).await
     }
 
     /// Deletes an object; the answer is the object as it is now, or a status.
@@ -511,7 +548,7 @@ impl Client {
     /// The server's status.
     pub async fn delete_json(&self, target: Target, options: &DeleteOptions) -> Result<pb::Object, Status> {
         let request = pb::DeleteRequest { target: Some(target), options: encode(options)? };
-        observed(&self.host, "DELETE", self.objects().delete(request)).await
+        self.limited(observed(&self.host, "DELETE", self.objects().delete(request))).await
     }
 
     /// Deletes the objects that match.
@@ -531,7 +568,7 @@ impl Client {
             field_selector: fields.to_owned(),
             options: encode(options)?,
         };
-        observed(&self.host, "DELETE", self.objects().delete_collection(request)).await
+        self.limited(observed(&self.host, "DELETE", self.objects().delete_collection(request))).await
     }
 
     /// The groups, versions and resources that the server has.

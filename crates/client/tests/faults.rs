@@ -154,3 +154,18 @@ async fn an_informer_follows_a_store_with_lower_revisions() -> Result<()> {
     assert!(informer.get("default", "kept").is_some() && informer.get("default", "lost-0").is_none());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_over_a_stalled_link_times_out() -> Result<()> {
+    let plane = ControlPlane::start().await?;
+    let (session, link) = relayed(&plane).await?;
+    let client = Client::new(&session, "test")?;
+    create(&client, "settings").await?;
+    link.send(Link::Stalled)?;
+    let client = client.with_timeout(Duration::from_millis(100));
+    for client in [client.with_new_connection()?, client] {
+        let status = client.get::<ConfigMap>("default", "settings").await.expect_err("no response");
+        assert!(status.message.contains("within 100ms"), "{status}");
+    }
+    Ok(())
+}
