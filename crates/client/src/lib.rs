@@ -4,6 +4,7 @@
 //! It knows neither the store nor any concrete kind's rules. Start reading in
 //! [`verbs`] for single requests, and in [`informer`] for what control loops use.
 
+pub mod checkpoint;
 pub mod decode;
 mod delegated_auth;
 pub mod events;

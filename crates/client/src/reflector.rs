@@ -1,5 +1,6 @@
 //! The reflector: lists, then watches. It resumes from the last resource version after a lost
 //! connection, and relists only when that version is compacted or the server keeps failing the watch.
+//! With a [checkpoint](crate::checkpoint), it saves each update before its sink sees it.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use wire::objects::watch_event::Type;
 use wire::objects::{Form, ListRequest, Target, WatchRequest};
 
+use crate::checkpoint::{Checkpoint, REPLAYED_REVISION};
 use crate::metrics::observed;
 use crate::relist::Relist;
 use crate::verbs::{Client, of_grpc};
@@ -52,6 +54,15 @@ pub struct Watched {
     pub labels: String,
     /// Query syntax.
     pub fields: String,
+}
+
+impl Watched {
+    /// The name of its list in a checkpoint.
+    #[must_use]
+    pub fn list_name(&self) -> String {
+        let Target { group, version, namespace, resource, .. } = &self.target;
+        format!("{group}/{version}/{namespace}/{resource}?labels={}&fields={}", self.labels, self.fields)
+    }
 }
 
 /// The gRPC metadata or HTTP header by which a list or watch asks for objects without
@@ -122,6 +133,20 @@ const LONGEST_DELAY: Duration = Duration::from_secs(5);
 const RELIST_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Client {
+    /// Has reflectors and informers save their objects in a checkpoint, and start from it if the
+    /// API server cannot be reached.
+    #[must_use]
+    pub fn with_checkpoint(mut self, checkpoint: Option<Checkpoint>) -> Self {
+        self.checkpoint = checkpoint;
+        self
+    }
+
+    /// The checkpoint, if there is one.
+    #[must_use]
+    pub const fn checkpoint(&self) -> Option<&Checkpoint> {
+        self.checkpoint.as_ref()
+    }
+
     /// Brings every informer of this client and its clones up to date, and waits for that. Cached
     /// objects stay, and subscribers see only the differences.
     pub async fn relist(&self) {
@@ -143,7 +168,23 @@ pub async fn reflect(client: &Client, watched: &Watched, mut sink: impl Sink) {
         tokio::select! {
             () = list_and_watch(client, watched, pending.take(), &mut sink) => return,
             request = relists.recv() => pending = request.ok(),
+            saved = replay(client, watched) => {
+                tracing::warn!(
+                    resource = %watched.target.resource, "no list from the API server; starting from the checkpoint"
+                );
+                let items = saved.into_iter().filter_map(|json| sink.decode(json)).collect();
+                if !sink.replace(items, REPLAYED_REVISION) {
+                    return;
+                }
+            }
         }
+    }
+}
+
+async fn replay(client: &Client, watched: &Watched) -> Vec<Bytes> {
+    match client.checkpoint() {
+        Some(checkpoint) => checkpoint.replay(&watched.list_name()).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -218,8 +259,11 @@ async fn list<S: Sink>(
         ..Default::default()
     });
     let mut pages = observed(&client.host, "GET", client.objects().list(request)).await?;
-    let (mut items, mut revision) = (Vec::new(), 0);
+    let (mut items, mut saved, mut revision) = (Vec::new(), Vec::new(), 0);
     while let Some(page) = pages.message().await.map_err(|status| of_grpc(&status))? {
+        if client.checkpoint().is_some() {
+            saved.extend_from_slice(&page.items);
+        }
         items.extend(page.items.into_iter().filter_map(|json| sink.decode(json)));
         revision = page.revision.max(revision);
         if let Some(relist) = relist {
@@ -227,6 +271,9 @@ async fn list<S: Sink>(
         }
         // Leader election shares the runtime.
         tokio::task::yield_now().await;
+    }
+    if let Some(checkpoint) = client.checkpoint() {
+        checkpoint.replace(&watched.list_name(), &saved);
     }
     Ok((items, revision))
 }
@@ -270,6 +317,7 @@ async fn once<S: Sink>(
                 Type::Bookmark => Step::Progress { revision: event.revision },
                 Type::Error | Type::Unspecified => return Err(failure(&event.json)),
             };
+            save(client, watched, &step);
             *revision = Some(event.revision);
             progressed();
             if !sink.apply(step) {
@@ -278,6 +326,15 @@ async fn once<S: Sink>(
         }
     }
     Ok(Ended::ByServer)
+}
+
+fn save(client: &Client, watched: &Watched, step: &Step) {
+    let Some(checkpoint) = client.checkpoint() else { return };
+    match step {
+        Step::Applied { json, .. } => checkpoint.apply(&watched.list_name(), json),
+        Step::Deleted { json, .. } => checkpoint.delete(&watched.list_name(), json),
+        Step::Listed { .. } | Step::Progress { .. } => {}
+    }
 }
 
 /// The Status in a watch event of type ERROR.

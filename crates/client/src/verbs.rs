@@ -18,6 +18,7 @@ use wire::objects::objects_client::ObjectsClient;
 use wire::objects::{self as pb, Target};
 use wire::verdicts::verdicts_client::VerdictsClient;
 
+use crate::checkpoint::Checkpoint;
 use crate::material::Material;
 use crate::metrics::observed;
 use crate::relist::Relists;
@@ -41,6 +42,7 @@ pub struct Client {
     pub(crate) relists: Relists,
     session: Arc<Session>,
     timeout: Option<Duration>,
+    pub(crate) checkpoint: Option<Checkpoint>,
 }
 
 /// Puts the bearer token on each request.
@@ -213,6 +215,7 @@ impl Client {
             relists: Relists::new(),
             session,
             timeout: None,
+            checkpoint: None,
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use api::types::coordination::v1::Lease;
 use api::types::core::v1::ConfigMap;
+use client::checkpoint::{Checkpoint, REPLAYED_REVISION};
 use client::leader_election::{LeaderElection, Leadership};
 use client::{Client, DeleteOptions, Informer, Patch, Scope, Session};
 use futures::FutureExt as _;
@@ -168,4 +169,36 @@ async fn a_request_over_a_stalled_link_times_out() -> Result<()> {
         assert!(status.message.contains("within 100ms"), "{status}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_informer_starts_from_its_checkpoint_and_then_follows_the_server() -> Result<()> {
+    let plane = ControlPlane::start().await?;
+    let (admin, (session, link)) = (plane.admin()?, relayed(&plane).await?);
+    let directory = tempfile::tempdir()?;
+    let start = |directory: &std::path::Path| {
+        let checkpoint = Checkpoint::open(directory)?;
+        let client = Client::new(&session, "test")?.with_checkpoint(Some(checkpoint.clone()));
+        let scope = Scope { namespace: "default".into(), ..Scope::default() };
+        anyhow::Ok((checkpoint, Informer::<ConfigMap>::start(&client, scope)))
+    };
+    create(&admin, "listed").await?;
+    create(&admin, "deleted").await?;
+    let (checkpoint, first) = start(directory.path())?;
+    timeout(DEADLINE, first.synced()).await?;
+    admin.delete::<ConfigMap>("default", "deleted", &DeleteOptions::default()).await?;
+    create(&admin, "watched").await?;
+    eventually("the watch runs", || async { first.get("default", "watched").is_some() }).await?;
+    checkpoint.save().await;
+
+    link.send(Link::Stalled)?;
+    let rebooted = tempfile::tempdir()?;
+    std::fs::copy(directory.path().join("checkpoint.json"), rebooted.path().join("checkpoint.json"))?;
+    admin.delete::<ConfigMap>("default", "listed", &DeleteOptions::default()).await?;
+    let (_checkpoint, second) = start(rebooted.path())?;
+    timeout(DEADLINE, second.synced()).await?;
+    let present = || ["listed", "deleted", "watched"].map(|name| second.get("default", name).is_some());
+    assert_eq!((second.revision(), present()), (REPLAYED_REVISION, [true, false, true]));
+    link.send(Link::Up)?;
+    eventually("the informer has listed", || async { present() == [false, false, true] }).await
 }
