@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use api::types::core::v1::Node;
 use container_runtime::cgroups::Cgroups;
 use container_runtime::cgroups::driver::is_systemd_running;
 use container_runtime::config::CriConfig;
@@ -84,6 +85,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let version = containerd.version().await?;
     let identity = node::Identity::of(&flags, &name, &addresses, version, thresholds.clone())?;
     let allocations = allocations(&flags, &name, &identity, &cgroups)?;
+    follow_node(cluster.as_ref(), Arc::clone(&allocations));
 
     let network = network(&flags);
     let settings = runtime_settings(&flags, images.clone(), handlers)?;
@@ -322,6 +324,16 @@ fn allocations(
         ..NodeFacts::default()
     });
     Ok(allocations)
+}
+
+/// Keeps the labels and taints current by which Pods are admitted and volumes mounted.
+fn follow_node(cluster: &dyn Cluster, allocations: Arc<Allocations>) {
+    cluster.watch_node(Box::new(move |node: &Node| {
+        allocations.change_node(|facts| {
+            facts.labels = node.metadata.labels.clone().unwrap_or_default();
+            facts.taints = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
+        });
+    }));
 }
 
 /// What containers can have alone of the machine.

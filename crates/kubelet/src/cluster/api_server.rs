@@ -1,6 +1,7 @@
 //! [`Cluster`] over the API server's gRPC service.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::Reason;
 use api::types::authentication::v1::TokenRequest;
@@ -10,32 +11,71 @@ use bytes::Bytes;
 use client::Client;
 use client::events::Recorder;
 use client::informer::{Informer, Scope};
-use client::reflector::{Step, Watched, follow};
+use client::reflector::follow;
 use client::verbs::{DeleteOptions, ListOptions, Patch, WriteOptions, target};
-use container_runtime::pod::{self, PodId};
+use container_runtime::pod::PodId;
 use futures::FutureExt as _;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use wire::objects::Target;
 
-use crate::cluster::{Answer, Cluster, ClusterError, EventMessage, PodChange, Source};
+use super::cache::ObjectCache;
+use super::cache::references::{Key, TRUST_BUNDLES};
+use super::pod_watch;
+use crate::cluster::{Answer, Cluster, ClusterError, EventMessage, PodChange, decode};
+
+/// Long enough for admission webhooks.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
+/// As upstream, a heartbeat gets several attempts before the Node counts as unreachable.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The API server as seen by one node.
 pub struct ApiServer {
     client: Client,
+    /// For the Node and its Lease.
+    heartbeat: Client,
     node: String,
     recorder: Recorder,
     services: Arc<Informer<Service>>,
+    own_node: Arc<Informer<Node>>,
+    cache: Arc<ObjectCache>,
 }
 
 impl ApiServer {
-    /// The API server behind a client, for the node of that name.
+    /// The API server behind a client, for the node of that name. If the client has a checkpoint,
+    /// Pods and the objects that they use are saved there, and replayed while the server is away.
     #[must_use]
     pub fn new(client: Client, node: &str) -> Self {
-        let recorder = Recorder::start(&client, "kubelet", Some(node), container_runtime::time::now);
-        let services = Informer::start(&client, Scope::default());
-        Self { client, node: node.to_owned(), recorder, services }
+        let client = client.with_timeout(REQUEST_TIMEOUT);
+        let own_node = Scope { fields: format!("metadata.name={node}"), ..Scope::default() };
+        Self {
+            heartbeat: client.clone().with_timeout(HEARTBEAT_TIMEOUT),
+            node: node.to_owned(),
+            recorder: Recorder::start(&client, "kubelet", Some(node), container_runtime::time::now),
+            services: Informer::start(&client, Scope::default()),
+            own_node: Informer::start(&client, own_node),
+            cache: Arc::new(ObjectCache::new(&client)),
+            client,
+        }
     }
+
+    /// The ClusterTrustBundles that match a selector, cached as one JSON array.
+    async fn trust_bundles(&self, target: Target, options: ListOptions) -> Result<Vec<Bytes>, api::Status> {
+        let (client, key) =
+            (self.client.clone(), Key::new(TRUST_BUNDLES, "", &format!("?{}", options.labels)));
+        let list = async move {
+            let list = client.list_json(target, &options).await;
+            list.map(|list| json_array(&list.items))
+        };
+        let json = self.cache.read_through(key, list).await?;
+        let bundles: Vec<Value> = serde_json::from_slice(&json).map_err(api::Status::internal)?;
+        Ok(bundles.iter().map(|bundle| Bytes::from(bundle.to_string())).collect())
+    }
+}
+
+fn json_array(items: &[Bytes]) -> Bytes {
+    let items: Vec<&[u8]> = items.iter().map(|json| &json[..]).collect();
+    [b"[".to_vec(), items.join(&b','), b"]".to_vec()].concat().into()
 }
 
 fn failed(what: String) -> impl FnOnce(api::Status) -> ClusterError {
@@ -56,83 +96,30 @@ fn name_of(target: &Target) -> String {
     }
 }
 
-/// What a watch of pods has reported, so that a new list shows what is gone.
-#[derive(Default)]
-struct Reported {
-    pods: std::collections::HashMap<String, PodId>,
-    has_listed: bool,
-}
-
-impl Reported {
-    fn changes(&mut self, step: Step) -> Vec<PodChange> {
-        let mut changes = Vec::new();
-        let decode = |json: &[u8]| match client::decode::decode::<Pod>(json) {
-            Ok(pod) => Some(Arc::new(pod)),
-            Err(error) => {
-                tracing::error!(error = %error, "cannot decode a Pod from the API server");
-                None
-            }
-        };
-        match step {
-            Step::Listed { items, .. } => {
-                let pods: Vec<Arc<Pod>> = items.iter().filter_map(|item| decode(item)).collect();
-                let now: std::collections::HashMap<String, PodId> =
-                    pods.iter().map(|pod| pod::id(pod)).map(|id| (id.uid.clone(), id)).collect();
-                let gone = self.pods.values().filter(|id| !now.contains_key(&id.uid)).cloned();
-                changes.extend(gone.map(PodChange::Gone));
-                changes.extend(pods.into_iter().map(PodChange::Set));
-                self.pods = now;
-                if !std::mem::replace(&mut self.has_listed, true) {
-                    changes.push(PodChange::Synced(Source::Api));
-                }
-            }
-            Step::Applied { json, .. } => {
-                if let Some(pod) = decode(&json) {
-                    let id = pod::id(&pod);
-                    self.pods.insert(id.uid.clone(), id);
-                    changes.push(PodChange::Set(pod));
-                }
-            }
-            Step::Deleted { json, .. } => {
-                if let Some(pod) = decode(&json) {
-                    let id = pod::id(&pod);
-                    self.pods.remove(&id.uid);
-                    changes.push(PodChange::Gone(id));
-                }
-            }
-            Step::Progress { .. } => {}
-        }
-        changes
-    }
-}
-
 impl Cluster for ApiServer {
     fn watch_pods(&self) -> mpsc::Receiver<PodChange> {
         let (sender, receiver) = mpsc::channel(1024);
-        let (steps, mut taken) = mpsc::unbounded_channel();
-        let client = self.client.clone();
-        let watched = Watched {
-            target: target::<Pod>("", ""),
-            labels: String::new(),
-            fields: format!("spec.nodeName={}", self.node),
-        };
+        let (steps, taken) = mpsc::unbounded_channel();
+        let (client, watched) = (self.client.clone(), pod_watch::pods_of(&self.node));
         daemon::tasks::spawn("watch-pods", async move {
             follow(&client, &watched, |step| steps.send(step).is_ok()).await;
         });
-        let services = Arc::clone(&self.services);
+        let (services, own_node) = (Arc::clone(&self.services), Arc::clone(&self.own_node));
+        let (cache, checkpoint) = (Arc::clone(&self.cache), self.client.checkpoint().cloned());
         daemon::tasks::spawn("report-pods", async move {
-            // A pod that starts without knowing of the API server's service never learns of it.
-            services.synced().await;
-            let mut reported = Reported::default();
-            while let Some(step) = taken.recv().await {
-                for change in reported.changes(step) {
-                    if sender.send(change).await.is_err() {
-                        return;
-                    }
-                }
-            }
+            // A Pod's environment needs the Services; its admission and volumes need the Node's labels.
+            tokio::join!(services.synced(), own_node.synced());
+            pod_watch::report(taken, sender, cache, checkpoint).await;
         });
         receiver
+    }
+
+    fn watch_node(&self, on_change: Box<dyn Fn(&Node) + Send + Sync>) {
+        self.own_node.subscribe(move |change| {
+            if let Some(node) = change.new {
+                on_change(node.as_ref());
+            }
+        });
     }
 
     fn pod<'a>(&'a self, id: &'a PodId) -> Answer<'a, Pod> {
@@ -167,16 +154,16 @@ impl Cluster for ApiServer {
 
     fn config_map<'a>(&'a self, namespace: &'a str, name: &'a str) -> Answer<'a, Arc<ConfigMap>> {
         async move {
-            let map = self.client.get::<ConfigMap>(namespace, name).await;
-            map.map(Arc::new).map_err(failed(format!("configmap \"{name}\"")))
+            let json = self.cache.get(target::<ConfigMap>(namespace, name)).await;
+            decode(&json.map_err(failed(format!("configmap \"{name}\"")))?).map(Arc::new)
         }
         .boxed()
     }
 
     fn secret<'a>(&'a self, namespace: &'a str, name: &'a str) -> Answer<'a, Arc<Secret>> {
         async move {
-            let secret = self.client.get::<Secret>(namespace, name).await;
-            secret.map(Arc::new).map_err(failed(format!("secret \"{name}\"")))
+            let json = self.cache.get(target::<Secret>(namespace, name)).await;
+            decode(&json.map_err(failed(format!("secret \"{name}\"")))?).map(Arc::new)
         }
         .boxed()
     }
@@ -192,22 +179,15 @@ impl Cluster for ApiServer {
         request: &'a TokenRequest,
     ) -> Answer<'a, TokenRequest> {
         async move {
-            let mut target = target::<api::types::core::v1::ServiceAccount>(namespace, name);
-            "token".clone_into(&mut target.subresource);
-            let body = serde_json::to_vec(request).map_err(|error| ClusterError::Other(error.to_string()))?;
-            let what = format!("token of serviceaccount \"{name}\"");
-            let answer = self
-                .client
-                .create_json(target, body.into(), &WriteOptions::default())
-                .await
-                .map_err(failed(what))?;
-            serde_json::from_slice(&answer.json).map_err(|error| ClusterError::Other(error.to_string()))
+            let json = self.cache.token(namespace, name, request).await;
+            decode(&json.map_err(failed(format!("token of serviceaccount \"{name}\"")))?)
         }
         .boxed()
     }
 
     fn node<'a>(&'a self, name: &'a str) -> Answer<'a, Node> {
-        async move { self.client.get::<Node>("", name).await.map_err(failed(format!("node {name}"))) }.boxed()
+        async move { self.heartbeat.get::<Node>("", name).await.map_err(failed(format!("node {name}"))) }
+            .boxed()
     }
 
     fn create_node<'a>(&'a self, node: &'a Node) -> Answer<'a, ()> {
@@ -229,7 +209,7 @@ impl Cluster for ApiServer {
     fn patch_node_status<'a>(&'a self, name: &'a str, patch: &'a Value) -> Answer<'a, ()> {
         async move {
             let patch = Patch::Strategic(patch.clone());
-            self.client
+            self.heartbeat
                 .patch_status::<Node>("", name, &patch)
                 .await
                 .map(drop)
@@ -242,22 +222,22 @@ impl Cluster for ApiServer {
         async move {
             let what = || failed("node lease".to_owned());
             if lease.metadata.resource_version.is_some() {
-                self.client.update(lease).await.map_err(what())
+                self.heartbeat.update(lease).await.map_err(what())
             } else {
-                self.client.create(lease).await.map_err(what())
+                self.heartbeat.create(lease).await.map_err(what())
             }
         }
         .boxed()
     }
 
     fn lease<'a>(&'a self, namespace: &'a str, name: &'a str) -> Answer<'a, Lease> {
-        async move { self.client.get::<Lease>(namespace, name).await.map_err(failed(format!("lease {name}"))) }.boxed()
+        async move { self.heartbeat.get::<Lease>(namespace, name).await.map_err(failed(format!("lease {name}"))) }.boxed()
     }
 
     fn read(&self, target: Target) -> Answer<'_, Bytes> {
         async move {
             let what = name_of(&target);
-            Ok(self.client.get_json(target).await.map_err(failed(what))?.json)
+            self.cache.get(target).await.map_err(failed(what))
         }
         .boxed()
     }
@@ -266,6 +246,9 @@ impl Cluster for ApiServer {
         async move {
             let what = name_of(&target);
             let options = ListOptions { labels, ..ListOptions::default() };
+            if target.resource == TRUST_BUNDLES {
+                return self.trust_bundles(target, options).await.map_err(failed(what));
+            }
             Ok(self.client.list_json(target, &options).await.map_err(failed(what))?.items)
         }
         .boxed()

@@ -1,9 +1,13 @@
 //! The kubelet's interface to the API server. Tests and standalone mode implement it without one.
 
 pub mod api_server;
+mod cache;
 #[cfg(test)]
 pub(crate) mod fake;
+pub(crate) mod pod_watch;
 pub mod standalone;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -98,6 +102,9 @@ pub type Answer<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 pub trait Cluster: Send + Sync + 'static {
     /// Pods bound to this node, from now on.
     fn watch_pods(&self) -> tokio::sync::mpsc::Receiver<PodChange>;
+    /// Calls `on_change` with each version of this Node. If it subscribes before [`Self::watch_pods`],
+    /// it sees an existing Node before the first Pod is reported.
+    fn watch_node(&self, _on_change: Box<dyn Fn(&Node) + Send + Sync>) {}
     /// A pod as the API server has it now.
     fn pod<'a>(&'a self, id: &'a PodId) -> Answer<'a, Pod>;
     /// Creates a pod (mirror pods).
