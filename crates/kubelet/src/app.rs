@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api::types::core::v1::Node;
+use client::checkpoint::Checkpoint;
 use container_runtime::cgroups::Cgroups;
 use container_runtime::cgroups::driver::is_systemd_running;
 use container_runtime::config::CriConfig;
@@ -71,14 +72,15 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     }
     let name = flags.node_name();
     let addresses = if flags.node_ip.is_empty() { machine_info::addresses() } else { flags.node_ip.clone() };
-    let cluster = cluster(&flags, &name)?;
+    directories(&flags.root_dir)?;
+    let checkpoint = Checkpoint::open_or_remove(&flags.root_dir, flags.offline_boot)?;
+    let cluster = cluster(&flags, &name, checkpoint.clone())?;
 
     let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
     let cgroups = cgroups(&flags)?;
     let handlers = runtime_handlers(&flags, &cgroups)?;
     let containerd = containerd.with_snapshotter(handlers.config().snapshotter());
     let registries = registries(&flags, handlers.config())?;
-    directories(&flags.root_dir)?;
     let images =
         containerd.image_directory(containerd.snapshotter()).await.unwrap_or_else(|| flags.root_dir.clone());
     let thresholds = thresholds(&flags, &images)?;
@@ -87,7 +89,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let allocations = allocations(&flags, &name, &identity, &cgroups)?;
     follow_node(cluster.as_ref(), Arc::clone(&allocations));
 
-    let network = network(&flags);
+    let network = network(&flags).with_checkpoint(checkpoint.clone(), &name);
     let settings = runtime_settings(&flags, images.clone(), handlers)?;
     let machine = machine(&flags, &cgroups);
     let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups)
@@ -145,7 +147,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         let network = network.with_uplink(&pods.tools().addresses);
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
-    serve_until_shutdown(&flags, figures, shell, tasks).await
+    serve_until_shutdown(&flags, figures, shell, tasks, checkpoint).await
 }
 
 async fn serve_until_shutdown(
@@ -153,12 +155,16 @@ async fn serve_until_shutdown(
     stats: Arc<StatsProvider>,
     shell: Shell,
     tasks: Vec<tokio::task::JoinHandle<()>>,
+    checkpoint: Option<Checkpoint>,
 ) -> anyhow::Result<()> {
     let served = server::serve(flags, stats, shell.clone()).await?;
     shell.ready();
     shell.shutdown.begun().await;
     for task in tasks {
         task.abort();
+    }
+    if let Some(checkpoint) = checkpoint {
+        checkpoint.save().await;
     }
     match served {
         Some(served) => served.await.context("server"),
@@ -425,7 +431,7 @@ async fn serve_pod_resources(pods: Arc<PodManager>, root: PathBuf) {
 }
 
 /// The API server, or its absence.
-fn cluster(flags: &Flags, name: &str) -> anyhow::Result<Arc<dyn Cluster>> {
+fn cluster(flags: &Flags, name: &str, checkpoint: Option<Checkpoint>) -> anyhow::Result<Arc<dyn Cluster>> {
     let Some(kubeconfig) = &flags.kubeconfig else { return Ok(Arc::new(Standalone)) };
     let session = client::kubeconfig::Session::from_file(kubeconfig)
         .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
@@ -436,7 +442,7 @@ fn cluster(flags: &Flags, name: &str) -> anyhow::Result<Arc<dyn Cluster>> {
         let keeping = async move { client::failover::keep(&client, &file).await };
         daemon::tasks::spawn("api-servers", keeping);
     }
-    Ok(Arc::new(ApiServer::new(client, name)))
+    Ok(Arc::new(ApiServer::new(client.with_checkpoint(checkpoint), name)))
 }
 
 /// Where pods come from.

@@ -79,6 +79,11 @@ pub struct Flags {
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(value_name = "BOOL", help_heading = "Node")]
     pub tune_kernel: bool,
+    /// Save Pods with their ConfigMaps, Secrets and tokens in --root-dir, and run them if the API server
+    /// is unreachable at start. Turning it off deletes the checkpoint.
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(value_name = "BOOL", help_heading = "Node")]
+    pub offline_boot: bool,
     /// Time by which a host shutdown is delayed to terminate Pods. 0s disables graceful node shutdown.
     #[arg(long, default_value = "0s", value_parser = duration)]
     #[arg(value_name = "DURATION", help_heading = "Node")]

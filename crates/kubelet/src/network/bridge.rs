@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::conf_dir::{OWN_NAME, default_route};
 use super::configuration::{Attachment, NetworkList};
-use super::ipam::{HostLocalIpam, gateway};
+use super::ipam::{HostLocalIpam, PreviousAddresses, gateway};
 use super::netlink::{Link, Netlink};
 
 /// Our configuration of the plugin `bridge`; any other is the plugin's business.
@@ -168,7 +168,10 @@ impl Bridge {
 
     fn connect(&self, version: &str, attachment: &Attachment) -> io::Result<Value> {
         let bridge = self.ensure()?;
-        let own = HostLocalIpam::new(&self.data).allocate(&owner(attachment), &self.ranges)?;
+        let previous = attachment.capabilities.get(PreviousAddresses::CAPABILITY);
+        let previous =
+            previous.and_then(|json| PreviousAddresses::deserialize(json).ok()).unwrap_or_default();
+        let own = HostLocalIpam::new(&self.data).allocate(&owner(attachment), &self.ranges, &previous)?;
         let port = host_veth_name(&attachment.container_id);
         let mac = own.first().map(|address| mac(address.addr()));
         let kernel = context("open a netlink socket", Netlink::open())?;

@@ -7,6 +7,21 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 use nix::fcntl::{Flock, FlockArg};
+use serde::{Deserialize, Serialize};
+
+/// The addresses under which the cluster knows this node's Pods.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct PreviousAddresses {
+    /// Preferred, if they are free.
+    pub(super) own: Vec<IpAddr>,
+    /// Allocated only if no other address is free.
+    pub(super) others: Vec<IpAddr>,
+}
+
+impl PreviousAddresses {
+    /// The capability argument that carries them to the built-in bridge.
+    pub(super) const CAPABILITY: &str = "corten.dev/previousAddresses";
+}
 
 /// A network's allocations, in a directory.
 #[derive(Clone, Debug)]
@@ -46,6 +61,12 @@ fn next_free(range: IpNet, last: Option<IpAddr>, taken: &HashSet<IpAddr>) -> Opt
     free.find(|address| !taken.contains(address))
 }
 
+fn is_assignable(range: IpNet, address: IpAddr) -> bool {
+    range.contains(&address)
+        && address > gateway(range)
+        && (address.is_ipv6() || address != range.broadcast())
+}
+
 impl HostLocalIpam {
     pub(super) fn new(directory: &Path) -> Self {
         Self { directory: directory.to_owned() }
@@ -75,18 +96,30 @@ impl HostLocalIpam {
     /// # Errors
     /// When a range is used up, or files cannot be written. What was allocated by then is
     /// given back by [`HostLocalIpam::release`].
-    pub(super) fn allocate(&self, owner: &str, ranges: &[IpNet]) -> io::Result<Vec<IpNet>> {
+    pub(super) fn allocate(
+        &self,
+        owner: &str,
+        ranges: &[IpNet],
+        previous: &PreviousAddresses,
+    ) -> io::Result<Vec<IpNet>> {
         let _locked = self.lock()?;
         let allocated = self.allocated()?;
         let taken: HashSet<IpAddr> = allocated.iter().map(|(address, _)| *address).collect();
+        let avoided: HashSet<IpAddr> = taken.iter().chain(&previous.others).copied().collect();
         let mut own = Vec::new();
         for (number, range) in ranges.iter().enumerate() {
             let last = self.directory.join(format!("last_reserved_ip.{number}"));
             let before = std::fs::read_to_string(&last).ok().and_then(|text| text.trim().parse().ok());
-            let free = next_free(*range, before, &taken)
+            let kept =
+                previous.own.iter().copied().find(|old| is_assignable(*range, *old) && !taken.contains(old));
+            let free = kept
+                .or_else(|| next_free(*range, before, &avoided))
+                .or_else(|| next_free(*range, before, &taken))
                 .ok_or_else(|| io::Error::other(format!("no IP addresses available in range {range}")))?;
             std::fs::write(self.directory.join(free.to_string()), owner)?;
-            std::fs::write(last, free.to_string())?;
+            if kept.is_none() {
+                std::fs::write(last, free.to_string())?;
+            }
             own.extend(IpNet::new(free, range.prefix_len()));
         }
         Ok(own)
@@ -146,13 +179,33 @@ mod tests {
     }
 
     #[test]
+    fn a_pod_gets_its_previous_address_and_others_avoid_it() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let ipam = HostLocalIpam::new(dir.path());
+        for (own, expected) in [
+            (None, "10.1.0.4"),
+            (Some("10.1.0.2"), "10.1.0.2"),
+            (Some("10.1.0.2"), "10.1.0.5"),
+            (Some("10.1.0.1"), "10.1.0.6"),
+            (Some("10.9.0.3"), "10.1.0.3"),
+        ] {
+            let previous = PreviousAddresses {
+                own: own.into_iter().map(ip).collect(),
+                others: vec![ip("10.1.0.2"), ip("10.1.0.3")],
+            };
+            let allocated = ipam.allocate("owner", &[range("10.1.0.0/29")], &previous).expect("an address");
+            assert_eq!(allocated[0].addr(), ip(expected), "{own:?}");
+        }
+    }
+
+    #[test]
     fn an_owner_has_one_of_each_range() {
         let dir = tempfile::tempdir().expect("temp dir");
         let ipam = HostLocalIpam::new(&dir.path().join("corten"));
         let ranges = [range("10.1.0.0/29"), range("fd00::/64")];
-        let first = ipam.allocate("a\r\neth0", &ranges).expect("first");
+        let first = ipam.allocate("a\r\neth0", &ranges, &PreviousAddresses::default()).expect("first");
         assert_eq!(first, [range("10.1.0.2/29"), range("fd00::2/64")]);
-        let second = ipam.allocate("b\r\neth0", &ranges).expect("second");
+        let second = ipam.allocate("b\r\neth0", &ranges, &PreviousAddresses::default()).expect("second");
         assert_eq!(second, [range("10.1.0.3/29"), range("fd00::3/64")]);
         ipam.release("a\r\neth0").expect("release");
         ipam.release("a\r\neth0").expect("release again");

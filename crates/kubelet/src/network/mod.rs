@@ -23,6 +23,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use api::types::core::v1::{Node, Pod};
+use client::checkpoint::Checkpoint;
 use container_runtime::pod::{self, PodId};
 use container_runtime::runtime::network::{NetworkError, PodNetwork, SandboxNetwork};
 use futures::future::BoxFuture;
@@ -31,8 +32,9 @@ use ipnet::IpNet;
 use self::bridge::Bridge;
 use self::conf_dir::{OWN_CONFIGURATION, OWN_NAME};
 use self::configuration::{Attachment, CniError, NetworkList};
+use self::ipam::PreviousAddresses;
 use self::proxy_sync::ProxyDirectory;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, pod_watch};
 
 /// IPv6 does not run on links with a smaller MTU.
 const MIN_IPV6_MTU: u32 = 1280;
@@ -71,19 +73,28 @@ pub struct Network {
     settings: Settings,
     backend: Backend,
     proxy: Option<ProxyDirectory>,
+    /// The checkpoint, and the name of its list of Pods.
+    checkpoint: Option<(Checkpoint, String)>,
 }
 
 impl Network {
     /// A network with direct routes, which does not wait for kube-proxy.
     #[must_use]
     pub const fn new(settings: Settings) -> Self {
-        Self { settings, backend: Backend::HostGw, proxy: None }
+        Self { settings, backend: Backend::HostGw, proxy: None, checkpoint: None }
     }
 
     /// Sets kube-proxy's backend, and the directory shared with it.
     #[must_use]
     pub fn with_proxy(self, backend: Backend, directory: Option<PathBuf>) -> Self {
         Self { backend, proxy: directory.map(ProxyDirectory), ..self }
+    }
+
+    /// Has the built-in network give each Pod the IPs that the checkpoint has for it. Without a
+    /// control plane, EndpointSlices and other nodes know no others.
+    pub(crate) fn with_checkpoint(self, checkpoint: Option<Checkpoint>, node: &str) -> Self {
+        let list = pod_watch::pods_of(node).list_name();
+        Self { checkpoint: checkpoint.map(|checkpoint| (checkpoint, list)), ..self }
     }
 
     /// Derives the MTU from the node's interface and the backend, unless one is configured.
@@ -217,7 +228,7 @@ impl Network {
 
     async fn connect(&self, request: SandboxNetwork<'_>) -> Result<Vec<IpAddr>, NetworkError> {
         let SandboxNetwork { sandbox, namespace, pod, .. } = request;
-        let (id, capabilities, mut network) =
+        let (id, mut capabilities, mut network) =
             (pod::id(pod), capabilities::of(request)?, self.configuration()?);
         let bridge = network.plugins.first().and_then(|main| Bridge::of(&network, main));
         let has_host_ports = capabilities.contains_key("portMappings");
@@ -231,6 +242,10 @@ impl Network {
         if bridge.is_none() || !network.plugins.iter().all(conf_dir::is_own_plugin) {
             let named = named_namespace::create(sandbox, namespace);
             named.map_err(|source| CniError::Io { path: named_namespace::path(sandbox), source })?;
+        }
+        if let Some((checkpoint, list)) = self.checkpoint.as_ref().filter(|_| bridge.is_some()) {
+            let previous = previous_addresses(checkpoint, list, &id);
+            capabilities.insert(PreviousAddresses::CAPABILITY.to_owned(), serde_json::json!(previous));
         }
         let attachment = Attachment { capabilities, ..self.attachment(sandbox, namespace, &id) };
         let addresses = cni::addresses(&cni::add(&network, &attachment).await?);
@@ -270,6 +285,23 @@ impl Network {
             cache_dir: self.settings.cache_dir.clone(),
         }
     }
+}
+
+fn previous_addresses(checkpoint: &Checkpoint, list: &str, id: &PodId) -> PreviousAddresses {
+    let mut previous = PreviousAddresses::default();
+    let pods = checkpoint
+        .entries(list)
+        .into_iter()
+        .filter_map(|(_, json)| client::decode::decode::<Pod>(&json).ok());
+    for saved in pods.filter(|saved| !pod::is_over(saved)) {
+        let ips = saved.status.iter().flat_map(|status| status.pod_ips.iter().flatten());
+        // By name, because a static Pod's IPs are in its mirror Pod.
+        let other = pod::id(&saved);
+        let is_own = other.namespace == id.namespace && other.name == id.name;
+        let addresses = if is_own { &mut previous.own } else { &mut previous.others };
+        addresses.extend(ips.filter_map(|one| one.ip.parse::<IpAddr>().ok()));
+    }
+    previous
 }
 
 impl PodNetwork for Network {
