@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use client::checkpoint::Checkpoint;
 use client::{Client, Session};
 use daemon::{Shell, tasks};
 use tokio::task::JoinHandle;
@@ -29,19 +30,27 @@ pub struct Running {
 /// A file that cannot be used, or an address that cannot be listened on.
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let session = Session::from_file(&flags.kubeconfig)?;
-    let client = Client::new(&session, "kube-dns").context("connect to the API server")?;
+    let open = |directory| Checkpoint::open_or_remove(directory, flags.offline_boot);
+    let checkpoint = flags.cache_dir.as_deref().map(open).transpose()?.flatten();
+    let client =
+        Client::new(&session, "kube-dns").context("connect to the API server")?.with_checkpoint(checkpoint);
     let zone = Arc::new(Zone::start(&flags.cluster_domain, &client));
     let forwarder = Arc::new(Forwarder::new(Vec::new(), Arc::clone(&shell.clock)));
     let handler: Arc<QueryHandler> = Responder { zone, forwarder, metrics: Metrics::default() }.into();
     let reloader = Reloader::start(flags, &client, Arc::clone(&handler), &shell.clock)?;
     let shutdown = shell.shutdown.clone();
-    tasks::spawn("reload", async move {
+    let reloading = tasks::spawn("reload", async move {
         tokio::select! {
             () = shutdown.begun() => {}
             () = reloader.run() => {}
         }
+        if let Some(checkpoint) = client.checkpoint() {
+            checkpoint.save().await;
+        }
     });
-    start(handler, &flags.listen_addresses(), shell).await
+    let mut running = start(handler, &flags.listen_addresses(), shell).await?;
+    running.serving.push(reloading);
+    Ok(running)
 }
 
 /// Starts serving on some addresses.

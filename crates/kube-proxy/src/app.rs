@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use api::ObjectKey;
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
+use client::checkpoint::Checkpoint;
 use client::{Client, Informer, Scope, Session};
 use daemon::Shell;
 use daemon::shell::serve_health;
@@ -42,7 +43,10 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
         return cleanup().await;
     }
     let session = Session::from_file(&flags.kubeconfig)?;
-    let client = Client::new(&session, "kube-proxy").context("connect to the API server")?;
+    let open = |directory| Checkpoint::open_or_remove(directory, flags.offline_boot);
+    let checkpoint = flags.cache_dir.as_deref().map(open).transpose()?.flatten();
+    let client =
+        Client::new(&session, "kube-proxy").context("connect to the API server")?.with_checkpoint(checkpoint);
     host::set_sysctl("net.ipv4.ip_forward", 1)?;
     if flags.cluster_cidr.iter().any(|cidr| cidr.addr().is_ipv6()) {
         host::set_sysctl("net.ipv6.conf.all.forwarding", 1)?;
@@ -87,6 +91,9 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
     add_health_pages(shell, (nodes, flags.node_name()), proxier.programmed());
     shell.ready();
     proxier.run(shell.shutdown.clone()).await;
+    if let Some(checkpoint) = client.checkpoint() {
+        checkpoint.save().await;
+    }
     Ok(())
 }
 

@@ -102,7 +102,12 @@ impl PolicyInformers {
         let revisions =
             list.items.iter().filter_map(|policy| policy.metadata.resource_version.as_ref()?.parse().ok());
         let newest = revisions.max().unwrap_or(0);
-        tokio::time::timeout(WATCH_TIMEOUT, self.policies.reached(newest)).await.is_ok()
+        let is_current = tokio::time::timeout(WATCH_TIMEOUT, self.policies.reached(newest)).await.is_ok();
+        // After a power cut, the Pod must not come back without these policies.
+        if let Some(checkpoint) = self.client.checkpoint().filter(|_| !list.items.is_empty()) {
+            checkpoint.commit().await;
+        }
+        is_current
     }
 
     fn peers(&self, wake: &Wake) -> PeerCaches {
