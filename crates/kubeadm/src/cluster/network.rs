@@ -18,6 +18,8 @@ pub const NODE_DNS_PORT: u16 = 10_053;
 pub(crate) const FILE: &str = "network.json";
 /// kube-dns's `CacheDirectory=`.
 pub(crate) const DNS_CACHE: &str = "/var/cache/kube-dns";
+/// kube-proxy's `CacheDirectory=`.
+pub(crate) const PROXY_CACHE: &str = "/var/cache/kube-proxy";
 pub(crate) const CONFIG_MAP_KEY: &str = "CortenNetwork";
 const VERSION: u32 = 1;
 

@@ -7,6 +7,7 @@ mod disk;
 use std::fs;
 
 use crate::cluster::features::AUDIT_LOG_DIRECTORY;
+use crate::cluster::network::{DNS_CACHE, PROXY_CACHE};
 use crate::host::cleanup::{remove_cgroups, remove_cni_leftovers, remove_empty_filter_tables};
 use crate::host::program;
 use crate::host::{Host, SHARED_CACHE};
@@ -50,7 +51,7 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     disk::clear(host, owns_encryption_keys, &mut step);
     // Each of these may be absent, and a directory that is not empty is meant to stay.
     let _ = fs::remove_file(format!("{SHARED_CACHE}/api-servers"));
-    let _ = [crate::cluster::network::DNS_CACHE, "/var/cache/private/kube-dns"].map(fs::remove_dir_all);
+    let _ = [PROXY_CACHE, DNS_CACHE, "/var/cache/private/kube-dns"].map(fs::remove_dir_all);
     let _ = [SHARED_CACHE, AUDIT_LOG_DIRECTORY].map(fs::remove_dir);
     troubles
 }

@@ -61,6 +61,9 @@ impl Installation {
             if daemon.name == "kube-dns" {
                 daemon.set("cache-dir", network::DNS_CACHE);
             }
+            if daemon.name == "kube-proxy" {
+                daemon.set("cache-dir", network::PROXY_CACHE);
+            }
             daemon
                 .flags
                 .extend(self.features.iter().flat_map(|feature| feature.flags(daemon.name, &self.host)));
@@ -75,6 +78,7 @@ impl Installation {
             }
             self.extra_args.configure(daemon);
         }
+        share_offline_boot(&mut daemons);
         daemons
     }
 
@@ -146,6 +150,16 @@ impl Installation {
             [Path::new("/etc/default").join(daemon.name), self.host.units.join(daemon.unit() + ".d")];
         let found = overrides.into_iter().find(|path| path.exists())?;
         Some(format!("{} may name files that only root can read", found.display()))
+    }
+}
+
+/// Makes the kubelet's `--offline-boot` the node's one switch: its Pods need kube-proxy and kube-dns.
+fn share_offline_boot(daemons: &mut [Daemon]) {
+    const FLAG: &str = "offline-boot";
+    if daemons.iter().any(|daemon| daemon.name == "kubelet" && daemon.flag(FLAG) == Some("true")) {
+        for daemon in daemons.iter_mut().filter(|daemon| matches!(daemon.name, "kube-proxy" | "kube-dns")) {
+            daemon.set(FLAG, true);
+        }
     }
 }
 

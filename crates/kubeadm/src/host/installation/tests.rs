@@ -46,3 +46,18 @@ fn a_customised_daemon_that_runs_as_root_stays_root() {
         installed.units().into_iter().filter(Unit::has_own_user).map(|unit| unit.name).collect();
     assert_eq!(own_users, ["kube-dns.service", "kube-controller-manager.service"]);
 }
+
+#[test]
+fn offline_boot_of_the_kubelet_extends_to_kube_proxy_and_kube_dns() {
+    let root = tempfile::tempdir().unwrap();
+    let mut installed = fixtures::control_plane(&fixtures::host(root.path()));
+    for (flag, expected) in
+        [("offline-boot", "kube-dns kubelet kube-proxy"), ("offline-boot=false", ""), ("offline-boot-", "")]
+    {
+        let change = ExtraArgs::default().with(extra_args::THIS_KUBELET, &[flag.parse().unwrap()]);
+        installed.extra_args = installed.extra_args.merged(&change);
+        let mut daemons = installed.daemons();
+        daemons.retain(|daemon| daemon.flag("offline-boot") == Some("true"));
+        assert_eq!(Vec::from_iter(daemons.iter().map(|daemon| daemon.name)).join(" "), expected, "{flag}");
+    }
+}
