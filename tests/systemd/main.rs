@@ -11,6 +11,7 @@ mod base;
 mod fabric;
 mod machine;
 mod manual;
+mod offline;
 mod planes;
 mod reconfigure;
 mod recovery;
@@ -76,7 +77,7 @@ fn running(machine: &Machine, daemon: &str) -> anyhow::Result<String> {
 fn traces(machine: &Machine) -> anyhow::Result<String> {
     machine.run(
         "for path in /etc/kubernetes /var/lib/kubelet /var/lib/corten /var/lib/cni /run/kubelet /var/log/pods \
-           /run/kube-proxy /var/cache/kube-dns /var/cache/private/kube-dns; do \
+           /run/kube-proxy /var/cache/kube-proxy /var/cache/kube-dns /var/cache/private/kube-dns; do \
            [ ! -e $path ] || echo file $path; done; \
          ls /etc/systemd/system /etc/cni/net.d 2>/dev/null | sed 's/^/unit /'; \
          find /etc/systemd/system/*.wants -name 'kube*' | sed 's/^/enabled /'; \
@@ -323,6 +324,7 @@ fn scenario(cluster: &Cluster) -> anyhow::Result<()> {
     step("pods and a service", cluster.serves())?;
     step("killed daemons come back", cluster.heals())?;
     step("hosts boot again", cluster.boots_again())?;
+    step("a worker boots without its control plane", offline::boots_without_control_plane(cluster))?;
     step("certificates are renewed", cluster.renews_certificates())?;
     step("the defaults of a new cluster", reconfigure::has_defaults(cluster))?;
     step("both hosts change their addresses", reconfigure::follows_addresses(cluster))?;

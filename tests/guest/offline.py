@@ -1,0 +1,79 @@
+"""A worker with --offline-boot loses power together with its control plane, and boots alone."""
+
+import json
+import shlex
+
+from commands import wait
+from install import init, install_package
+from lan import get
+
+CHECKPOINTS = [f"/var/{place}/checkpoint.json" for place in ("lib/kubelet", "cache/kube-proxy", "cache/kube-dns")]
+
+
+def in_container(guest, name, script):
+    """Like kubectl exec, without an API server."""
+    selector = shlex.quote(f'labels."io.kubernetes.container.name"=={name}')
+    return guest.run(
+        f"id=$(ctr -n k8s.io tasks list -q | grep -Fx -f <(ctr -n k8s.io containers list -q {selector})); "
+        f"ctr -n k8s.io tasks exec --exec-id test-$RANDOM $id sh -ec {shlex.quote(script)}"
+    )
+
+
+def application_on_a_worker(cluster):
+    worker = cluster.second
+    worker.boot()
+    install_package(worker)
+    cluster.trust_registry(worker)
+    worker.run(cluster.first.run("kubeadm token create --print-join-command") + " --node-kubelet-arg=offline-boot")
+    cluster.kubectl(f"taint node {cluster.first.name} reserved:NoSchedule")
+    cluster.deploy()
+    policy = {
+        "podSelector": {"matchLabels": {"app": "redis"}},
+        "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]}],
+    }
+    cluster.apply("networking.k8s.io/v1", "NetworkPolicy", "redis", spec=policy)
+    cluster.wait_for_rollout()
+    cluster.check_rows()
+    wait("a client outside gets the page", lambda: get(f"http://{worker.address}/") == "served by nginx")
+
+
+def offline_boot(cluster):
+    worker = cluster.second
+    addresses = {pod["status"]["podIP"] for pod in cluster.get("pods")["items"]}
+
+    def has_ready_endpoints(path):
+        lists = json.loads(worker.run(f"cat {path}"))["lists"]
+        slices = [one for name, objects in lists.items() if "/endpointslices?" in name for one in objects.values()]
+        endpoints = [endpoint for one in slices for endpoint in one.get("endpoints") or []]
+        return addresses <= {one["addresses"][0] for one in endpoints if one.get("conditions", {}).get("ready")}
+
+    wait("the checkpoints have the endpoints", lambda: all(map(has_ready_endpoints, CHECKPOINTS[1:])))
+    for address in addresses:
+        wait("the checkpoint has the Pod's IP", lambda ip=address: worker.run(f"grep -cF '\"{ip}\"' {CHECKPOINTS[0]}"))
+    cluster.first.cut_power()
+    worker.cut_power()
+    worker.boot()
+
+    wait("a client outside gets the page", lambda: get(f"http://{worker.address}/") == "served by nginx")
+    query = "PGCONNECT_TIMEOUT=20 psql -h postgres -U postgres -qAtc 'select id from rows order by id'"
+    wait("PostgreSQL has its rows", lambda: in_container(worker, "nginx", query).split() == cluster.rows)
+    ping = "redis-cli -t 10 -h redis ping || echo blocked"
+    wait("Redis answers the allowed client", lambda: in_container(worker, "nginx", ping) == "PONG")
+    assert in_container(worker, "postgres", ping) == "blocked"
+
+
+def control_plane_returns(cluster):
+    def tasks():
+        return sorted(cluster.second.run("ctr -n k8s.io tasks list -q").split())
+
+    def are_reported():
+        return all(name.split("//")[1] in before and state == ["running"] for name, state in cluster.containers())
+
+    before = tasks()
+    cluster.first.boot()
+    wait("the API shows the containers that started offline", are_reported)
+    cluster.check_rows()
+    assert tasks() == before, "containers were restarted"
+
+
+STEPS = [init, application_on_a_worker, offline_boot, control_plane_returns]
