@@ -28,7 +28,7 @@ pub enum Trust {
     Authority(Material),
     /// The system's CA bundle, or `$SSL_CERT_FILE`.
     System,
-    /// No verification (`insecure-skip-tls-verify`). Also used to probe and proxy to Pods.
+    /// No verification (`insecure-skip-tls-verify`).
     Anybody,
 }
 
@@ -48,15 +48,26 @@ impl Trust {
         }
     }
 
-    pub(crate) fn verifier(&self, provider: Arc<CryptoProvider>) -> io::Result<Arc<dyn ServerCertVerifier>> {
+    /// The trusted certificates, as the files are now; `None` if nothing is verified.
+    ///
+    /// # Errors
+    /// The bundle cannot be read, or is not PEM.
+    pub fn certificates(&self) -> io::Result<Option<Vec<CertificateDer<'static>>>> {
         let pem = match self {
             Self::Authority(ca) => ca.read()?,
             Self::System => Material::File(system_bundle()).read()?,
-            Self::Anybody => return Ok(Arc::new(Verifier { provider, chains: None, bundle: Vec::new() })),
+            Self::Anybody => return Ok(None),
         };
         let bundle: Vec<_> = CertificateDer::pem_slice_iter(api::yaml::decode_text(&pem).as_bytes())
             .collect::<Result<_, _>>()
             .map_err(io::Error::other)?;
+        Ok(Some(bundle))
+    }
+
+    pub(crate) fn verifier(&self, provider: Arc<CryptoProvider>) -> io::Result<Arc<dyn ServerCertVerifier>> {
+        let Some(bundle) = self.certificates()? else {
+            return Ok(Arc::new(Verifier { provider, chains: None, bundle: Vec::new() }));
+        };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(bundle.iter().cloned());
         let chains =
@@ -75,7 +86,8 @@ fn system_bundle() -> PathBuf {
 #[derive(Debug)]
 struct Verifier {
     provider: Arc<CryptoProvider>,
-    /// `None` accepts any certificate whose key the server holds.
+    /// `None` accepts any certificate, and any handshake signature: one made with an unverified key proves
+    /// nothing, and webpki cannot check it for X.509 v1 certificates or small RSA keys.
     chains: Option<Arc<WebPkiServerVerifier>>,
     bundle: Vec<CertificateDer<'static>>,
 }
@@ -109,6 +121,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if self.chains.is_none() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
@@ -118,6 +133,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if self.chains.is_none() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
