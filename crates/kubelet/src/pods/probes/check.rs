@@ -9,15 +9,33 @@ use api::types::core::v1::{Container, Probe};
 use container_runtime::pod::expansion::Budget;
 use container_runtime::runtime::Runtime;
 use container_runtime::time::go_duration;
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
+use prost::Message as _;
 use tokio::net::TcpStream;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::http_get::{self, dial};
 use super::target::{Target, Verdict};
 
 /// The most that is told of what a command wrote, in bytes.
 const LONGEST_OUTPUT: usize = 10 << 10;
+/// gRPC's default limit on a received message, in bytes.
+const MAX_GRPC_RESPONSE: usize = 4 << 20;
+/// gRPC's first delay before it dials again.
+const GRPC_REDIAL: Duration = Duration::from_secs(1);
+
+#[derive(prost::Message)]
+struct HealthCheckRequest {
+    #[prost(string, tag = "1")]
+    service: String,
+}
+
+#[derive(prost::Message)]
+struct HealthCheckResponse {
+    #[prost(int32, tag = "1")]
+    status: i32,
+}
 
 /// Checks once.
 pub async fn check(runtime: &Runtime, probe: &Probe, target: &Target<'_>, limit: Duration) -> Verdict {
@@ -78,7 +96,7 @@ async fn connect(
 ) -> Result<Verdict, String> {
     let (host, port) = (target.host(host)?, target.port(port)?);
     let connected = match tokio::time::timeout(limit, dial(&host, port)).await {
-        Ok(connected) => connected.map(drop),
+        Ok(connected) => connected.map(drop).map_err(|error| error.to_string()),
         Err(_) => Err(format!("dial tcp {}: i/o timeout", http_get::authority(&host, port))),
     };
     Ok(connected.map_or_else(Verdict::Failure, |()| Verdict::Success))
@@ -92,14 +110,29 @@ async fn grpc_health(
 ) -> Result<Verdict, String> {
     let (host, port) = (target.host(None)?, target.port(&IntOrString::Int(port))?);
     let address = http_get::authority(&host, port);
+    let mut is_connected = false;
     let work = async {
-        let stream = dial(&host, port)
-            .await
-            .map_err(|error| format!("error: failed to connect service at {address:?}: {error}"))?;
+        // Upstream waits for the port until the timeout, too.
+        let stream = loop {
+            if let Ok(stream) = dial(&host, port).await {
+                break stream;
+            }
+            tokio::time::sleep(GRPC_REDIAL).await;
+        };
+        is_connected = true;
         ask_health(stream, &address, service).await
     };
-    let late = || Err(format!("timeout: health rpc did not complete within {}", go_duration(limit)));
-    let answer = tokio::time::timeout(limit, work).await.unwrap_or_else(|_| late());
+    let answer = tokio::time::timeout(limit, work).await;
+    let limit = go_duration(limit);
+    let answer = answer.unwrap_or_else(|_| {
+        Err(if is_connected {
+            format!("timeout: health rpc did not complete within {limit}")
+        } else {
+            format!(
+                "timeout: failed to connect service {address:?} within {limit}: context deadline exceeded"
+            )
+        })
+    });
     Ok(answer.map_or_else(Verdict::Failure, |()| Verdict::Success))
 }
 
@@ -111,16 +144,11 @@ async fn ask_health(stream: TcpStream, address: &str, service: &str) -> Result<(
         hyper::client::conn::http2::handshake(hyper_util::rt::TokioExecutor::new(), TokioIo::new(stream))
             .await
             .map_err(|error| broken(&error))?;
-    let driver = daemon::tasks::spawn_contained("grpc-probe", async move {
+    let _driver = AbortOnDropHandle::new(daemon::tasks::spawn_contained("grpc-probe", async move {
         // The call reports what went wrong.
         let _ignored = connection.await;
-    });
-    let mut message = Vec::new();
-    if !service.is_empty() {
-        message.push(0x0a);
-        prost::encoding::encode_varint(service.len() as u64, &mut message);
-        message.extend(service.as_bytes());
-    }
+    }));
+    let message = HealthCheckRequest { service: service.to_owned() }.encode_to_vec();
     let mut frame = vec![0];
     frame.extend(u32::try_from(message.len()).unwrap_or_default().to_be_bytes());
     frame.extend(message);
@@ -133,8 +161,8 @@ async fn ask_health(stream: TcpStream, address: &str, service: &str) -> Result<(
     let response = sender.send_request(request).await.map_err(|error| broken(&error))?;
     // An answer without a message says in its headers what went wrong.
     let headers = response.headers().clone();
-    let body = response.into_body().collect().await.map_err(|error| broken(&error))?;
-    driver.abort();
+    let body = Limited::new(response.into_body(), MAX_GRPC_RESPONSE).collect().await;
+    let body = body.map_err(|error| broken(&*error))?;
     let status = body.trailers().and_then(tonic::Status::from_header_map);
     let status = status.or_else(|| tonic::Status::from_header_map(&headers));
     health(status.as_ref(), &body.to_bytes())
@@ -158,10 +186,11 @@ fn health(status: Option<&tonic::Status>, message: &[u8]) -> Result<(), String> 
             ));
         }
     }
-    let word = match message.get(5..) {
-        Some([0x08, 1, ..]) => return Ok(()),
-        Some([0x08, 2, ..]) => "NOT_SERVING",
-        Some([0x08, 3, ..]) => "SERVICE_UNKNOWN",
+    let response = message.get(5..).and_then(|message| HealthCheckResponse::decode(message).ok());
+    let word = match response.map(|response| response.status) {
+        Some(1) => return Ok(()),
+        Some(2) => "NOT_SERVING",
+        Some(3) => "SERVICE_UNKNOWN",
         _ => "UNKNOWN",
     };
     Err(format!("service unhealthy (responded with {word:?})"))
@@ -195,12 +224,27 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_grpc_probe_waits_for_its_port() {
+        // Bound, so that no other test gets the port, but not listening.
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a port");
+        let address = socket.local_addr().expect("an address");
+        let container = Container::default();
+        let target = Target { container: "id", specification: &container, host: Some(address.ip()) };
+        let verdict = grpc_health(&target, i32::from(address.port()), "", Duration::from_secs(1)).await;
+        let expected =
+            format!("timeout: failed to connect service \"{address}\" within 1s: context deadline exceeded");
+        assert_eq!(verdict, Ok(Verdict::Failure(expected)));
+    }
+
     #[test]
     fn what_the_health_service_says() {
         let answer = |number: u8| [0, 0, 0, 0, 2, 0x08, number];
         let ok = tonic::Status::ok("");
         let unknown = tonic::Status::not_found("unknown service");
-        let cases: [(Option<&tonic::Status>, &[u8], Result<(), &str>); 5] = [
+        let cases: [(Option<&tonic::Status>, &[u8], Result<(), &str>); 6] = [
+            (Some(&ok), &[0, 0, 0, 0, 4, 0x10, 7, 0x08, 1], Ok(())),
             (Some(&ok), &answer(1), Ok(())),
             (Some(&ok), &answer(2), Err("service unhealthy (responded with \"NOT_SERVING\")")),
             (Some(&ok), &[0, 0, 0, 0, 0], Err("service unhealthy (responded with \"UNKNOWN\")")),
