@@ -8,24 +8,23 @@ pub(crate) mod tunnel;
 pub(crate) mod webhook_client;
 
 use std::collections::HashMap;
+use std::io::Read as _;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::text::chain;
 use base64::Engine as _;
 use bytes::Bytes;
-use client::{ClientFiles, Material, client_tls};
-use daemon::tasks;
-use http::{Request, header};
+use client::{ClientFiles, Material, Stream};
+use http::{HeaderMap, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::SendRequest;
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
+use outbound::{Alpn, Connection, TlsConfig, Url};
 use parking_lot::Mutex;
-use rustls::pki_types::ServerName;
 use serde_json::Value;
 use sha2::Digest as _;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
 
 use crate::storage::stored::Stored;
 use crate::storage::watch_cache::{Selected, WatchCache};
@@ -37,8 +36,17 @@ pub use kubelet::{Kubelets, NodeClient};
 const MAX_ANSWER: usize = 8 << 20;
 /// Idle connections kept to one destination.
 const MAX_IDLE: usize = 16;
+/// The most requests in a chain of redirects.
+const MAX_REQUESTS: usize = 10;
 
-type Sender = SendRequest<Full<Bytes>>;
+type Sender = outbound::Sender<Full<Bytes>>;
+
+/// A response that is read whole.
+struct Response {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Bytes,
+}
 
 /// Whom to ask.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -89,13 +97,17 @@ impl Destination {
             let path = if path.starts_with('/') { path } else { format!("/{path}") };
             return Ok(Self { place, path: format!("{path}{suffix}"), ca_bundle });
         }
-        let url: http::Uri = text(&config["url"]).parse().map_err(|error| format!("its url: {error}"))?;
+        // The path may need escaping before it is part of a URI.
+        let text = text(&config["url"]);
+        let path_start = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
+        let url: http::Uri = text[..path_start].parse().map_err(|error| format!("its url: {error}"))?;
         let host = url.host().ok_or("its url has no host")?.trim_matches(['[', ']']).to_owned();
         if url.scheme_str() != Some("https") {
             return Err("its url is not https".to_owned());
         }
-        let path = if url.path().is_empty() { "/" } else { url.path() };
-        let place = EgressTarget::Host(host, url.port_u16().unwrap_or(443));
+        let port = url.port_u16().unwrap_or(443);
+        let path = Url::new(true, &host, port, &text).target();
+        let place = EgressTarget::Host(host, port);
         Ok(Self { place, path: format!("{path}{suffix}"), ca_bundle })
     }
 
@@ -115,12 +127,28 @@ impl Destination {
 
     /// Name and port.
     pub(crate) fn authority(&self) -> String {
-        format!("{}:{}", self.server_name(), self.port())
+        Url::new(true, &self.server_name(), self.port(), "").authority()
     }
 
     /// The address as messages show it.
     pub(crate) fn url(&self) -> String {
-        format!("https://{}:{}{}", self.server_name(), self.port(), self.path)
+        format!("https://{}{}", self.authority(), self.path)
+    }
+
+    /// The destination of a 307 or 308 redirect, if it stays on the server.
+    fn redirect(&self, status: StatusCode, headers: &HeaderMap) -> Option<Self> {
+        let location = headers.get(header::LOCATION).filter(|_| matches!(status.as_u16(), 307 | 308))?;
+        let own = Url::new(true, &self.server_name(), self.port(), &self.path);
+        let url = own.redirect(location.as_bytes()).ok()??.url;
+        (url.is_https && url.port() == self.port()).then(|| Self { path: url.target(), ..self.clone() })
+    }
+
+    /// As upstream, only a webhook on loopback is offered HTTP/2, which would pin all calls to one backend.
+    fn webhook_alpn(&self) -> Alpn {
+        let name = self.server_name();
+        let is_local = name.eq_ignore_ascii_case("localhost")
+            || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        if is_local { Alpn::Any } else { Alpn::Http1 }
     }
 
     /// What tells connections apart.
@@ -135,10 +163,6 @@ pub struct EgressClient {
     kubelets: Arc<Kubelets>,
     idle: Mutex<HashMap<(EgressTarget, [u8; 32]), Vec<Sender>>>,
 }
-
-/// Bytes both ways.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl EgressClient {
     /// A client that finds services in the cache and reaches pods through their nodes.
@@ -160,20 +184,46 @@ impl EgressClient {
     }
 
     async fn try_post(&self, to: &Destination, body: Bytes) -> Result<Bytes, String> {
-        // A kept connection may have been closed by its server: then a new one is made.
-        while let Some(mut kept) = self.take(to) {
-            if kept.ready().await.is_err() {
-                continue;
+        let mut to = to.clone();
+        for _ in 0..MAX_REQUESTS {
+            let response = self.post_once(&to, body.clone()).await?;
+            if response.status.is_success() {
+                return Ok(response.body);
             }
-            if let Ok(answer) = self.ask(&mut kept, to, body.clone()).await {
-                self.keep(to, kept);
-                return answer;
-            }
+            let Some(next) = to.redirect(response.status, &response.headers) else {
+                let text: String = String::from_utf8_lossy(&response.body).chars().take(512).collect();
+                return Err(format!("the server answered {}: {text}", response.status));
+            };
+            to = next;
         }
-        let mut fresh = self.connect(to).await?;
-        let answer = self.ask(&mut fresh, to, body).await.map_err(|error| error.to_string())?;
-        self.keep(to, fresh);
-        answer
+        Err(format!("stopped after {MAX_REQUESTS} redirects"))
+    }
+
+    async fn post_once(&self, to: &Destination, body: Bytes) -> Result<Response, String> {
+        let request = || {
+            Request::post(&to.path)
+                .header(header::HOST, to.authority())
+                .header(header::CONTENT_TYPE, "application/json")
+                .header(header::ACCEPT, "application/json")
+                .header(header::USER_AGENT, "kube-apiserver-admission")
+                .body(Full::new(body.clone()))
+                .map_err(|error| error.to_string())
+        };
+        let (sender, response) = loop {
+            let Some(mut kept) = self.take(to) else {
+                let mut fresh = self.connect(to, None, Trust::Verified, to.webhook_alpn()).await?;
+                let response = fresh.send(request()?).await.map_err(|error| chain(&error))?;
+                break (fresh, response);
+            };
+            // A kept connection may have been closed by its server.
+            let sent = kept.send(request()?).await;
+            if let Ok(response) = sent {
+                break (kept, response);
+            }
+        };
+        let response = read_response(response).await?;
+        self.keep(to, sender);
+        Ok(response)
     }
 
     fn take(&self, to: &Destination) -> Option<Sender> {
@@ -189,37 +239,6 @@ impl EgressClient {
         }
     }
 
-    /// One request; the outer error is the connection's.
-    async fn ask(
-        &self,
-        sender: &mut Sender,
-        to: &Destination,
-        body: Bytes,
-    ) -> Result<Result<Bytes, String>, hyper::Error> {
-        let request = Request::post(&to.path)
-            .header(header::HOST, format!("{}:{}", to.server_name(), to.port()))
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::ACCEPT, "application/json")
-            .header(header::USER_AGENT, "kube-apiserver-admission")
-            .body(Full::new(body));
-        let request = match request {
-            Ok(request) => request,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
-        let response = sender.send_request(request).await?;
-        let code = response.status();
-        let body = match Limited::new(response.into_body(), MAX_ANSWER).collect().await {
-            Ok(body) => body.to_bytes(),
-            Err(error) => return Ok(Err(format!("cannot read the response: {error}"))),
-        };
-        Ok(if code.is_success() {
-            Ok(body)
-        } else {
-            let text: String = String::from_utf8_lossy(&body).chars().take(512).collect();
-            Err(format!("the server answered {code}: {text}"))
-        })
-    }
-
     /// Gets a path's body; the headers say who asks.
     ///
     /// # Errors
@@ -233,7 +252,7 @@ impl EgressClient {
         limit: Duration,
     ) -> Result<Bytes, String> {
         let asking = async {
-            let mut sender = handshake(self.open(to, identity, trust).await?).await?;
+            let mut sender = self.connect(to, identity, trust, Alpn::Any).await?;
             let request = headers
                 .iter()
                 .fold(Request::get(path), |request, (name, value)| request.header(*name, *value));
@@ -242,12 +261,10 @@ impl EgressClient {
                 .header(header::ACCEPT, "application/json")
                 .header(header::USER_AGENT, "kube-apiserver")
                 .body(Full::new(Bytes::new()));
-            let response = sender.send_request(request.map_err(|error| error.to_string())?).await;
-            let response = response.map_err(|error| error.to_string())?;
-            let code = response.status();
-            let body = Limited::new(response.into_body(), MAX_ANSWER).collect().await;
-            let body = body.map_err(|error| format!("cannot read the response: {error}"))?.to_bytes();
-            if code.is_success() { Ok(body) } else { Err(format!("bad status: {}", code.as_u16())) }
+            let request = request.map_err(|error| error.to_string())?;
+            let response = sender.send(request).await.map_err(|error| chain(&error))?;
+            let Response { status, body, .. } = read_response(response).await?;
+            if status.is_success() { Ok(body) } else { Err(format!("bad status: {}", status.as_u16())) }
         };
         tokio::time::timeout(limit, asking)
             .await
@@ -259,8 +276,15 @@ impl EgressClient {
         self.endpoints(namespace, name, port).is_ok()
     }
 
-    async fn connect(&self, to: &Destination) -> Result<Sender, String> {
-        handshake(self.open(to, None, Trust::Verified).await?).await
+    async fn connect(
+        &self,
+        to: &Destination,
+        identity: Option<(Material, Material)>,
+        trust: Trust,
+        alpn: Alpn,
+    ) -> Result<Sender, String> {
+        let connection = self.open(to, identity, trust, alpn).await?;
+        Sender::handshake(connection).await.map_err(|error| chain(&error))
     }
 
     /// A connection to a server, which is shown a certificate if there is one.
@@ -272,7 +296,8 @@ impl EgressClient {
         to: &Destination,
         identity: Option<(Material, Material)>,
         trust: Trust,
-    ) -> Result<TlsStream<Box<dyn Stream>>, String> {
+        alpn: Alpn,
+    ) -> Result<Connection, String> {
         let stream = self.dial(to).await?;
         let trust = match trust {
             Trust::Anybody => client::Trust::Anybody,
@@ -285,10 +310,8 @@ impl EgressClient {
             }
         };
         let files = ClientFiles { trust, identity, server_name: None };
-        let tls = client_tls(&files, &[b"http/1.1"]).map_err(|error| format!("caBundle: {error}"))?;
-        let name = ServerName::try_from(to.server_name()).map_err(|error| error.to_string())?;
-        let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
-        connector.connect(name, stream).await.map_err(|error| format!("tls: {error}"))
+        let tls = TlsConfig::load(&files).map_err(|error| format!("caBundle: {error}"))?;
+        tls.connect(stream, &to.server_name(), alpn).await.map_err(|error| chain(&error))
     }
 
     async fn dial(&self, to: &Destination) -> Result<Box<dyn Stream>, String> {
@@ -361,15 +384,29 @@ impl EgressClient {
     }
 }
 
-async fn handshake(stream: TlsStream<Box<dyn Stream>>) -> Result<Sender, String> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (sender, connection) = handshake.map_err(|error| error.to_string())?;
-    tasks::spawn_contained("outward", async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "a connection to a webhook ended");
-        }
-    });
-    Ok(sender)
+/// Reads a body of bounded size. Servers written for Go's client may compress it without being asked.
+async fn read_response(response: http::Response<Incoming>) -> Result<Response, String> {
+    let (parts, body) = response.into_parts();
+    let body = Limited::new(body, MAX_ANSWER).collect().await;
+    let body = body.map_err(|error| format!("cannot read the response: {error}"))?.to_bytes();
+    let body =
+        decompress(&parts.headers, body).map_err(|error| format!("cannot read the response: {error}"))?;
+    Ok(Response { status: parts.status, headers: parts.headers, body })
+}
+
+fn decompress(headers: &HeaderMap, body: Bytes) -> std::io::Result<Bytes> {
+    let encoding = headers.get(header::CONTENT_ENCODING);
+    if body.is_empty() || !encoding.is_some_and(|encoding| encoding.as_bytes().eq_ignore_ascii_case(b"gzip"))
+    {
+        return Ok(body);
+    }
+    let mut plain = Vec::new();
+    flate2::read::MultiGzDecoder::new(&body[..]).take(MAX_ANSWER as u64 + 1).read_to_end(&mut plain)?;
+    if plain.len() > MAX_ANSWER {
+        Err(std::io::Error::other("length limit exceeded"))
+    } else {
+        Ok(Bytes::from(plain))
+    }
 }
 
 enum Endpoint {
@@ -417,9 +454,43 @@ mod tests {
         let host = json!({"url": "https://[::1]:8443/a"});
         let to = Destination::read(&host, "").expect("reads");
         assert_eq!((to.place.clone(), to.path.as_str()), (EgressTarget::Host("::1".to_owned(), 8443), "/a"));
+        let to = Destination::read(&json!({"url": "https://[::1]/a b"}), "?c").expect("reads");
+        assert_eq!(to.url(), "https://[::1]:443/a%20b?c");
         for bad in [json!({}), json!({"url": "http://x/"}), json!({"url": "https://"})] {
             assert!(Destination::read(&bad, "").is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn redirects_stay_on_the_server() {
+        let to = Destination::read(&json!({"url": "https://hook/a?b"}), "").expect("reads");
+        for (status, location, expected) in [
+            (307, "/a/?b", Some("/a/?b")),
+            (308, "https://hook/c", Some("/c")),
+            (302, "/c", None),
+            (307, "http://hook:443/c", None),
+            (307, "https://hook:8443/c", None),
+            (307, "https://other/c", None),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::LOCATION, http::HeaderValue::from_static(location));
+            let next = to.redirect(StatusCode::from_u16(status).expect("a status"), &headers);
+            assert_eq!(next.map(|next| next.path).as_deref(), expected, "{status} {location}");
+        }
+    }
+
+    #[test]
+    fn gzip_responses_are_decompressed_within_the_limit() {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_ENCODING, http::HeaderValue::from_static("gzip"));
+        let length_after_round_trip = |length: usize| {
+            let (plain, mut packed) = (vec![b' '; length], Vec::new());
+            let mut encoder = flate2::read::GzEncoder::new(plain.as_slice(), flate2::Compression::fast());
+            encoder.read_to_end(&mut packed).expect("compresses");
+            decompress(&headers, Bytes::from(packed)).ok().map(|body| body.len())
+        };
+        assert_eq!(length_after_round_trip(1000), Some(1000));
+        assert_eq!(length_after_round_trip(MAX_ANSWER + 1), None);
     }
 
     #[test]

@@ -1,20 +1,23 @@
 //! HTTPS client for kubeconfig-based webhooks (authentication, authorization, audit) and OIDC issuers.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use client::kubeconfig::Session;
-use client::{ClientFiles, Material, Trust, client_tls};
+use client::{ClientFiles, Material, Trust};
 use daemon::Clock;
-use http::{HeaderValue, Request, header};
+use futures::future::BoxFuture;
+use http::{HeaderValue, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use outbound::{Alpn, Connection, TlsConfig};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -29,7 +32,37 @@ const ATTEMPTS: u32 = 5;
 /// After how long it is asked again for the first time, as upstream has it.
 pub(crate) const FIRST_WAIT: Duration = Duration::from_millis(500);
 
-type Https = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+type Https = Client<Connector, Full<Bytes>>;
+
+/// Opens the pool's connections, with TLS only.
+#[derive(Clone)]
+struct Connector(Arc<TlsConfig>);
+
+impl tower_service::Service<Uri> for Connector {
+    type Response = TokioIo<Connection>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<TokioIo<Connection>>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let tls = Arc::clone(&self.0);
+        let mut tcp = HttpConnector::new();
+        tcp.set_nodelay(true);
+        tcp.enforce_http(false);
+        Box::pin(async move {
+            if uri.scheme_str() != Some("https") {
+                return Err(io::Error::other("the URL must use https"));
+            }
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+            let stream =
+                tower_service::Service::call(&mut tcp, uri).await.map_err(io::Error::other)?.into_inner();
+            tls.connect(Box::new(stream), &host, Alpn::Any).await.map(TokioIo::new).map_err(io::Error::other)
+        })
+    }
+}
 
 /// Why a remote server gave no answer.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +73,7 @@ pub(crate) enum WebhookError {
         /// Whom it was about.
         url: String,
         /// Why.
-        source: std::io::Error,
+        source: io::Error,
     },
     /// The request cannot be made.
     #[error("build a request for {url}")]
@@ -118,8 +151,7 @@ impl WebhookClient {
     /// The file cannot be read or names no server of HTTPS.
     pub(crate) fn load(path: &Path, limit: Duration, clock: Arc<dyn Clock>) -> anyhow::Result<Self> {
         let session = Session::from_file(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let url: http::Uri =
-            session.server.parse().with_context(|| format!("the server of {}", path.display()))?;
+        let url: Uri = session.server.parse().with_context(|| format!("the server of {}", path.display()))?;
         ensure!(url.scheme_str() == Some("https"), "the server of {} must use https", path.display());
         let files = session.files();
         let remote =
@@ -200,26 +232,13 @@ impl WebhookClient {
         {
             return Ok(client.clone());
         }
-        let tls = client_tls(&self.files, &[])
+        let tls = TlsConfig::load(&self.files)
             .map_err(|source| WebhookError::Credentials { url: self.url.clone(), source })?;
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
-        tcp.enforce_http(false);
-        let builder = hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_only();
-        let connector = match &self.files.server_name {
-            Some(name) => match rustls::pki_types::ServerName::try_from(name.clone()) {
-                Ok(name) => {
-                    builder.with_server_name_resolver(hyper_rustls::FixedServerNameResolver::new(name))
-                }
-                Err(error) => {
-                    let source = std::io::Error::other(error);
-                    return Err(WebhookError::Credentials { url: self.url.clone(), source });
-                }
-            },
-            None => builder,
-        };
-        let connector = connector.enable_http1().enable_http2().wrap_connector(tcp);
-        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let client = Client::builder(TokioExecutor::new())
+            .http1_title_case_headers(true)
+            .http1_allow_obsolete_multiline_headers_in_responses(true)
+            .http1_ignore_invalid_headers_in_responses(true)
+            .build(Connector(Arc::new(tls)));
         *made = Some((now, client.clone()));
         Ok(client)
     }
@@ -243,12 +262,12 @@ impl WebhookClient {
         if let Some(token) = &self.token {
             let token = token.read().map_err(|source| WebhookError::Credentials {
                 url: url(),
-                source: std::io::Error::other(source),
+                source: io::Error::other(source),
             })?;
             let text = format!("Bearer {}", String::from_utf8_lossy(&token).trim());
             let mut value = HeaderValue::from_str(&text).map_err(|source| WebhookError::Credentials {
                 url: url(),
-                source: std::io::Error::other(source),
+                source: io::Error::other(source),
             })?;
             value.set_sensitive(true);
             request.headers_mut().insert(header::AUTHORIZATION, value);

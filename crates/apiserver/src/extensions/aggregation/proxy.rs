@@ -1,5 +1,6 @@
 //! Proxies requests to an extension API server, with the caller's identity in headers.
 
+use api::text::chain;
 use api::{Reason, Status};
 use bytes::Bytes;
 use daemon::tasks;
@@ -8,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, he
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper_util::rt::TokioIo;
+use outbound::{Alpn, Sender};
 
 use super::{Aggregation, EXTRA, GROUPS, Remote, UID, USER};
 use crate::filters::authn::User;
@@ -48,14 +50,11 @@ impl Aggregation {
         let to = remote.to.as_ref().map_err(|why| failed(why.clone()))?;
         let upgrade = request.headers().get(header::UPGRADE).cloned();
         let client = upgrade.is_some().then(|| hyper::upgrade::on(&mut request));
-        let stream = self.outward.open(to, self.identity.clone(), remote.trust).await.map_err(failed)?;
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = handshake.map_err(|error| failed(error.to_string()))?;
-        tasks::spawn_contained("aggregated", async move {
-            if let Err(error) = connection.with_upgrades().await {
-                tracing::debug!(%error, "a connection to an extension API server ended");
-            }
-        });
+        let alpn = if upgrade.is_some() { Alpn::Http1 } else { Alpn::Any };
+        let connection =
+            self.outward.open(to, self.identity.clone(), remote.trust, alpn).await.map_err(failed)?;
+        let mut sender =
+            Sender::<ProxiedRequest>::handshake(connection).await.map_err(|error| failed(chain(&error)))?;
         let (mut parts, body) = request.into_parts();
         speak_for(user, &mut parts.headers)?;
         if let Some(upgrade) = upgrade {
@@ -67,8 +66,9 @@ impl Aggregation {
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         parts.uri = path.parse().map_err(Status::internal)?;
         parts.version = http::Version::HTTP_11;
-        let answered = sender.send_request(Request::from_parts(parts, body)).await;
-        let mut response = answered.map_err(|error| failed(error.to_string()))?;
+        let answered = sender.send(Request::from_parts(parts, body)).await;
+        let mut response = answered.map_err(|error| failed(chain(&error)))?;
+        *response.version_mut() = http::Version::HTTP_11;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS
             && let Some(client) = client
         {

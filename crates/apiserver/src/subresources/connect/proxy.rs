@@ -5,22 +5,19 @@
 
 use std::sync::Arc;
 
+use api::text::chain;
 use api::{Reason, Status};
-use client::{ClientFiles, Trust, client_tls};
-use daemon::tasks;
 use futures::{StreamExt as _, stream};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use outbound::{Alpn, Connection, TlsConfig, round_trip};
 use serde_json::Value;
 use wire::node::HttpRequest;
 
 use super::links::Links;
 use super::{Connector, Located};
+use crate::egress::NodeClient;
 use crate::egress::tunnel::tunnel;
-use crate::egress::{NodeClient, Stream};
 use crate::request::body::{HttpResponse, pieces, read_body};
 use crate::request::{Address, Target};
 use crate::service::ApiService;
@@ -205,15 +202,6 @@ async fn to_kubelet(
     Ok(response)
 }
 
-/// TLS with a pod, whose certificate nobody vouches for.
-async fn secured(stream: impl Stream + 'static) -> Result<Box<dyn Stream>, String> {
-    let files = ClientFiles { trust: Trust::Anybody, identity: None, server_name: None };
-    let tls = client_tls(&files, &[b"http/1.1"]).map_err(|error| error.to_string())?;
-    let name = ServerName::try_from("localhost").map_err(|error| error.to_string())?;
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
-    Ok(Box::new(connector.connect(name, stream).await.map_err(|error| format!("tls: {error}"))?))
-}
-
 async fn to_pod(
     located: Located,
     port: u32,
@@ -226,31 +214,33 @@ async fn to_pod(
     let reference = located.reference("");
     let host = format!("{}:{port}", located.pod.name());
     let stream = tunnel(located.node, reference, port).await?;
-    let stream: Box<dyn Stream> =
-        if onward.is_tls { secured(stream).await.map_err(refused)? } else { Box::new(stream) };
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| refused(error.to_string()))?;
-    tasks::spawn_contained("proxy-connection", async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "a proxied connection ended");
-        }
-    });
+    let failed = |error: outbound::Error| refused(chain(&error));
+    let connection = if onward.is_tls {
+        // Upstream dials the Pod's IP, so it sends no server name either.
+        TlsConfig::insecure().connect(Box::new(stream), "", Alpn::Any).await.map_err(failed)?
+    } else {
+        Connection::plain(stream)
+    };
     let (mut parts, body) = request.into_parts();
     let body = read_body(body).await?;
     HOP.iter().for_each(|name| drop(parts.headers.remove(name)));
-    parts.headers.remove(header::CONTENT_LENGTH);
     // Links could not be found in what is compressed.
     parts.headers.remove(header::ACCEPT_ENCODING);
-    parts.headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(Status::internal)?);
-    let mut asked = Request::new(Full::new(body));
-    *asked.method_mut() = parts.method;
     let path = &onward.path;
-    *asked.uri_mut() =
+    let uri: http::Uri =
         path.parse().map_err(|error| Status::bad_request(format!("path {path:?}: {error}")))?;
-    *asked.headers_mut() = parts.headers;
-    let response = sender.send_request(asked).await.map_err(|error| refused(error.to_string()))?;
-    let (mut parts, body) = response.into_parts();
+    let request = outbound::Request {
+        method: parts.method,
+        host: host.clone(),
+        target: uri.to_string(),
+        headers: parts.headers,
+        body,
+    };
+    let outbound::Response { status, headers, mut body } =
+        round_trip(connection, request).await.map_err(failed)?;
+    let (mut parts, ()) = Response::new(()).into_parts();
+    parts.status = status;
+    parts.headers = headers;
     HOP.iter().for_each(|name| drop(parts.headers.remove(name)));
     let links = Links { prefix: &onward.prefix, host: &host };
     let text = |name: HeaderName| parts.headers.get(name).and_then(|value| value.to_str().ok());
@@ -259,9 +249,14 @@ async fn to_pod(
     } else if text(header::CONTENT_TYPE).is_some_and(|kind| kind.trim_start().starts_with("text/html"))
         && text(header::CONTENT_ENCODING).is_none()
     {
-        let page =
-            Limited::new(body, MAX_PAGE).collect().await.map_err(|error| refused(error.to_string()))?;
-        let page = page.to_bytes();
+        let mut page: Vec<u8> = Vec::new();
+        while let Some(data) = body.next().await {
+            page.extend_from_slice(&data.map_err(failed)?);
+            if page.len() > MAX_PAGE {
+                return Err(refused("length limit exceeded".to_owned()));
+            }
+        }
+        let page = bytes::Bytes::from(page);
         let page = match str::from_utf8(&page) {
             Ok(text) => links.in_page(text).into(),
             Err(_) => page,
@@ -270,14 +265,9 @@ async fn to_pod(
         parts.headers.remove(header::CONTENT_LENGTH);
         return Ok(Response::from_parts(parts, pieces(stream::iter([page]))));
     }
-    // The sender must live as long as the body.
-    let data = stream::unfold((body, sender), |(mut body, sender)| async {
-        loop {
-            // Trailers are not passed on.
-            if let Ok(data) = body.frame().await?.ok()?.into_data() {
-                return Some((data, (body, sender)));
-            }
-        }
+    let data = stream::unfold(body, |mut body| async move {
+        let data = body.next().await?.ok()?;
+        Some((data, body))
     });
     Ok(Response::from_parts(parts, pieces(data)))
 }
