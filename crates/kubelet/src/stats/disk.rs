@@ -19,6 +19,8 @@ use parking_lot::Mutex;
 const GOOD_FOR: Duration = Duration::from_secs(60);
 /// How long a file system may take to answer.
 const ANSWER: Duration = Duration::from_secs(2);
+/// The most threads that wait for file systems. Those of deleted Pods may wait for ever.
+const MAX_PENDING: usize = 128;
 
 /// A file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -147,6 +149,9 @@ impl FileSystems {
                 return asked.found;
             }
             let found = known.and_then(|asked| asked.found);
+            if all.values().filter(|asked| asked.is_open).count() >= MAX_PENDING {
+                return found;
+            }
             all.insert(path.clone(), Asked { at: now, is_open: true, found });
         }
         let all = Arc::clone(&self.0);
@@ -211,5 +216,13 @@ mod tests {
         assert_eq!(first.await, found);
         assert_eq!(systems.ask(path, never).await, found, "it is good for a while");
         assert!(systems.of(PathBuf::from("/")).await.is_some());
+    }
+
+    #[tokio::test]
+    async fn hung_file_systems_block_a_bounded_number_of_threads() {
+        let systems = FileSystems::default();
+        let hung = Asked { at: monotonic(), is_open: true, found: None };
+        systems.0.lock().extend((0..MAX_PENDING).map(|number| (PathBuf::from(number.to_string()), hung)));
+        assert_eq!(systems.of(PathBuf::from("/")).await, None);
     }
 }
