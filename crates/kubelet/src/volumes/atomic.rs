@@ -72,11 +72,10 @@ fn fill(fresh: &Path, files: &BTreeMap<String, Payload>, group: Option<u32>) -> 
             std::fs::create_dir_all(parent)?;
         }
         std::fs::write(&file, &payload.data)?;
-        std::os::unix::fs::chown(&file, payload.owner, group)?;
-        let mode = if group.is_some() { payload.mode | 0o440 } else { payload.mode };
-        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode))?;
+        std::os::unix::fs::chown(&file, payload.owner, None)?;
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(payload.mode))?;
     }
-    Ok(())
+    group.map_or(Ok(()), |group| super::fs_group::give(fresh, group, false, true))
 }
 
 fn is_same(current: &Path, files: &BTreeMap<String, Payload>) -> bool {
@@ -105,6 +104,9 @@ fn link_names(directory: &Path, files: &BTreeMap<String, Payload>) -> io::Result
         let link = directory.join(name);
         if std::fs::symlink_metadata(&link).is_err() {
             symlink(Path::new("..data").join(name), &link)?;
+            if let Some(owner) = files.get(*name).and_then(|payload| payload.owner) {
+                std::os::unix::fs::lchown(&link, Some(owner), None)?;
+            }
         }
     }
     for entry in std::fs::read_dir(directory)? {
@@ -164,5 +166,19 @@ mod tests {
         assert!(write(root, files(&[("a", "2"), ("a/b", "3")]), None).is_err());
         assert_eq!(std::fs::read_to_string(root.join("a")).expect("read"), "1");
         assert_eq!(std::fs::read_dir(root).expect("list").count(), 3, "a, ..data and its version");
+    }
+
+    #[test]
+    fn directories_get_the_group_and_links_the_owner() {
+        use std::os::unix::fs::MetadataExt as _;
+        let dir = tempfile::tempdir().expect("temp dir");
+        let mut all = files(&[("d/b", "1")]);
+        all.insert("token".to_owned(), Payload { data: Vec::new(), mode: 0o600, owner: Some(5) });
+        write(dir.path(), all, Some(7)).expect("write (needs root)");
+        let stat = |path: &str| std::fs::symlink_metadata(dir.path().join(path)).expect(path);
+        let (directory, token) = (stat("..data/d"), stat("..data/token"));
+        assert_eq!((directory.gid(), directory.mode() & 0o2050), (7, 0o2050));
+        assert_eq!((token.uid(), token.gid(), token.mode() & 0o777), (5, 7, 0o640));
+        assert_eq!(stat("token").uid(), 5);
     }
 }

@@ -2,11 +2,27 @@
 
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::types::core::v1::HostPathVolumeSource;
 
-/// Checks (or makes) a path on the host.
+use super::blocking;
+
+/// [`prepare`], off the event loop.
+pub(super) async fn set_up(source: &HostPathVolumeSource) -> io::Result<PathBuf> {
+    let owned = source.clone();
+    blocking::with_timeout(Path::new(&source.path), move || prepare(&owned)).await
+}
+
+/// Creates a directory for a container that is about to start, as upstream's runtime does.
+pub(super) fn create_if_missing(path: &Path) -> io::Result<()> {
+    if path.try_exists()? {
+        return Ok(());
+    }
+    std::fs::DirBuilder::new().recursive(true).mode(0o755).create(path)
+}
+
+/// Checks or creates a path according to its type. A path without a type is not touched.
 ///
 /// # Errors
 /// When there is something else there, or nothing, in upstream's words.
@@ -14,6 +30,7 @@ pub(super) fn prepare(source: &HostPathVolumeSource) -> io::Result<PathBuf> {
     let path = PathBuf::from(&source.path);
     let kind = source.type_.as_deref().unwrap_or_default();
     match kind {
+        "" => return Ok(path),
         "DirectoryOrCreate" => std::fs::DirBuilder::new().recursive(true).mode(0o755).create(&path)?,
         "FileOrCreate" if !path.exists() => {
             std::fs::File::create(&path)?;
@@ -22,7 +39,6 @@ pub(super) fn prepare(source: &HostPathVolumeSource) -> io::Result<PathBuf> {
     }
     let file_type = std::fs::metadata(&path).map(|meta| meta.file_type());
     let (is_right, name): (fn(&std::fs::FileType) -> bool, &str) = match kind {
-        "" => (|_| true, ""),
         "Directory" | "DirectoryOrCreate" => (std::fs::FileType::is_dir, "directory"),
         "File" | "FileOrCreate" => (std::fs::FileType::is_file, "file"),
         "Socket" => (|found| found.is_socket(), "socket file"),
@@ -31,8 +47,6 @@ pub(super) fn prepare(source: &HostPathVolumeSource) -> io::Result<PathBuf> {
         _ => (|_| false, "known type"),
     };
     match file_type {
-        // Without a type nothing is checked; the runtime makes a directory.
-        Err(_) if kind.is_empty() => std::fs::create_dir_all(&path).map(|()| path),
         Ok(found) if is_right(&found) => Ok(path),
         _ => Err(io::Error::other(format!("hostPath type check failed: {} is not a {name}", source.path))),
     }

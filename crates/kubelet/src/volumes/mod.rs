@@ -7,7 +7,9 @@
 //! [`csi`].
 
 pub mod atomic;
+mod blocking;
 pub mod claims;
+mod container_mounts;
 pub mod csi;
 mod disks;
 mod empty_dir;
@@ -28,11 +30,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Quantity;
-use api::types::core::v1::{Container, Pod, Volume, VolumeMount};
+use api::types::core::v1::{Container, Pod, Volume};
+use container_runtime::keyed_locks::KeyedLocks;
 use container_runtime::oci::Device;
-use container_runtime::oci::host_mount::{Access, HostMount};
 use container_runtime::pod;
-use container_runtime::pod::expansion::Budget;
 use csi::Csi;
 use csi::plan::MountRequest;
 use disks::Disks;
@@ -140,6 +141,8 @@ pub struct VolumeManager {
     metrics: Arc<metrics::VolumeMetrics>,
     /// Claims in use, by the pod's uid: who counts how full they are asks nobody else.
     claimed: Arc<Mutex<HashMap<String, Vec<InUse>>>>,
+    /// By `UID/VOLUME`: a refresh and a container start may both write a volume.
+    projecting: KeyedLocks,
 }
 
 /// The names of the volumes that containers of a pod use: others are never made.
@@ -154,7 +157,16 @@ impl VolumeManager {
     #[must_use]
     pub fn new(root: PathBuf, cluster: Arc<dyn Cluster>, allocations: Arc<Allocations>, csi: Csi) -> Self {
         let disks = Disks::new(&root);
-        Self { root, cluster, allocations, csi, disks, metrics: Arc::default(), claimed: Arc::default() }
+        Self {
+            root,
+            cluster,
+            allocations,
+            csi,
+            disks,
+            metrics: Arc::default(),
+            claimed: Arc::default(),
+            projecting: KeyedLocks::default(),
+        }
     }
 
     /// CSI on this node.
@@ -222,7 +234,7 @@ impl VolumeManager {
         let uid = pod::id(pod).uid;
         let io = |source| VolumeError::Io { volume: volume.name.clone(), source };
         if let Some(source) = &volume.host_path {
-            return host_path::prepare(source).map(|path| Ready::shared(path, false)).map_err(io);
+            return host_path::set_up(source).await.map(|path| Ready::shared(path, false)).map_err(io);
         }
         if let Some(empty) = &volume.empty_dir {
             let directory = self.directory(&uid, "empty-dir", &volume.name);
@@ -230,27 +242,7 @@ impl VolumeManager {
             return Ok(Ready::own(directory, false));
         }
         if let Some((kind, source)) = projected::source(volume) {
-            let directory = self.directory(&uid, kind, &volume.name);
-            let renewal = self.pod_directory(&uid).join("tokens").join(&volume.name);
-            let projector = projected::Projector {
-                pod,
-                volume: &volume.name,
-                cluster: self.cluster.as_ref(),
-                directory: &directory,
-                renewal: &renewal,
-                allocatable: &self.allocations.node().allocatable,
-            };
-            let files = projector.files(&source).await?;
-            if kind != "configmap" {
-                empty_dir::keep_in_memory(pod, &directory, self.memory()).map_err(io)?;
-            }
-            if !directory.join("..data").exists() {
-                empty_dir::set_initial_mode(pod, &directory, kind != "configmap").map_err(io)?;
-            }
-            atomic::write(&directory, files, fs_group::group_of(pod).map(|(group, _)| group))
-                .and_then(|()| nested::make(pod, &volume.name, &directory))
-                .map_err(io)?;
-            return Ok(Ready::own(directory, true));
+            return self.project(pod, &volume.name, kind, &source).await;
         }
         if volume.image.is_some() {
             return Ok(Ready::shared(self.directory(&uid, "image", &volume.name), true));
@@ -283,6 +275,47 @@ impl VolumeManager {
         Err(unsupported(&volume.name))
     }
 
+    /// Writes the current contents of a ConfigMap, Secret, downward API or projected volume.
+    async fn project(
+        &self,
+        pod: &Pod,
+        name: &str,
+        kind: &'static str,
+        source: &projected::Source,
+    ) -> Result<Ready, VolumeError> {
+        let uid = pod::id(pod).uid;
+        let lock = self.projecting.take(&format!("{uid}/{name}")).await;
+        let directory = self.directory(&uid, kind, name);
+        let renewal = self.pod_directory(&uid).join("tokens").join(name);
+        let node = self.allocations.node();
+        let projector = projected::Projector {
+            pod,
+            volume: name,
+            cluster: self.cluster.as_ref(),
+            directory: &directory,
+            renewal: &renewal,
+            allocatable: &node.allocatable,
+        };
+        let projected::Contents { files, renew_at, token_error } = projector.contents(source).await?;
+        let ready = Ready::own(directory.clone(), true);
+        let (pod, volume, memory) = (pod.clone(), name.to_owned(), self.memory());
+        let written = blocking::run(move || {
+            let _held = lock;
+            if kind != "configmap" {
+                empty_dir::keep_in_memory(&pod, &directory, memory)?;
+            }
+            if !directory.join("..data").exists() {
+                empty_dir::set_initial_mode(&pod, &directory, kind != "configmap")?;
+            }
+            atomic::write(&directory, files, fs_group::group_of(&pod).map(|(group, _)| group))?;
+            nested::make(&pod, &volume, &directory)?;
+            // Last: if the new tokens did not reach the volume, their renewal is still due.
+            renew_at.map_or(Ok(()), |time| projected::schedule_renewal(&renewal, time))
+        });
+        written.await.map_err(|source| VolumeError::Io { volume: name.to_owned(), source })?;
+        token_error.map_or(Ok(ready), Err)
+    }
+
     fn note(&self, uid: &str, one: InUse) {
         let mut all = self.claimed.lock();
         let own = all.entry(uid.to_owned()).or_default();
@@ -294,52 +327,6 @@ impl VolumeManager {
     #[must_use]
     pub fn claimed(&self, uid: &str) -> Vec<InUse> {
         self.claimed.lock().get(uid).cloned().unwrap_or_default()
-    }
-
-    /// The mounts of one container.
-    ///
-    /// # Errors
-    /// When a sub-path leads out of its volume, or names a volume that is not.
-    pub fn mounts(
-        &self,
-        pod: &Pod,
-        container: &Container,
-        ready: &HashMap<String, Ready>,
-        environment: &[(String, String)],
-    ) -> Result<Vec<HostMount>, VolumeError> {
-        let uid = pod::id(pod).uid;
-        let mut mounts = Vec::new();
-        for (number, wanted) in container.volume_mounts.iter().flatten().enumerate() {
-            let unfit = |why: String| VolumeError::Unfit { volume: wanted.name.clone(), why };
-            let volume =
-                ready.get(&wanted.name).ok_or_else(|| unfit("the pod has no such volume".to_owned()))?;
-            let source = match sub_path(wanted, environment).map_err(unfit)? {
-                None => volume.path.clone(),
-                Some(sub_path) => {
-                    let target = self
-                        .pod_directory(&uid)
-                        .join("volume-subpaths")
-                        .join(&wanted.name)
-                        .join(&container.name)
-                        .join(number.to_string());
-                    subpath::bind(&volume.path, &sub_path, &target)
-                        .map_err(|source| VolumeError::Io { volume: wanted.name.clone(), source })?;
-                    target
-                }
-            };
-            mounts.push(HostMount {
-                target: wanted.mount_path.clone(),
-                source,
-                access: access(wanted, volume),
-                propagation: match wanted.mount_propagation.as_deref() {
-                    Some("HostToContainer") => "rslave",
-                    Some("Bidirectional") => "rshared",
-                    _ => "rprivate",
-                },
-                takes_label: volume.takes_label,
-            });
-        }
-        Ok(mounts)
     }
 
     /// The block devices of one container.
@@ -371,7 +358,7 @@ impl VolumeManager {
         let directory = self.pod_directory(uid);
         let io = |source| VolumeError::Io { volume: directory.display().to_string(), source };
         let subpaths = directory.join("volume-subpaths");
-        container_runtime::fs::mounts::unmount_below(&subpaths).map_err(io)?;
+        unmount(&subpaths, subpath::detach_all).await.map_err(io)?;
         discard(subpaths).await.map_err(io)?;
         let volumes = directory.join("volumes");
         let of_drivers = std::fs::read_dir(volumes.join("kubernetes.io~csi")).into_iter().flatten().flatten();
@@ -382,7 +369,7 @@ impl VolumeManager {
             unpublished = unpublished.and(result);
         }
         unpublished?;
-        container_runtime::fs::mounts::unmount_below(&volumes).map_err(io)?;
+        unmount(&volumes, container_runtime::fs::mounts::unmount_below).await.map_err(io)?;
         self.disks.release(uid).await;
         self.csi.release_disks(uid).map_err(io)?;
         self.metrics.removed(uid);
@@ -419,9 +406,13 @@ impl VolumeManager {
 
 /// Removes a directory, which may be large, off the event loop.
 async fn discard(directory: PathBuf) -> io::Result<()> {
-    tokio::task::spawn_blocking(move || container_runtime::fs::tree::remove(&directory))
-        .await
-        .map_err(io::Error::other)?
+    blocking::run(move || container_runtime::fs::tree::remove(&directory)).await
+}
+
+/// Unmounts off the event loop: the last unmount of a file system waits for its server.
+async fn unmount(directory: &Path, unmount_all: fn(&Path) -> io::Result<()>) -> io::Result<()> {
+    let owned = directory.to_owned();
+    blocking::with_timeout(directory, move || unmount_all(&owned)).await
 }
 
 fn unsupported(volume: &str) -> VolumeError {
@@ -455,72 +446,14 @@ async fn give(cluster: &dyn Cluster, pod: &Pod, path: &Path, is_read_only: bool)
     given.map_err(io::Error::other)?
 }
 
-fn access(wanted: &VolumeMount, volume: &Ready) -> Access {
-    let is_read_only = volume.is_read_only || wanted.read_only == Some(true);
-    match (wanted.recursive_read_only.as_deref(), is_read_only) {
-        (_, false) => Access::ReadWrite,
-        (Some("Enabled" | "IfPossible"), true) => Access::RecursiveReadOnly,
-        _ => Access::ReadOnly,
-    }
-}
-
-/// The part of a volume that a container asks for, by its environment. An expression
-/// must come out whole: what cannot be replaced is an error here.
-fn sub_path(wanted: &VolumeMount, environment: &[(String, String)]) -> Result<Option<String>, String> {
-    let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-    let path = match (given(&wanted.sub_path_expr), given(&wanted.sub_path)) {
-        (Some(expression), _) => {
-            let missing = std::cell::RefCell::new(Vec::new());
-            let find = |name: &str| {
-                let value = environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
-                // An empty part would lead to the volume itself.
-                value.filter(|value| !value.is_empty()).or_else(|| {
-                    missing.borrow_mut().push(name.to_owned());
-                    None
-                })
-            };
-            let path = Budget::default().expand(&expression, find)?;
-            if let Some(name) = missing.borrow().first() {
-                return Err(format!("missing value for {name:?}"));
-            }
-            path
-        }
-        (None, Some(path)) => path,
-        (None, None) => return Ok(None),
-    };
-    if path.starts_with('/') {
-        return Err(format!("error SubPath `{path}` must not be an absolute path"));
-    }
-    if path.split('/').any(|part| part == "..") {
-        return Err(format!("unable to provision SubPath `{path}`: must not contain '..'"));
-    }
-    Ok(Some(path))
-}
-
 #[doc(hidden)]
 pub use crate::released::in_volumes::*;
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn parts_of_volumes() {
-        let environment = [("A", "x"), ("UP", ".."), ("ROOT", "/tmp"), ("EMPTY", "")]
-            .map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let of = |mount: Value| sub_path(&serde_json::from_value(mount).expect("a mount"), &environment);
-        let expr = |text: &str| of(json!({"name": "v", "mountPath": "/m", "subPathExpr": text}));
-        let plain = |text: &str| of(json!({"name": "v", "mountPath": "/m", "subPath": text}));
-        assert_eq!(expr(""), Ok(None));
-        assert_eq!(expr("$(A)/y"), Ok(Some("x/y".to_owned())));
-        assert_eq!(plain("$(A)"), Ok(Some("$(A)".to_owned())));
-        for bad in ["$(UP)", "$(ROOT)", "$(EMPTY)/x", "$(NOBODY)"] {
-            assert!(expr(bad).is_err(), "{bad}");
-        }
-        assert!(plain("../x").is_err() && plain("a/../../x").is_err() && plain("/x").is_err());
-    }
 
     #[test]
     fn only_what_is_used_is_made() {
@@ -532,24 +465,5 @@ mod tests {
         }}))
         .expect("a pod");
         assert_eq!(used(&pod), ["a", "b", "c"].map(str::to_owned).into());
-    }
-
-    #[test]
-    fn who_may_write() {
-        let of = |mount: Value, is_read_only| {
-            let mut whole = json!({"name": "v", "mountPath": "/m"});
-            whole.as_object_mut().expect("an object").extend(mount.as_object().expect("an object").clone());
-            access(
-                &serde_json::from_value(whole).expect("a mount"),
-                &Ready::own(PathBuf::new(), is_read_only),
-            )
-        };
-        assert_eq!(of(json!({}), false), Access::ReadWrite);
-        assert_eq!(of(json!({}), true), Access::ReadOnly);
-        assert_eq!(
-            of(json!({"readOnly": true, "recursiveReadOnly": "Enabled"}), false),
-            Access::RecursiveReadOnly
-        );
-        assert_eq!(of(json!({"readOnly": true, "recursiveReadOnly": "Disabled"}), false), Access::ReadOnly);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::types::core::v1::{LocalVolumeSource, Pod, Volume};
 use container_runtime::fs::mounts;
@@ -14,7 +14,8 @@ use nix::mount::{MsFlags, mount};
 use super::claims::Claimed;
 use super::csi::plan::MountRequest;
 use super::{
-    Ready, VolumeError, VolumeManager, disks, fs_group, give, host_path, kernel, local_path, unsupported,
+    Ready, VolumeError, VolumeManager, blocking, disks, fs_group, give, host_path, kernel, local_path,
+    unsupported,
 };
 use crate::cluster::{self, EventMessage};
 
@@ -42,9 +43,14 @@ impl VolumeManager {
             return Ok(Ready::persistent(path, wanted.is_read_only));
         }
         if let Some(source) = &spec.host_path {
-            let path = host_path::prepare(source).map_err(io)?;
+            let path = host_path::set_up(source).await.map_err(io)?;
             if local_path::is_provisioned(&claimed.volume) {
-                local_path::set_permissions(&path, pod).map_err(io)?;
+                let (directory, pod) = (path.clone(), pod.clone());
+                let opened = blocking::with_timeout(&path, move || {
+                    host_path::create_if_missing(&directory)?;
+                    local_path::set_permissions(&directory, &pod)
+                });
+                opened.await.map_err(io)?;
             }
             return Ok(Ready::shared(path, is_read_only));
         }
@@ -71,7 +77,11 @@ impl VolumeManager {
     async fn local(&self, pod: &Pod, claimed: &Claimed, source: &LocalVolumeSource) -> io::Result<Ready> {
         let (name, uid) = (claimed.name(), pod::id(pod).uid);
         let (path, is_read_only) = (PathBuf::from(&source.path), claimed.is_read_only);
-        let meta = std::fs::metadata(&path)?;
+        let target = self.directory(&uid, "local-volume", &name);
+        if mounts::is_mounted(&target) {
+            return Ok(Ready::persistent(target, is_read_only));
+        }
+        let meta = stat(&path).await?;
         if meta.is_dir() == claimed.is_block() {
             let expected = if claimed.is_block() { "a block device" } else { "a directory" };
             return Err(io::Error::other(format!("{} is not {expected}", source.path)));
@@ -79,16 +89,16 @@ impl VolumeManager {
         if claimed.is_block() {
             return Ok(Ready::persistent(path, is_read_only));
         }
-        let target = self.directory(&uid, "local-volume", &name);
-        if mounts::is_mounted(&target) {
-            return Ok(Ready::persistent(target, is_read_only));
-        }
         let others = self.pods().into_iter().filter(|other| *other != uid);
         let is_shared =
             others.map(|other| self.directory(&other, "local-volume", &name)).any(|one| one.exists());
         if meta.is_dir() {
             std::fs::create_dir_all(&target)?;
-            mount(Some(&path), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+            let point = target.clone();
+            blocking::run(move || {
+                Ok(mount(Some(&path), &point, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+            })
+            .await?;
         } else {
             let options = claimed.spec().mount_options.unwrap_or_default();
             let kind = source.fs_type.as_deref().unwrap_or_default();
@@ -96,7 +106,7 @@ impl VolumeManager {
         }
         match fs_group::group_of(pod) {
             Some((group, _)) if is_shared => {
-                let owner = std::fs::metadata(&target)?.gid();
+                let owner = stat(&target).await?.gid();
                 if owner != group {
                     let message = format!(
                         "The requested fsGroup is {group}, but the volume {name} has GID {owner}. The volume may not be shareable."
@@ -145,6 +155,11 @@ impl VolumeManager {
         give(self.cluster.as_ref(), pod, &target, wanted.is_read_only).await.map_err(io)?;
         Ok(Ready::persistent(target, wanted.is_read_only))
     }
+}
+
+async fn stat(path: &Path) -> io::Result<std::fs::Metadata> {
+    let owned = path.to_owned();
+    blocking::with_timeout(path, move || std::fs::metadata(owned)).await
 }
 
 #[cfg(test)]

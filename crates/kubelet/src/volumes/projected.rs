@@ -76,6 +76,15 @@ fn user_of(pod: &Pod) -> Option<u32> {
     users.all(|user| user == Some(first)).then(|| u32::try_from(first).ok())?
 }
 
+/// The desired contents of a volume.
+pub(super) struct Contents {
+    pub(super) files: BTreeMap<String, Payload>,
+    /// When to renew the tokens, if they are new.
+    pub(super) renew_at: Option<Timestamp>,
+    /// A token could not be renewed, and `files` has the old one.
+    pub(super) token_error: Option<VolumeError>,
+}
+
 /// Makes the files of one volume.
 pub(super) struct Projector<'a> {
     pub(super) pod: &'a Pod,
@@ -99,22 +108,29 @@ impl Projector<'_> {
     }
 
     /// The files as the API has them now.
-    pub(super) async fn files(&self, source: &Source) -> Result<BTreeMap<String, Payload>, VolumeError> {
+    pub(super) async fn contents(&self, source: &Source) -> Result<Contents, VolumeError> {
         let mut files = BTreeMap::new();
         let is_due = needs_renewal(self.renewal, container_runtime::time::now());
         let mut renewals = Vec::new();
+        let mut token_error = None;
         for part in &source.parts {
             for (path, data, mode) in self.objects(part, source.default_mode).await? {
                 files.insert(path, Payload { data, mode, owner: None });
             }
             let Some(wanted) = &part.service_account_token else { continue };
-            let data = match std::fs::read(self.directory.join(&wanted.path)) {
+            let data = match std::fs::read(self.directory.join("..data").join(&wanted.path)) {
                 Ok(token) if !is_due => token,
-                _ => {
-                    let (token, renew_at) = self.token(wanted).await.map_err(|error| self.object(error))?;
-                    renewals.push(renew_at);
-                    token
-                }
+                old => match (self.token(wanted).await, old) {
+                    (Ok((token, renew_at)), _) => {
+                        renewals.push(renew_at);
+                        token
+                    }
+                    (Err(error), Ok(old)) => {
+                        token_error = Some(self.object(error));
+                        old
+                    }
+                    (Err(error), Err(_)) => return Err(self.object(error)),
+                },
             };
             // The process that reads it may run as any one user.
             let owner = user_of(self.pod);
@@ -122,13 +138,8 @@ impl Projector<'_> {
             let mode = if is_shared { source.default_mode } else { 0o600 };
             files.insert(wanted.path.clone(), Payload { data, mode, owner });
         }
-        if let Some(first) = renewals.into_iter().min() {
-            let written = self.renewal.parent().map_or(Ok(()), std::fs::create_dir_all);
-            written
-                .and_then(|()| std::fs::write(self.renewal, first.to_string()))
-                .map_err(|source| VolumeError::Io { volume: self.volume.to_owned(), source })?;
-        }
-        Ok(files)
+        let renew_at = renewals.into_iter().min().filter(|_| token_error.is_none());
+        Ok(Contents { files, renew_at, token_error })
     }
 
     /// The files of one part, but tokens.
@@ -233,8 +244,8 @@ impl Projector<'_> {
         wanted: &ServiceAccountTokenProjection,
     ) -> Result<(Vec<u8>, Timestamp), ClusterError> {
         let audiences = wanted.audience.clone().filter(|audience| !audience.is_empty());
-        let expiration = Some(wanted.expiration_seconds.unwrap_or(3600));
-        let request = token_request(self.pod, audiences.into_iter().collect(), expiration);
+        let requested = wanted.expiration_seconds.unwrap_or(3600);
+        let request = token_request(self.pod, audiences.into_iter().collect(), Some(requested));
         let id = pod::id(self.pod);
         let account = pod::spec(self.pod).service_account_name.as_deref().unwrap_or("default");
         let answer = self.cluster.token(&id.namespace, account, &request).await?;
@@ -244,15 +255,22 @@ impl Projector<'_> {
                 "token request for service account {account} was answered without a token"
             )));
         };
-        Ok((token.into_bytes(), renewal_of(container_runtime::time::now(), expires.0)))
+        Ok((token.into_bytes(), renewal_of(container_runtime::time::now(), expires.0, requested)))
     }
 }
 
 /// When a token is renewed: at four fifths of its life, as upstream does, and not
-/// later than a day.
-fn renewal_of(now: Timestamp, expires: Timestamp) -> Timestamp {
-    let life = expires.duration_since(now).as_secs().max(0);
+/// later than a day. A clock that is behind the API server's does not stretch the life beyond the
+/// `requested` seconds.
+fn renewal_of(now: Timestamp, expires: Timestamp, requested: i64) -> Timestamp {
+    let life = expires.duration_since(now).as_secs().min(requested).max(0);
     now + SignedDuration::from_secs((life * 4 / 5).min(24 * 3600))
+}
+
+/// Records when the tokens of a volume are to be renewed.
+pub(super) fn schedule_renewal(renewal: &Path, time: Timestamp) -> std::io::Result<()> {
+    renewal.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    std::fs::write(renewal, time.to_string())
 }
 
 /// Whether tokens are old, or there are none.
@@ -321,9 +339,11 @@ mod tests {
     fn tokens_are_renewed_in_time() {
         let now = Timestamp::from_second(1_000_000).expect("a time");
         let after = |seconds: i64| {
-            renewal_of(now, now + SignedDuration::from_secs(seconds)).duration_since(now).as_secs()
+            renewal_of(now, now + SignedDuration::from_secs(seconds), seconds).duration_since(now).as_secs()
         };
         assert_eq!((after(600), after(3600), after(30 * 24 * 3600)), (480, 2880, 24 * 3600));
+        let skewed = renewal_of(now, now + SignedDuration::from_secs(7200), 600);
+        assert_eq!(skewed.duration_since(now).as_secs(), 480, "the node's clock is behind");
         let dir = tempfile::tempdir().expect("temp dir");
         let file = dir.path().join("renewal");
         assert!(needs_renewal(&file, now), "there is no token yet");

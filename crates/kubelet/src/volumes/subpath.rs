@@ -3,36 +3,63 @@
 
 use std::fs::{File, Permissions};
 use std::io;
-use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
 
+use container_runtime::fs::{mounts, tree};
+use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{Mode, mkdirat};
 
-/// Binds `sub_path` of the volume at `base` to `target`; a missing directory is
-/// made. Done already is fine.
+/// Binds `sub_path` of the volume at `base` to `target`, in place of any earlier mount. A missing
+/// directory is created.
 ///
 /// # Errors
 /// When the path leads out of the volume, or the mount fails.
 pub fn bind(base: &Path, sub_path: &str, target: &Path) -> io::Result<()> {
-    if container_runtime::fs::mounts::is_mounted(target) {
-        return Ok(());
-    }
-    let found = resolve(base, sub_path)?;
-    let is_directory = File::from(found.try_clone()?).metadata()?.is_dir();
-    if is_directory {
+    attach(&resolve(base, sub_path)?, target)
+}
+
+/// Mounts an open file or directory. An earlier mount is never reused: its source may have been
+/// replaced, have gone stale, or be another path of a `subPathExpr`.
+pub(super) fn attach(source: &File, target: &Path) -> io::Result<()> {
+    detach(target)?;
+    if source.metadata()?.is_dir() {
         std::fs::create_dir_all(target)?;
     } else {
-        if let Some(parent) = target.parent() {
-            std::fs::create_dir_all(parent)?;
-        }
+        target.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         File::create(target)?;
     }
-    let source = format!("/proc/self/fd/{}", found.as_raw_fd());
-    mount(Some(source.as_str()), target, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
-    Ok(())
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
+    Ok(mount(Some(tree::itself(source).as_str()), target, None::<&str>, flags, None::<&str>)?)
+}
+
+/// Unmounts all `VOLUME/CONTAINER/INDEX` below a directory.
+pub(super) fn detach_all(directory: &Path) -> io::Result<()> {
+    let list = |path: PathBuf| std::fs::read_dir(path).into_iter().flatten().flatten().map(|one| one.path());
+    list(directory.to_owned()).flat_map(list).flat_map(list).try_for_each(|target| detach(&target))?;
+    mounts::unmount_below(directory)
+}
+
+/// Unmounts and removes a target without a `stat`, which fails on a corrupted mount.
+fn detach(target: &Path) -> io::Result<()> {
+    loop {
+        // Otherwise, unmounting the mounts below the target would propagate to their originals.
+        let private = MsFlags::MS_PRIVATE | MsFlags::MS_REC;
+        let _fails_unless_mounted = mount(None::<&str>, target, None::<&str>, private, None::<&str>);
+        match umount2(target, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+            Ok(()) => {}
+            Err(Errno::ENOENT) => return Ok(()),
+            Err(Errno::EINVAL) => break,
+            Err(errno) => return Err(errno.into()),
+        }
+    }
+    match std::fs::remove_file(target) {
+        Err(error) if error.kind() == io::ErrorKind::IsADirectory => std::fs::remove_dir(target),
+        removed => removed,
+    }
 }
 
 /// Opens a file or directory below another, to read it; links that lead out are not
@@ -51,34 +78,46 @@ pub fn open_beneath(base: &Path, path: &Path) -> io::Result<File> {
     Ok(File::from(openat2(root.as_fd(), path, how)?))
 }
 
-/// Opens a path below a directory, part by part, making what is missing: who may write to the
-/// volume may write there, too.
-fn resolve(base: &Path, sub_path: &str) -> io::Result<OwnedFd> {
-    let mut current = OwnedFd::from(File::open(base)?);
-    let permissions = Permissions::from_mode(std::fs::metadata(base)?.mode() & 0o7777);
-    let mut walked = std::path::PathBuf::new();
+/// Opens a path of a volume, and creates missing directories with the volume's mode. As upstream,
+/// symbolic links are evaluated on the host, and may take any route that ends inside the volume.
+pub(super) fn resolve(base: &Path, sub_path: &str) -> io::Result<File> {
+    let base = base.canonicalize()?;
+    let root = File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(&base)?;
+    // No link is followed here, so one that was swapped in since the evaluation cannot lead out.
+    let open = |path: &Path| -> io::Result<File> {
+        let inside = path
+            .strip_prefix(&base)
+            .map_err(|_| io::Error::other(format!("subPath {sub_path:?} leads outside the volume")))?;
+        if inside.as_os_str().is_empty() {
+            return root.try_clone();
+        }
+        let how = OpenHow::new()
+            .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
+            .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+        Ok(File::from(openat2(root.as_fd(), inside, how)?))
+    };
+    let mut current = base.clone();
     for part in sub_path.split('/').filter(|part| !matches!(*part, "" | ".")) {
         if part == ".." {
             return Err(io::Error::other(format!("subPath {sub_path:?} must not contain '..'")));
         }
-        walked.push(part);
-        // From the volume's root each time, so that links inside it work.
-        let root = File::open(base)?;
-        let how = OpenHow::new()
-            .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-        current = match openat2(root.as_fd(), &walked, how) {
-            Ok(found) => found,
-            Err(nix::errno::Errno::ENOENT) => {
-                mkdirat(current.as_fd(), part, Mode::from_bits_truncate(0o755))?;
-                let made = File::from(openat2(root.as_fd(), &walked, how)?);
-                std::fs::set_permissions(container_runtime::fs::tree::itself(&made), permissions.clone())?;
-                made.into()
+        let next = current.join(part);
+        if !next.try_exists()? {
+            let parent = open(&current)?;
+            match mkdirat(parent.as_fd(), part, Mode::from_bits_truncate(0o755)) {
+                Ok(()) => {
+                    let created = open(&next)?;
+                    let permissions = Permissions::from_mode(root.metadata()?.mode() & 0o7777);
+                    std::fs::set_permissions(tree::itself(&created), permissions)?;
+                }
+                // Another Pod was faster, or it is a dangling link.
+                Err(Errno::EEXIST) => {}
+                Err(errno) => return Err(errno.into()),
             }
-            Err(errno) => return Err(errno.into()),
-        };
+        }
+        current = next.canonicalize()?;
     }
-    Ok(current)
+    open(&current)
 }
 
 #[cfg(test)]
@@ -117,5 +156,65 @@ mod tests {
                 assert_eq!(meta.mode() & 0o7777, mode, "{part}");
             }
         }
+    }
+
+    #[test]
+    fn links_may_take_any_route_that_ends_inside() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (base, sibling) = (dir.path().join("volume"), dir.path().join("volume2"));
+        std::fs::create_dir_all(base.join("inner")).expect("mkdir");
+        std::fs::create_dir(&sibling).expect("mkdir");
+        let link =
+            |target: &Path, name: &str| std::os::unix::fs::symlink(target, base.join(name)).expect("link");
+        link(&base.join("inner"), "absolute");
+        link(Path::new("../volume/inner"), "detour");
+        link(Path::new(".."), "up");
+        link(&sibling, "sibling");
+        for path in ["absolute/a", "detour/b", "up/volume/inner/c"] {
+            let found = resolve(&base, path).and_then(|file| file.metadata()).expect(path);
+            let expected = base.join("inner").join(Path::new(path).file_name().expect("a name"));
+            assert_eq!(found.ino(), expected.metadata().expect(path).ino(), "{path}");
+        }
+        for path in ["up", "up/new", "sibling", "sibling/new"] {
+            assert!(resolve(&base, path).is_err(), "{path}");
+        }
+        assert!(!sibling.join("new").exists() && !dir.path().join("new").exists());
+    }
+
+    #[test]
+    fn each_bind_mounts_the_current_source() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (base, targets) = (dir.path().join("volume"), dir.path().join("subpaths"));
+        let target = targets.join("v/c/0");
+        std::fs::create_dir(&base).expect("mkdir");
+        let mut seen = Vec::new();
+        for content in ["old", "new"] {
+            std::fs::write(base.join("next"), content).expect("write");
+            std::fs::rename(base.join("next"), base.join("file")).expect("rename");
+            bind(&base, "file", &target).expect("bind (needs root)");
+            seen.push(std::fs::read_to_string(&target).expect("read"));
+        }
+        bind(&base, "directory", &target).expect("bind a directory in place of the file");
+        let is_directory = target.is_dir();
+        detach_all(&targets).expect("unmount");
+        assert_eq!(seen, ["old", "new"]);
+        assert!(is_directory && !target.exists());
+    }
+
+    #[test]
+    fn unmounting_does_not_propagate_to_the_volume() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (base, targets) = (dir.path().join("volume"), dir.path().join("subpaths"));
+        let nested = base.join("data/nested");
+        for path in [&base, &nested] {
+            std::fs::create_dir_all(path).expect("mkdir");
+            mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), None::<&str>).expect("needs root");
+            mount(None::<&str>, path, None::<&str>, MsFlags::MS_SHARED, None::<&str>).expect("share");
+        }
+        bind(&base, "data", &targets.join("v/c/0")).expect("bind");
+        detach_all(&targets).expect("unmount");
+        let has_survived = mounts::is_mounted(&nested);
+        mounts::unmount_below(&base).expect("unmount");
+        assert!(has_survived);
     }
 }

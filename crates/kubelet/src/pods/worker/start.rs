@@ -150,7 +150,8 @@ impl PodContext {
         users::check_root(pod, container, &image.image.config.user).map_err(invalid)?;
         let manager = &self.tools.volumes;
         let mounts = manager
-            .mounts(pod, container, &volumes, &environment)
+            .prepare_mounts(&self.pod(), container, &volumes, &environment)
+            .await
             .map_err(|error| invalid(error.to_string()))?;
         let devices = manager.devices(container, &volumes).map_err(|error| invalid(error.to_string()))?;
         let mut edits = ContainerEdits { devices, ..ContainerEdits::default() };
