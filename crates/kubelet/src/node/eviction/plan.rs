@@ -235,7 +235,7 @@ pub fn over_limit(one: &Use<'_>, has_image_disk: bool) -> Option<Verdict> {
         ));
     }
     let container = one.containers.iter().find_map(|container| {
-        let mut all = pod::containers(pod).filter(|(role, _)| *role == Role::Main);
+        let mut all = pod::containers(pod).filter(|(role, _)| matches!(role, Role::Main | Role::Sidecar));
         let (_, own) = all.find(|(_, own)| own.name == container.name)?;
         let limit = limits(own).get(name).copied().filter(|limit| !limit.is_zero())?;
         let own = if has_image_disk { 0 } else { container.own.bytes };

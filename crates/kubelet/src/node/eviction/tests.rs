@@ -255,6 +255,12 @@ fn limits_of_disks() {
     assert_eq!(check(one, 60, 50, false).as_deref(), Some(whole));
     let two = json!({"containers": [{"name": "c", "resources": limits}, {"name": "d"}]});
     assert_eq!(check(two, 0, 101, false).as_deref(), Some(whole), "the limits that there are");
+    let sidecar = json!({"initContainers": [{"name": "c", "restartPolicy": "Always", "resources": limits}],
+        "containers": [{"name": "d", "resources": limits}]});
+    assert_eq!(
+        check(sidecar, 0, 101, false).as_deref(),
+        Some("Container c exceeded its local ephemeral storage limit \"100\". ")
+    );
     let both =
         json!({"containers": [{"name": "c", "resources": limits}, {"name": "d", "resources": limits}]});
     assert_eq!(
