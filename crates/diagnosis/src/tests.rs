@@ -177,6 +177,19 @@ async fn free_resources_exclude_other_pods() {
 }
 
 #[tokio::test]
+async fn a_terminating_pod_names_its_missing_csi_driver() {
+    let mut pod = running();
+    pod["metadata"] = json!({"deletionTimestamp": EARLIER, "deletionGracePeriodSeconds": 30});
+    let event = json!({
+        "involvedObject": {"kind": "Pod", "name": "p", "uid": "p"}, "type": "Warning", "reason": "FailedUnmount",
+        "message": "driver name disk.test not found in the list of registered CSI drivers",
+    });
+    let cluster = Cluster::new("True").with("pods", "p", pod).with("events", "e", event);
+    let report = cluster.explain("Pod", "p").await.to_string();
+    assert!(report.contains("disk.test") && report.contains("reinstall the CSI driver"), "{report}");
+}
+
+#[tokio::test]
 async fn pull_errors_are_told_apart() {
     for (message, expected) in [
         ("pull access denied", "create secret docker-registry p-registry --docker-server=a.test"),

@@ -23,9 +23,9 @@ const START_TIMEOUT: i64 = 300;
 pub(super) fn explain(snapshot: &Snapshot, pod: &Pod) -> Read<Finding> {
     let template = Template::of(snapshot, pod);
     let mut finding = match text(at!(pod.status.phase)) {
-        _ if pod.metadata.deletion_timestamp.is_some() => {
-            generic::terminating(snapshot, &pod.reference(), &pod.metadata).because(lost_node(snapshot, pod))
-        }
+        _ if pod.metadata.deletion_timestamp.is_some() => failed_unmount(snapshot, pod)
+            .unwrap_or_else(|| generic::terminating(snapshot, &pod.reference(), &pod.metadata))
+            .because(lost_node(snapshot, pod)),
         "Succeeded" => Finding::healthy("has completed"),
         "Failed" if at!(pod.status.reason).is_some() => rejected(snapshot, pod, &template),
         _ if text(at!(pod.spec.node_name)).is_empty() => scheduling::explain(snapshot, pod, &template),
@@ -40,6 +40,22 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod) -> Read<Finding> {
         finding.links = vec![cause];
     }
     Ok(Finding { workload: Some(template.object), ..finding })
+}
+
+/// A terminating Pod whose volume cannot be unmounted. The kubelet's last step, after the unmount, sets
+/// the grace period to zero.
+fn failed_unmount(snapshot: &Snapshot, pod: &Pod) -> Option<Finding> {
+    if pod.metadata.deletion_grace_period_seconds == Some(0) {
+        return None;
+    }
+    let message = snapshot.warning(&pod.metadata, &["FailedUnmount"])?;
+    let node = text(at!(pod.spec.node_name));
+    let advice = match message.contains("CSI driver") {
+        true => format!("reinstall the CSI driver, or check its Pod on Node {node}"),
+        false => format!("check the volume's mount and its server on Node {node}"),
+    };
+    let finding = Finding::failing("FailedUnmount", "is Terminating, but a volume cannot be unmounted");
+    Some(finding.details([message]).remedy(advice))
 }
 
 /// A StatefulSet does not replace an unready Pod, even after its template was corrected.

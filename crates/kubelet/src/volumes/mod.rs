@@ -90,6 +90,20 @@ pub enum VolumeError {
     },
 }
 
+impl VolumeError {
+    /// The message of an error of [`VolumeManager::remove`].
+    pub(crate) fn teardown_message(&self) -> String {
+        let (volume, why) = match self {
+            Self::Object { volume, source } => (volume, source.to_string()),
+            Self::Io { volume, source } => (volume, source.to_string()),
+            Self::Device { volume, why } | Self::Detached { volume, why } | Self::Unfit { volume, why } => {
+                (volume, why.clone())
+            }
+        };
+        format!("UnmountVolume.TearDown failed for volume \"{volume}\" : {why}")
+    }
+}
+
 /// A volume that is ready for containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ready {

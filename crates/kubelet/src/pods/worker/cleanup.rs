@@ -18,7 +18,8 @@ impl PodContext {
         for sandbox in &observed.sandboxes {
             runtime.release_sandbox(&self.id, &sandbox.id).await?;
         }
-        self.tools.volumes.remove(uid).await?;
+        let removed = self.tools.volumes.remove(uid).await;
+        removed.inspect_err(|error| self.warning("FailedUnmount", error.teardown_message(), None))?;
         if pod::may_mount_images(pod) {
             runtime.remove_image_views(uid).await?;
         }

@@ -301,7 +301,9 @@ impl Csi {
                 target_path: target.display().to_string(),
             };
             let done = driver.client().node_unpublish_volume(limited(request)).await;
-            done.map_err(|status| unfit(format!("unpublish: {}", status.message())))?;
+            done.map_err(|status| {
+                unfit(format!("unpublish with CSI driver {}: {}", record.driver_name, status.message()))
+            })?;
         }
         mount.remove().map_err(io)?;
         self.unstage(&record, &driver).await?;
