@@ -157,6 +157,17 @@ impl StatsProvider {
         figures
     }
 
+    /// Usage of the Pods that can be evicted, which includes those in a crash back-off: their volumes
+    /// still take space.
+    pub(crate) fn of_active(&self, is_wanted: impl Fn(&Pod) -> bool) -> Vec<PodStats> {
+        let is_active = |shown: &Shown| {
+            let is_terminal = matches!(shown.status.phase.as_deref(), Some("Succeeded" | "Failed"));
+            shown.observed.running().next().is_some() || (!is_terminal && shown.observed.sandbox().is_some())
+        };
+        let active = self.pods.list().into_iter().filter(|(pod, shown)| is_wanted(pod) && is_active(shown));
+        active.map(|(pod, shown)| self.of_pod(pod, &shown)).collect()
+    }
+
     fn of_pod(&self, pod: Arc<Pod>, shown: &Shown) -> PodStats {
         let groups = self.pods.tools().runtime.cgroups();
         let group = groups.group_of(&pod);

@@ -410,6 +410,11 @@ impl VolumeManager {
         self.disks.sweep(|uid| self.pod_directory(uid).exists()).await;
     }
 
+    /// Whether a Pod has volumes that have not been removed.
+    pub(crate) fn has_volumes(&self, uid: &str) -> bool {
+        self.pod_directory(uid).join("volumes").exists()
+    }
+
     /// The uids of pods that have a directory.
     #[must_use]
     pub fn pods(&self) -> Vec<String> {

@@ -12,6 +12,7 @@
 )]
 
 mod churn;
+mod eviction;
 mod exec_cleanup;
 mod fake;
 mod http;

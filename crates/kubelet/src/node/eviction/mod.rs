@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use api::types::core::v1::Pod;
 use container_runtime::pod;
-use container_runtime::runtime::record::Observed;
 use plan::{ContainerUse, Memory, Observation, Use};
 use thresholds::{Condition, Signal, Threshold};
 use tokio::sync::watch;
@@ -30,6 +29,9 @@ use crate::stats::{ContainerStats, PodStats, StatsProvider};
 const EVERY: Duration = Duration::from_secs(10);
 /// How long a pod may take to go, beside the time that it gets, before another one must.
 const PATIENCE: Duration = Duration::from_secs(30);
+const CLEANUP_POLL: Duration = Duration::from_millis(250);
+/// The pause after an eviction, in which containerd deletes the containers' files.
+const SETTLE: Duration = Duration::from_secs(2);
 
 /// What eviction is told.
 #[derive(Clone, Debug)]
@@ -94,18 +96,21 @@ impl EvictionManager {
         let mut memory = Memory::default();
         let mut ticks = tokio::time::interval(EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // Grace periods and the transition period must not follow a step of the wall clock.
+        let (epoch, started) = (container_runtime::time::now(), container_runtime::time::monotonic());
         loop {
             ticks.tick().await;
             let observed = self.observe();
-            let now = container_runtime::time::now();
+            let now = epoch + started.elapsed();
             let (next, due) = plan::look(memory, &self.settings.thresholds, &observed, now);
             memory = next;
             self.tell(memory.conditions(self.settings.transition, now));
-            if self.evict_over_limit().await {
-                continue;
+            let mut has_evicted = self.evict_over_limit().await;
+            if !has_evicted && let Some(threshold) = due {
+                has_evicted = self.relieve(&threshold).await;
             }
-            if let Some(threshold) = due {
-                self.relieve(&threshold).await;
+            if has_evicted {
+                ticks.reset_after(SETTLE);
             }
         }
     }
@@ -149,7 +154,7 @@ impl EvictionManager {
 
     /// Ends the pods that use more of the disk than they may; whether there were any.
     async fn evict_over_limit(&self) -> bool {
-        let figures = self.figures.of_some(has_disk_limit);
+        let figures = self.figures.of_active(has_disk_limit);
         let mut over = Vec::new();
         for one in &figures {
             if let Some(verdict) = plan::over_limit(&self.use_of(one, true).await, self.has_image_disk) {
@@ -160,8 +165,8 @@ impl EvictionManager {
         !futures::future::join_all(over).await.is_empty()
     }
 
-    /// Does something about a shortage: images first, then one pod.
-    async fn relieve(&self, threshold: &Threshold) {
+    /// Does something about a shortage: images first, then one pod. Returns whether it evicted one.
+    async fn relieve(&self, threshold: &Threshold) -> bool {
         let signal = threshold.signal;
         let message = format!("Attempting to reclaim {}", signal.resource());
         self.cluster.tell_node(&self.settings.node, EventMessage::warning("EvictionThresholdMet", message));
@@ -171,37 +176,45 @@ impl EvictionManager {
         if has_images {
             self.collector.remove_unused().await;
         }
-        let Some(seen) = self.observe().get(&signal).copied() else { return };
+        let Some(seen) = self.observe().get(&signal).copied() else { return false };
         if has_images && seen.available >= threshold.enough(seen.capacity) {
-            return;
+            return false;
         }
-        let figures = self.figures.of_pods();
+        let figures = self.figures.of_active(|_| true);
         let uses = figures.iter().map(|one| self.use_of(one, is_disk));
         let uses: Vec<Use<'_>> = futures::future::join_all(uses).await;
         let victim = plan::victim(signal, self.has_image_disk, &uses);
         let Some((victim, pod)) = victim.and_then(|victim| Some((victim, victim.pod?))) else {
             tracing::warn!(signal = signal.name(), "the node is under pressure, but no Pod can be evicted");
-            return;
+            return false;
         };
         self.figures.pods().tools().metrics.evicted(signal.name());
         let own = pod::spec(pod).termination_grace_period_seconds.unwrap_or(i64::MAX);
         let longest = self.settings.longest_grace.min(own);
         self.evict(pod, plan::verdict(threshold, seen, victim, longest)).await;
+        true
     }
 
-    /// Ends a pod, and waits until it has ended: what it used is free only then.
+    /// Ends a pod, and waits until its containers and volumes are removed: its resources are free
+    /// only then.
     fn evict(&self, pod: &Pod, verdict: Verdict) -> impl Future<Output = ()> + use<> {
         let id = pod::id(pod);
         tracing::warn!(pod = %id, message = verdict.message, "evicting a pod");
         self.cluster.tell_pod(pod, EventMessage::warning("Evicted", verdict.message.clone()));
         let grace = verdict.grace_seconds.and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or_default();
-        let pods = self.figures.pods();
-        let running = pods.find(&id.namespace, &id.name, &id.uid).map(|(_, shown)| shown.observed);
-        let ends = running.iter().flat_map(Observed::running).map(|record| pods.end_of(&id, &record.id));
-        let ended = futures::future::join_all(ends);
+        let pods = Arc::clone(self.figures.pods());
         pods.evict(&id.uid, verdict);
         async move {
-            if tokio::time::timeout(PATIENCE + Duration::from_secs(grace), ended).await.is_err() {
+            let has_containers = || {
+                let found = pods.find(&id.namespace, &id.name, &id.uid);
+                found.is_some_and(|(_, shown)| !shown.observed.containers.is_empty())
+            };
+            let cleaned_up = async {
+                while has_containers() || pods.tools().volumes.has_volumes(&id.uid) {
+                    tokio::time::sleep(CLEANUP_POLL).await;
+                }
+            };
+            if tokio::time::timeout(PATIENCE + Duration::from_secs(grace), cleaned_up).await.is_err() {
                 tracing::warn!(pod = %id, "timed out waiting for an evicted Pod to terminate");
             }
         }

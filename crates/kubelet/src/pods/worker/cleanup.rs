@@ -9,11 +9,17 @@ use super::error::SyncError;
 use crate::volumes::local_path;
 
 impl PodContext {
-    /// Releases the Pod's network, volumes, ResourceClaims and cgroup. Exited containers and logs stay.
+    /// Releases the Pod's network, volumes, ResourceClaims and cgroup. Exited containers and logs stay,
+    /// except those of an evicted Pod, whose disk space the node needs.
     pub(super) async fn tear_down(&self, pod: &Pod, observed: &Observed) -> Result<(), SyncError> {
         let (runtime, uid) = (&self.tools.runtime, &self.id.uid);
         for record in observed.containers.iter().filter(|record| record.state == State::Created) {
             runtime.remove_container(&record.id).await?;
+        }
+        if self.is_evicted(pod) {
+            for record in observed.containers.iter().filter(|record| record.exit().is_some()) {
+                runtime.prune_container(&record.id).await?;
+            }
         }
         for sandbox in &observed.sandboxes {
             runtime.release_sandbox(&self.id, &sandbox.id).await?;
@@ -25,6 +31,12 @@ impl PodContext {
         }
         self.tools.claims.release(uid).await.map_err(SyncError::ResourceClaims)?;
         runtime.cgroups().remove_pod(uid).map_err(SyncError::Cgroup)
+    }
+
+    fn is_evicted(&self, pod: &Pod) -> bool {
+        let stored = pod.status.as_ref().and_then(|status| status.reason.as_deref());
+        let state = self.state.borrow();
+        state.stage.verdict().map(|verdict| verdict.reason.as_str()).or(stored) == Some("Evicted")
     }
 
     /// Removes the Pod's containers, directory and logs.
