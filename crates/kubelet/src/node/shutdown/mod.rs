@@ -141,13 +141,21 @@ fn set(pods: &PodManager, is_ending: &watch::Sender<bool>, value: bool) {
 /// Stops all pods, turn by turn.
 async fn stop(pods: &PodManager, periods: Periods) {
     let running = || pods.list().into_iter().filter(|(_, shown)| shown.observed.running().next().is_some());
-    let all: Vec<Arc<Pod>> = running().map(|(pod, _)| pod).collect();
+    // A Pod that is pending or backs off would otherwise start a container during the shutdown.
+    let active = pods
+        .list()
+        .into_iter()
+        .filter(|(_, shown)| !matches!(shown.status.phase.as_deref(), Some("Succeeded" | "Failed")));
+    let all: Vec<Arc<Pod>> = active.map(|(pod, _)| pod).collect();
     for (turn, time) in turns(&all, periods) {
         let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
         let ids: Vec<String> = turn.iter().map(|pod| pod::id(pod).uid).collect();
         ids.iter().for_each(|uid| pods.evict(uid, Verdict::shutdown(seconds)));
         let ended = async {
-            while running().any(|(pod, _)| ids.contains(&pod::id(&pod).uid)) {
+            // CSI drivers are critical Pods, and must unmount these volumes before their own turn.
+            while running().any(|(pod, _)| ids.contains(&pod::id(&pod).uid))
+                || ids.iter().any(|uid| pods.tools().volumes.has_volumes(uid))
+            {
                 tokio::time::sleep(LOOK).await;
             }
         };
