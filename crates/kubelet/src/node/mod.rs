@@ -469,8 +469,9 @@ impl Reporter {
             facts.taints = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
             facts.allocatable.clone_from(&free);
         });
-        let images = tools.images.store().list().await;
-        if images.is_ok() {
+        let images =
+            tokio::time::timeout(SILENCE, tools.images.store().list()).await.ok().and_then(Result::ok);
+        if images.is_some() {
             *self.answered.lock() = container_runtime::time::monotonic();
         }
         let is_down = self.answered.lock().elapsed() >= SILENCE;
