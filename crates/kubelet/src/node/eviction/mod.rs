@@ -139,12 +139,12 @@ impl EvictionManager {
     }
 
     fn tell(&self, conditions: Vec<Condition>) {
-        let has = |condition| conditions.contains(&condition);
-        let (memory, others) = (has(Condition::Memory), has(Condition::Disk) || has(Condition::Pids));
-        self.allocations.change_node(|node| {
-            node.is_memory_short = memory;
-            node.is_disk_or_pids_short = others;
+        let types = conditions.iter().map(|condition| match condition {
+            Condition::Memory => "MemoryPressure",
+            Condition::Disk => "DiskPressure",
+            Condition::Pids => "PIDPressure",
         });
+        self.allocations.set_pressure(types.collect());
         self.conditions.send_if_modified(|old| {
             let is_new = *old != conditions;
             *old = conditions;

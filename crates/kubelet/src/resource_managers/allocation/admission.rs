@@ -145,7 +145,11 @@ fn pressure(pod: &Pod, node: &NodeFacts) -> Option<String> {
     if node.is_disk_or_pids_short {
         conditions.push("DiskPressure");
     }
-    Some(format!("The node had condition: [{}]. ", conditions.join(" ")))
+    Some(pressure_message(&conditions))
+}
+
+pub(super) fn pressure_message(conditions: &[&str]) -> String {
+    format!("The node had condition: [{}]. ", conditions.join(" "))
 }
 
 fn asks_for_apparmor(pod: &Pod) -> bool {

@@ -48,6 +48,8 @@ pub enum Admission {
 #[derive(Default)]
 struct State {
     node: NodeFacts,
+    /// The types of the Node's pressure conditions; `node` does not tell disk from PID pressure.
+    pressure: Vec<&'static str>,
     /// By uid, with the resources that were granted.
     pods: HashMap<String, Arc<Pod>>,
     /// Pods as they want to be, where that does not fit yet, by uid, the longest
@@ -80,6 +82,15 @@ impl Allocations {
         self.set_node(node);
     }
 
+    /// Records the types of the Node's pressure conditions.
+    pub(crate) fn set_pressure(&self, conditions: Vec<&'static str>) {
+        self.change_node(|node| {
+            node.is_memory_short = conditions.contains(&"MemoryPressure");
+            node.is_disk_or_pids_short = conditions.iter().any(|condition| *condition != "MemoryPressure");
+        });
+        self.state.lock().pressure = conditions;
+    }
+
     /// What the node is.
     #[must_use]
     pub fn node(&self) -> NodeFacts {
@@ -103,6 +114,10 @@ impl Allocations {
         let others: Vec<&Pod> = state.pods.values().map(Arc::as_ref).collect();
         let preempted = match admission::admit(pod, &others, &state.node) {
             Answer::Admitted => Vec::new(),
+            Answer::Refused(verdict) if verdict.reason == "Evicted" && !state.pressure.is_empty() => {
+                let message = admission::pressure_message(&state.pressure);
+                return Admission::Refused(Verdict { message, ..verdict });
+            }
             Answer::Refused(verdict) => return Admission::Refused(verdict),
             Answer::Short(missing, verdict) => {
                 if !pod::is_critical(pod) {

@@ -197,3 +197,11 @@ fn resources_change_when_they_fit() {
     next.release("a");
     assert_eq!(next.admit(&asking("c", "2")), Admission::Admitted);
 }
+
+#[test]
+fn a_rejection_names_pid_pressure() {
+    let allocations = Allocations::default();
+    allocations.set_pressure(vec!["PIDPressure"]);
+    let Admission::Refused(verdict) = allocations.admit(&asking("a", "1")) else { panic!("admitted") };
+    assert_eq!(verdict.message, "The node had condition: [PIDPressure]. ");
+}
