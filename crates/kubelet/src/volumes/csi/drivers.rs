@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use api::types::storage::v1::{CSIDriver, CSINode, CSINodeDriver, VolumeNodeResources};
@@ -52,6 +53,8 @@ pub struct Drivers {
     node: String,
     /// One at a time changes the node's objects.
     writing: tokio::sync::Mutex<()>,
+    /// The API server has been reached since the kubelet started.
+    has_republished: AtomicBool,
 }
 
 /// How soon somebody who makes a driver's number of volumes change is noticed.
@@ -68,6 +71,7 @@ impl Drivers {
             cluster,
             node: node.to_owned(),
             writing: tokio::sync::Mutex::default(),
+            has_republished: AtomicBool::new(false),
         })
     }
 
@@ -93,7 +97,11 @@ impl Drivers {
         let mut ask = tonic::Request::new(pb::NodeGetCapabilitiesRequest {});
         ask.set_timeout(FIRST_ANSWER);
         let can = client.node_get_capabilities(ask).await.map_err(told)?.into_inner();
-        self.tell(&plugin.name, Some(&info)).await.map_err(|error| error.to_string())?;
+        match self.tell(&plugin.name, Some(&info)).await {
+            // After an offline boot, the driver mounts volumes now and is published later.
+            Err(ClusterError::Other(_)) if !self.has_republished.load(Ordering::SeqCst) => {}
+            published => published.map_err(|error| error.to_string())?,
+        }
         let most = info.max_volumes_per_node;
         let driver = Driver { can: Capabilities::of(&can.capabilities), channel, most, info: Arc::new(info) };
         self.known.write().insert(plugin.name, driver);
@@ -154,6 +162,7 @@ impl Drivers {
     /// Publishes every driver again. A deleted Node takes their topology labels and its CSINode with it.
     pub(crate) async fn republish(&self) -> Result<(), ClusterError> {
         self.csi_node().await?;
+        self.has_republished.store(true, Ordering::SeqCst);
         let names: Vec<String> = self.known.read().keys().cloned().collect();
         for name in names {
             let Some(driver) = self.get(&name) else { continue };
