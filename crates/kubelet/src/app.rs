@@ -93,6 +93,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let settings = runtime_settings(&flags, images.clone(), handlers)?;
     let machine = machine(&flags, &cgroups);
     let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups)
+        .with_resolv_conf(flags.resolv_conf.clone())
         .with_seccomp_default(flags.seccomp_default);
     let store = ImageStore::new(containerd);
     if let Some(directory) = &flags.image_archives {
@@ -548,7 +549,7 @@ fn runtime_settings(flags: &Flags, images: PathBuf, handlers: Handlers) -> anyho
         dns: Dns {
             servers: flags.cluster_dns.iter().map(ToString::to_string).collect(),
             domain: flags.cluster_domain.clone(),
-            host: std::fs::read_to_string(&flags.resolv_conf).unwrap_or_default(),
+            host: String::new(),
         },
         handlers,
         images,

@@ -44,6 +44,10 @@ impl Runtime {
                     .map_err(RuntimeError::io(format!("make the mount of {} shared", source.display())))?;
             }
         }
+        // As upstream, each container start picks up changes to the node's hosts file.
+        if pod::uses_host_network(new.pod) {
+            self.write_hosts_file(new.pod, &[])?;
+        }
         let pod_directory = self.pod_directory(&pod::id(new.pod).uid);
         let shm = match pod::spec(new.pod).host_ipc {
             Some(true) => PathBuf::from("/dev/shm"),

@@ -112,13 +112,11 @@ pub fn resolver(pod: &Pod, dns: &Dns) -> Resolver {
     } else if is_cluster && !dns.servers.is_empty() {
         let namespace = pod::id(pod).namespace;
         servers.clone_from(&dns.servers);
-        let mut own = vec![
-            format!("{namespace}.svc.{}", dns.domain),
-            format!("svc.{}", dns.domain),
-            dns.domain.clone(),
-        ];
-        own.append(&mut searches);
-        searches = own;
+        if !dns.domain.is_empty() {
+            let domain = &dns.domain;
+            let own = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
+            searches = [own, searches].concat();
+        }
         options = vec!["ndots:5".to_owned()];
     } else if is_cluster {
         let message = format!(
@@ -254,6 +252,8 @@ mod tests {
         let spec = || pod(serde_json::json!({"containers": []}));
         let without = resolver(&spec(), &Dns { servers: Vec::new(), ..dns.clone() });
         assert_eq!((without.text.as_str(), without.remarks[0].0), (host, "MissingClusterDNS"));
+        let no_domain = resolver(&spec(), &Dns { domain: String::new(), ..dns.clone() });
+        assert_eq!(no_domain.text, "search corp\nnameserver 10.96.0.10\noptions ndots:5\n");
         let mut many = spec();
         let domains: Vec<String> = (0..33).map(|number| format!("d{number}")).collect();
         many.spec.as_mut().expect("a specification").dns_config = serde_json::from_value(

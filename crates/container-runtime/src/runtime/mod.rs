@@ -106,6 +106,7 @@ pub struct Runtime {
     /// The node's address, once it differs from the one at start.
     pub changed_address: Arc<parking_lot::Mutex<Option<std::net::IpAddr>>>,
     seccomp_default: bool,
+    resolv_conf: Option<PathBuf>,
     index: Arc<Index>,
     operations: OperationMetrics,
     /// Containers are started a few at a time: all at once, each would be as late as the last.
@@ -144,6 +145,7 @@ impl Runtime {
             cgroups,
             changed_address,
             seccomp_default: false,
+            resolv_conf: None,
             index,
             operations,
             turns,
@@ -154,6 +156,13 @@ impl Runtime {
     #[must_use]
     pub fn with_seccomp_default(self, seccomp_default: bool) -> Self {
         Self { seccomp_default, ..self }
+    }
+
+    /// Reads the node's resolver configuration from this file for each sandbox, instead of using
+    /// [`Dns::host`].
+    #[must_use]
+    pub fn with_resolv_conf(self, path: PathBuf) -> Self {
+        Self { resolv_conf: Some(path), ..self }
     }
 
     /// The settings.

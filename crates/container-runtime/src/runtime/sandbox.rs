@@ -5,6 +5,7 @@
 //! and taking it down removes whatever exists.
 
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use api::types::core::v1::Pod;
@@ -13,6 +14,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use prost_types::Any;
 
+use super::etc_files::Resolver;
 use super::handlers::{ConfiguredHandler, Handler};
 use super::namespaces::{Namespace, NewUsers, Pins, inside_network, pin, unpin};
 use super::network::SandboxNetwork;
@@ -67,6 +69,18 @@ impl Runtime {
         is_this_boot && has_network
     }
 
+    /// A Pod's resolver configuration, from the node's current `resolv.conf`.
+    ///
+    /// # Errors
+    /// When that file exists and cannot be read.
+    pub fn resolver(&self, pod: &Pod) -> Result<Resolver, RuntimeError> {
+        let mut dns = self.settings.dns.clone();
+        if let Some(path) = &self.resolv_conf {
+            dns.host = read_host_file(path)?;
+        }
+        Ok(etc_files::resolver(pod, &dns))
+    }
+
     /// Makes a pod's sandbox, which remembers what the pod has alone of the machine.
     ///
     /// # Errors
@@ -81,6 +95,7 @@ impl Runtime {
     ) -> Result<Sandbox, RuntimeError> {
         let id = pod::id(pod);
         let configured = self.handler(handler)?;
+        let resolv_conf = self.resolver(pod)?.text;
         let sandbox_id = ids::generate(&id.uid);
         let users = match pod::spec(pod).host_users {
             Some(false) => Some(self.reserve_users(&sandbox_id, handler, &configured.handler)?),
@@ -103,9 +118,9 @@ impl Runtime {
         let directory = self.sandbox_directory(&sandbox_id);
         let pinned = self.pin_namespaces(pod, &directory, users, configured.sysctls(pod));
         self.operations.timed("pin_namespaces", pinned).await?;
-        let connected = self.connect(pod, &sandbox_id, &directory);
+        let connected = self.connect(pod, &sandbox_id, &directory, &resolv_conf);
         let addresses = self.operations.timed("set_up_network", connected).await?;
-        self.write_pod_files(pod, &addresses)?;
+        self.write_pod_files(pod, &addresses, &resolv_conf)?;
         if configured.needs_sandbox_container(pod) {
             self.start_pause(pod, &sandbox_id, &configured).await?;
         }
@@ -179,13 +194,18 @@ impl Runtime {
         .await
     }
 
-    async fn connect(&self, pod: &Pod, sandbox: &str, directory: &Path) -> Result<Vec<IpAddr>, RuntimeError> {
+    async fn connect(
+        &self,
+        pod: &Pod,
+        sandbox: &str,
+        directory: &Path,
+        resolv_conf: &str,
+    ) -> Result<Vec<IpAddr>, RuntimeError> {
         if pod::uses_host_network(pod) {
             return Ok(Vec::new());
         }
         let namespace = Namespace::Network.path(directory);
-        let (cgroup, resolv_conf) =
-            (&self.cgroups.group_of(pod), &etc_files::resolver(pod, &self.settings.dns).text);
+        let cgroup = &self.cgroups.group_of(pod);
         self.network
             .set_up(SandboxNetwork { sandbox, namespace: &namespace, pod, cgroup, resolv_conf })
             .await
@@ -216,21 +236,28 @@ impl Runtime {
     }
 
     /// Writes the files that every container of the pod gets.
-    fn write_pod_files(&self, pod: &Pod, addresses: &[IpAddr]) -> Result<(), RuntimeError> {
+    fn write_pod_files(
+        &self,
+        pod: &Pod,
+        addresses: &[IpAddr],
+        resolv_conf: &str,
+    ) -> Result<(), RuntimeError> {
         let directory = self.pod_directory(&pod::id(pod).uid);
         std::fs::create_dir_all(&directory)
             .map_err(RuntimeError::io(format!("create {}", directory.display())))?;
-        let host = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
-        let dns = &self.settings.dns;
-        for (name, text) in [
-            ("etc-hosts", etc_files::hosts(pod, addresses, &dns.domain, &host)),
-            ("resolv.conf", etc_files::resolver(pod, dns).text),
-            ("hostname", format!("{}\n", self.hostname(pod)?)),
-        ] {
-            let path = directory.join(name);
-            std::fs::write(&path, text).map_err(RuntimeError::io(format!("write {}", path.display())))?;
-        }
-        Ok(())
+        self.write_hosts_file(pod, addresses)?;
+        write_pod_file(&directory.join("resolv.conf"), resolv_conf)?;
+        write_pod_file(&directory.join("hostname"), &format!("{}\n", self.hostname(pod)?))
+    }
+
+    pub(super) fn write_hosts_file(&self, pod: &Pod, addresses: &[IpAddr]) -> Result<(), RuntimeError> {
+        let host = if pod::uses_host_network(pod) {
+            read_host_file(Path::new("/etc/hosts"))?
+        } else {
+            String::new()
+        };
+        let text = etc_files::hosts(pod, addresses, &self.settings.dns.domain, &host);
+        write_pod_file(&self.pod_directory(&pod::id(pod).uid).join("etc-hosts"), &text)
     }
 
     /// The namespaces that a container of the sandbox joins.
@@ -343,6 +370,26 @@ impl Runtime {
         stream.set_nonblocking(true)?;
         tokio::net::TcpStream::from_std(stream)
     }
+}
+
+/// A missing file counts as empty, as it does for the C library.
+fn read_host_file(path: &Path) -> Result<String, RuntimeError> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(RuntimeError::io(format!("read {}", path.display()))(error)),
+    }
+}
+
+/// Writes in place, because containers have the file mounted. Every user may read it, whatever the
+/// kubelet's umask.
+fn write_pod_file(path: &Path, text: &str) -> Result<(), RuntimeError> {
+    if std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
+        return Ok(());
+    }
+    std::fs::write(path, text)
+        .and_then(|()| std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o644)))
+        .map_err(RuntimeError::io(format!("write {}", path.display())))
 }
 
 /// An error of the system in the words that C and Go have for it.

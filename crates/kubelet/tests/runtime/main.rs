@@ -21,6 +21,7 @@ mod machine;
 mod node;
 mod peers;
 mod probes;
+mod recovery;
 mod registry;
 mod registry_server;
 mod robustness;

@@ -10,7 +10,6 @@ use api::types::node::v1::RuntimeClass;
 use container_runtime::containerd::RuntimeError;
 use container_runtime::pod::allocation::{Grant, grant_of};
 use container_runtime::pod::{self, Role};
-use container_runtime::runtime::etc_files;
 use container_runtime::runtime::record::{ContainerRecord, ContainerStart, Observed};
 use container_runtime::time::{go_duration, monotonic, now};
 use futures::FutureExt as _;
@@ -384,7 +383,9 @@ impl Worker {
             Ok(())
         };
         let created: Result<(), SyncError> = created.await;
-        for (reason, message) in etc_files::resolver(pod, &tools.runtime.settings().dns).remarks {
+        for (reason, message) in
+            tools.runtime.resolver(pod).map(|resolver| resolver.remarks).unwrap_or_default()
+        {
             context.warning(reason, message, None);
         }
         tools.metrics.sandbox(created.is_ok());

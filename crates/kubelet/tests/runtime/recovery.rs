@@ -1,0 +1,36 @@
+//! The container runtime by itself, while its node changes or loses state.
+
+use std::sync::Arc;
+
+use api::types::core::v1::Pod;
+use container_runtime::images::registry::Registries;
+use container_runtime::runtime::Runtime;
+use serde_json::json;
+
+use crate::machine::{IMAGE, Machine, pod, run};
+
+fn host_network_pod(command: &[&str]) -> Arc<Pod> {
+    pod(json!({
+        "metadata": {"name": "p", "namespace": "default", "uid": "uid-p"},
+        "spec": {"hostNetwork": true, "containers": [{"name": "c", "image": IMAGE, "command": command}]}
+    }))
+}
+
+async fn create_sandbox(runtime: &Runtime, pod: &Pod) -> String {
+    runtime.create_sandbox(pod, 0, "", &[]).await.expect("a sandbox").id
+}
+
+#[test]
+fn each_sandbox_gets_the_current_resolv_conf() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools_with(&Arc::default(), Registries::default()).await;
+        let path = machine.path("resolv.conf");
+        let runtime = tools.runtime.clone().with_resolv_conf(path.clone());
+        for text in ["nameserver 192.0.2.53\n", "nameserver 192.0.2.54\n"] {
+            std::fs::write(&path, text).expect("write");
+            create_sandbox(&runtime, &host_network_pod(&[])).await;
+            let written = std::fs::read_to_string(runtime.pod_directory("uid-p").join("resolv.conf"));
+            assert_eq!(written.expect("the Pod's file"), text);
+        }
+    });
+}
