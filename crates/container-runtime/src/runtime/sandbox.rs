@@ -64,9 +64,12 @@ impl Runtime {
     pub(super) fn sandbox_exists(&self, container: &Container) -> bool {
         let is_this_boot = container.labels.get(labels::BOOT).is_some_and(|boot| *boot == boot_id());
         let directory = self.sandbox_directory(&container.id);
-        let has_network = labels::pod_of(container)
-            .is_some_and(|pod| pod::uses_host_network(&pod) || Namespace::Network.is_pinned(&directory));
-        is_this_boot && has_network
+        // The boot ID outlives the state directory on a node that is itself a container.
+        let is_intact = |kind: Namespace| {
+            kind.is_pinned(&directory) && (!matches!(kind, Namespace::Ipc) || directory.join("shm").is_dir())
+        };
+        is_this_boot
+            && labels::pod_of(container).is_some_and(|pod| own_namespaces(&pod).into_iter().all(is_intact))
     }
 
     /// A Pod's resolver configuration, from the node's current `resolv.conf`.

@@ -34,3 +34,15 @@ fn each_sandbox_gets_the_current_resolv_conf() {
         }
     });
 }
+
+#[test]
+fn a_host_network_sandbox_is_lost_with_the_state_directory() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools_with(&Arc::default(), Registries::default()).await;
+        let runtime = &tools.runtime;
+        create_sandbox(runtime, &host_network_pod(&[])).await;
+        assert!(runtime.observe("uid-p").await.expect("observe").sandbox().is_some());
+        std::fs::rename(machine.path("state"), machine.path("lost")).expect("rename");
+        assert!(runtime.observe("uid-p").await.expect("observe").sandbox().is_none());
+    });
+}
