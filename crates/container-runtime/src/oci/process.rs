@@ -40,6 +40,7 @@ pub(super) fn configure(
     let granted = capabilities(security.capabilities.as_ref(), is_privileged, &machine.capabilities);
     let oom_score_adj = limits::oom_score_adj(inputs.pod, container, machine.memory.whole);
     let env = environment(process.env().as_deref().unwrap_or_default(), inputs, &options.hostname);
+    refuse_nul(&env, &args).map_err(RuntimeError::Unfit)?;
     process.user_mut().set_uid(user.uid).set_gid(user.gid).set_additional_gids(Some(user.groups.clone()));
     process
         .set_args(Some(args))
@@ -49,6 +50,18 @@ pub(super) fn configure(
         .set_no_new_privileges(Some(security.allow_privilege_escalation == Some(false) && !is_privileged))
         .set_oom_score_adj(oom_score_adj.max(machine.lowest_oom_score_adj).try_into().ok());
     Ok(())
+}
+
+/// runc would quote the value in its error, and the value may come from a Secret.
+fn refuse_nul(env: &[String], args: &[String]) -> Result<(), String> {
+    if let Some(entry) = env.iter().find(|entry| entry.contains('\0')) {
+        let name = entry.split('=').next().unwrap_or_default();
+        return Err(format!("environment variable {name:?} contains a NUL byte"));
+    }
+    match args.iter().position(|argument| argument.contains('\0')) {
+        Some(index) => Err(format!("argument {index} of the command contains a NUL byte")),
+        None => Ok(()),
+    }
 }
 
 fn capability_sets(names: &[&str]) -> LinuxCapabilities {

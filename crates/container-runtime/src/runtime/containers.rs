@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots as snaps};
+use containerd_client::tonic::Status;
 use containerd_client::types::Mount;
 use nix::sys::signal::Signal;
 
@@ -299,13 +300,16 @@ impl Runtime {
             terminal: new.container.tty == Some(true),
             ..Default::default()
         };
-        let what = || failed(format!("start container {}", new.container.name));
+        let error_of = |status: Status| {
+            let redacted = Status::new(status.code(), new.redact(status.message()));
+            failed(format!("start container {}", new.container.name))(redacted)
+        };
         let creating = async { self.containerd.tasks().create(self.containerd.request(create)).await };
         let created = self.operations.timed("create_task", creating).await;
         created.map_err(|status| {
             // What runc says is about the container; the rest is about shims and sockets.
             let is_own = status.message().contains("OCI runtime");
-            let error = what()(status);
+            let error = error_of(status);
             if is_own { TaskError::Container(error) } else { TaskError::Runtime(error) }
         })?;
         // Before the start: whoever finds the task ended knows whether its program can have run.
@@ -314,7 +318,7 @@ impl Runtime {
         let start = services::StartRequest { container_id: id.to_owned(), ..Default::default() };
         let starting = async { self.containerd.tasks().start(self.containerd.request(start)).await };
         let started = self.operations.timed("start_container", starting).await;
-        started.map(drop).map_err(what()).map_err(TaskError::Container)
+        started.map(drop).map_err(error_of).map_err(TaskError::Container)
     }
 
     /// Sends a signal to a container; harmless if it does not run.

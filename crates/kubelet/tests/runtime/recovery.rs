@@ -4,7 +4,12 @@ use std::sync::Arc;
 
 use api::types::core::v1::Pod;
 use container_runtime::images::registry::Registries;
+use container_runtime::oci::ContainerEdits;
+use container_runtime::pod::Role;
 use container_runtime::runtime::Runtime;
+use container_runtime::runtime::containers::NewContainer;
+use container_runtime::runtime::record::ContainerStart;
+use kubelet::pods::worker::task::Dependencies;
 use serde_json::json;
 
 use crate::machine::{IMAGE, Machine, pod, run};
@@ -18,6 +23,28 @@ fn host_network_pod(command: &[&str]) -> Arc<Pod> {
 
 async fn create_sandbox(runtime: &Runtime, pod: &Pod) -> String {
     runtime.create_sandbox(pod, 0, "", &[]).await.expect("a sandbox").id
+}
+
+/// Starts the Pod's container with the variable `KEY` in a new sandbox, and returns its ID.
+async fn start(tools: &Dependencies, pod: &Pod, value: &str) -> Result<String, String> {
+    let sandbox = create_sandbox(&tools.runtime, pod).await;
+    let image = tools.images.store().find(IMAGE).await.expect("find").expect("the image");
+    let start = ContainerStart { name: "c".to_owned(), role: Role::Main, attempt: 0, backoff_seconds: 0 };
+    let (environment, extras) = ([("KEY".to_owned(), value.to_owned())], ContainerEdits::default());
+    let new = NewContainer {
+        pod,
+        container: &container_runtime::pod::spec(pod).containers[0],
+        start: &start,
+        image: &image,
+        sandbox: &sandbox,
+        handler: "",
+        shim: None,
+        environment: &environment,
+        mounts: Vec::new(),
+        extras: &extras,
+        process_of: None,
+    };
+    tools.runtime.start_container(new).await.map_err(|error| error.cause.to_string())
 }
 
 #[test]
@@ -44,5 +71,18 @@ fn a_host_network_sandbox_is_lost_with_the_state_directory() {
         assert!(runtime.observe("uid-p").await.expect("observe").sandbox().is_some());
         std::fs::rename(machine.path("state"), machine.path("lost")).expect("rename");
         assert!(runtime.observe("uid-p").await.expect("observe").sandbox().is_none());
+    });
+}
+
+#[test]
+fn start_errors_name_variables_without_their_values() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        for (program, value) in [("sh", "hunter2\0"), ("$(KEY)", "hunter2"), ("/bin/$(KEY)", "hunter2\n")] {
+            let error = start(&tools, &host_network_pod(&[program]), value).await.expect_err("no start");
+            assert!(error.contains("KEY") && !error.contains("hunter2"), "{error}");
+        }
+        let observed = tools.runtime.observe("uid-p").await.expect("observe");
+        assert!(!format!("{observed:?}").contains("hunter2"), "{observed:?}");
     });
 }
