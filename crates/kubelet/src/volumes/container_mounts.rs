@@ -170,11 +170,13 @@ fn sub_path(wanted: &VolumeMount, environment: &[(String, String)]) -> Result<Op
         (None, Some(path)) => path,
         (None, None) => return Ok(None),
     };
+    // The expansion may hold a Secret's value.
+    let written = given(&wanted.sub_path_expr).unwrap_or_else(|| path.clone());
     if path.starts_with('/') {
-        return Err(format!("error SubPath `{path}` must not be an absolute path"));
+        return Err(format!("error SubPath `{written}` must not be an absolute path"));
     }
     if path.split('/').any(|part| part == "..") {
-        return Err(format!("unable to provision SubPath `{path}`: must not contain '..'"));
+        return Err(format!("unable to provision SubPath `{written}`: must not contain '..'"));
     }
     Ok(Some(path))
 }
@@ -272,6 +274,7 @@ mod tests {
         for bad in ["$(UP)", "$(ROOT)", "$(EMPTY)/x", "$(NOBODY)"] {
             assert!(expr(bad).is_err(), "{bad}");
         }
+        assert_eq!(expr("$(ROOT)"), Err("error SubPath `$(ROOT)` must not be an absolute path".to_owned()));
         assert!(plain("../x").is_err() && plain("a/../../x").is_err() && plain("/x").is_err());
     }
 
