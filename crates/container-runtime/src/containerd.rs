@@ -1,5 +1,6 @@
 //! The containerd client. Requests carry the namespace and, if one is held, the lease.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use containerd_client::services::v1 as services;
 use containerd_client::tonic::transport::Channel;
 use containerd_client::tonic::{Code, Request, Status};
+use parking_lot::Mutex;
 
 /// The snapshotter unless containerd's configuration names another.
 pub const DEFAULT_SNAPSHOTTER: &str = "overlayfs";
@@ -88,7 +90,12 @@ pub(crate) fn gone_is_fine<T>(result: Result<T, RuntimeError>) -> Result<(), Run
 
 /// How long containerd may take for what is not a stream or a wait (upstream's
 /// `runtimeRequestTimeout`).
-const LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+
+/// The label of a lease that lasts until its owner deletes it.
+const LEASE_OWNER: &str = "corten.dev/lease-owner";
+/// The lifetime of a lease without an owner, as in containerd's own client.
+const LEASE_HOURS: i64 = 24;
 
 /// A connection to containerd, bound to one of its namespaces.
 #[derive(Clone, Debug)]
@@ -97,22 +104,24 @@ pub struct Containerd {
     namespace: String,
     snapshotter: Option<String>,
     lease: Option<Arc<Lease>>,
+    lease_owner: Option<String>,
+    /// IDs of the leases that clones of this connection hold.
+    held_leases: Arc<Mutex<HashSet<String>>>,
 }
 
-/// A lease, given back when the last who holds it is done or gives up.
+/// A lease, deleted when its last holder is done or cancelled.
 #[derive(Debug)]
 struct Lease {
     id: String,
-    channel: Channel,
-    namespace: String,
+    /// A connection without a lease.
+    containerd: Containerd,
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let (channel, namespace) = (self.channel.clone(), std::mem::take(&mut self.namespace));
-        let holder = Containerd { channel, namespace, snapshotter: None, lease: None };
-        let id = std::mem::take(&mut self.id);
-        // At the end of the process the lease is left to expire.
+        let (holder, id) = (self.containerd.clone(), std::mem::take(&mut self.id));
+        holder.held_leases.lock().remove(&id);
+        // At the end of the process the lease is abandoned.
         if tokio::runtime::Handle::try_current().is_ok() {
             daemon::tasks::spawn("lease", holder.end_lease(id));
         }
@@ -128,7 +137,22 @@ impl Containerd {
         let channel = containerd_client::connect(socket)
             .await
             .map_err(|source| RuntimeError::Connect { path: socket.to_owned(), source })?;
-        Ok(Self { channel, namespace: namespace.to_owned(), snapshotter: None, lease: None })
+        Ok(Self {
+            channel,
+            namespace: namespace.to_owned(),
+            snapshotter: None,
+            lease: None,
+            lease_owner: None,
+            held_leases: Arc::default(),
+        })
+    }
+
+    /// The same connection, with leases that never expire: containerd cannot renew one, and a pull can
+    /// take any time. The owner must be unique in the namespace, and must call
+    /// [`Self::remove_abandoned_leases`] now and then.
+    #[must_use]
+    pub fn with_lease_owner(self, owner: String) -> Self {
+        Self { lease_owner: Some(owner), ..self }
     }
 
     /// The same connection with another snapshotter for images and containers.
@@ -172,24 +196,46 @@ impl Containerd {
     }
 
     /// The same connection under a new lease, which keeps what is made under it
-    /// from containerd's garbage collector until the last clone is dropped (or for
-    /// an hour, if we die).
+    /// from containerd's garbage collector until the last clone is dropped.
     ///
     /// # Errors
     /// When containerd refuses.
     pub(crate) async fn with_lease(&self) -> Result<Self, RuntimeError> {
         let id = format!("corten-{}", uuid::Uuid::new_v4());
-        let expires = crate::time::now() + jiff::SignedDuration::from_hours(1);
-        let create = services::CreateRequest {
-            id: id.clone(),
-            labels: [("containerd.io/gc.expire".to_owned(), expires.to_string())].into(),
+        let label = match &self.lease_owner {
+            Some(owner) => (LEASE_OWNER.to_owned(), owner.clone()),
+            None => {
+                let expires = crate::time::now() + jiff::SignedDuration::from_hours(LEASE_HOURS);
+                ("containerd.io/gc.expire".to_owned(), expires.to_string())
+            }
         };
+        let create = services::CreateRequest { id: id.clone(), labels: [label].into() };
+        // Held before it exists, so that it is never taken for abandoned.
+        self.held_leases.lock().insert(id.clone());
+        let lease = Lease { id, containerd: Self { lease: None, ..self.clone() } };
         services::leases_client::LeasesClient::new(self.channel.clone())
             .create(self.request(create))
             .await
             .map_err(failed("create lease"))?;
-        let lease = Lease { id, channel: self.channel.clone(), namespace: self.namespace.clone() };
         Ok(Self { lease: Some(Arc::new(lease)), ..self.clone() })
+    }
+
+    /// Deletes the owner's leases that were left when it or containerd died.
+    ///
+    /// # Errors
+    /// When containerd fails.
+    pub async fn remove_abandoned_leases(&self) -> Result<(), RuntimeError> {
+        let Some(owner) = &self.lease_owner else { return Ok(()) };
+        let request = services::ListRequest { filters: vec![format!("labels.\"{LEASE_OWNER}\"=={owner:?}")] };
+        let mut client = services::leases_client::LeasesClient::new(self.channel.clone());
+        let listed = client.list(self.request(request)).await.map_err(failed("list leases"))?;
+        for lease in listed.into_inner().leases {
+            let is_held = self.held_leases.lock().contains(&lease.id);
+            if !is_held {
+                self.clone().end_lease(lease.id).await;
+            }
+        }
+        Ok(())
     }
 
     /// Whether what is made through this connection is kept by a lease.
@@ -207,7 +253,7 @@ impl Containerd {
         added.map(drop).map_err(failed(format!("lease blob {digest}")))
     }
 
-    /// Gives the lease back. A failure is harmless: the lease expires.
+    /// Gives the lease back. After a failure it expires, or is removed as abandoned.
     async fn end_lease(self, id: String) {
         let request = self.request(services::DeleteRequest { id, sync: false });
         if let Err(status) =

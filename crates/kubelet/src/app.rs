@@ -67,19 +67,18 @@ const SWEEP: Duration = Duration::from_secs(100);
 /// # Errors
 /// When something that it cannot work without is missing.
 pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
-    if flags.tune_kernel {
-        crate::node::kernel::tune();
-    }
+    prepare_host(&flags)?;
     let name = flags.node_name();
     let addresses = if flags.node_ip.is_empty() { machine_info::addresses() } else { flags.node_ip.clone() };
-    directories(&flags.root_dir)?;
     let checkpoint = Checkpoint::open_or_remove(&flags.root_dir, flags.offline_boot)?;
     let cluster = cluster(&flags, &name, checkpoint.clone())?;
 
     let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
     let cgroups = cgroups(&flags)?;
     let handlers = runtime_handlers(&flags, &cgroups)?;
-    let containerd = containerd.with_snapshotter(handlers.config().snapshotter());
+    let containerd = containerd
+        .with_snapshotter(handlers.config().snapshotter())
+        .with_lease_owner(flags.root_dir.display().to_string());
     let registries = registries(&flags, handlers.config())?;
     let images =
         containerd.image_directory(containerd.snapshotter()).await.unwrap_or_else(|| flags.root_dir.clone());
@@ -149,6 +148,13 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
     serve_until_shutdown(&flags, figures, shell, tasks, checkpoint).await
+}
+
+fn prepare_host(flags: &Flags) -> anyhow::Result<()> {
+    if flags.tune_kernel {
+        crate::node::kernel::tune();
+    }
+    directories(&flags.root_dir)
 }
 
 async fn serve_until_shutdown(

@@ -1,20 +1,24 @@
 //! Blobs in containerd's content store, by digest: read and written in pieces.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use containerd_client::services::v1 as services;
+use containerd_client::tonic::Status;
 use futures::{Stream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::store::{Blob, ImageStore};
-use crate::containerd::{RuntimeError, failed};
+use crate::containerd::{LIMIT, RuntimeError, failed};
 
 /// Largest piece of a blob sent at once: several are under way, and their memory stays.
 const CHUNK: usize = 64 << 10;
 /// Largest manifest or configuration that is read.
 const LARGEST_DOCUMENT: i64 = 16 << 20;
+/// A commit syncs the whole blob to disk.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl ImageStore {
     /// Whether a blob is here.
@@ -41,7 +45,7 @@ impl ImageStore {
         let mut stream = self
             .containerd
             .content()
-            .read(self.containerd.open_ended(request))
+            .read(self.containerd.request(request))
             .await
             .map_err(what())?
             .into_inner();
@@ -84,9 +88,18 @@ impl ImageStore {
             let request = self.containerd.open_ended(ReceiverStream::new(receiver));
             let mut answers = self.containerd.content().write(request).await?.into_inner();
             while answers.message().await?.is_some() {}
-            Ok::<(), containerd_client::tonic::Status>(())
+            Ok::<(), Status>(())
         };
-        let (answer, sent) = futures::join!(call, send(sender, reference.clone(), blob, labels, data));
+        let mut call = Box::pin(call);
+        let (answer, sent) = tokio::select! {
+            sent = send(sender, reference.clone(), blob, labels, data) => {
+                let timeout = if sent.is_ok() { COMMIT_TIMEOUT } else { LIMIT };
+                let answer = tokio::time::timeout(timeout, &mut call).await;
+                (answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out"))), sent)
+            }
+            answer = &mut call => (answer, Ok(())),
+        };
+        drop(call);
         let answer = answer.map_err(failed(format!("write blob {}", blob.digest)));
         if sent.is_err() || answer.as_ref().is_err_and(|error| !error.already_exists()) {
             let abort = self.containerd.request(services::AbortRequest { r#ref: reference });
@@ -147,8 +160,7 @@ where
         while !part.is_empty() {
             let piece = part.split_to(part.len().min(CHUNK));
             let length = i64::try_from(piece.len()).unwrap_or_default();
-            // If nobody listens any more, the call's own error says why.
-            if sender.send(message(services::WriteAction::Write, offset, piece.to_vec())).await.is_err() {
+            if !send_message(&sender, message(services::WriteAction::Write, offset, piece.to_vec())).await? {
                 return Ok(());
             }
             offset += length;
@@ -158,7 +170,14 @@ where
         labels,
         ..message(services::WriteAction::Commit, offset, Vec::new())
     };
-    // As above.
-    let _ignored = sender.send(commit).await;
-    Ok(())
+    send_message(&sender, commit).await.map(drop)
+}
+
+/// Returns false if the call has ended; its own error then says why.
+async fn send_message(
+    sender: &mpsc::Sender<services::WriteContentRequest>,
+    message: services::WriteContentRequest,
+) -> Result<bool, RuntimeError> {
+    let sent = tokio::time::timeout(LIMIT, sender.send(message)).await;
+    sent.map(|sent| sent.is_ok()).map_err(|_| failed("write blob")(Status::deadline_exceeded("timed out")))
 }

@@ -241,6 +241,10 @@ impl Pull<'_> {
         blobs.dedup_by(|a, b| a.digest == b.digest);
         let total: u64 = blobs.iter().map(|blob| blob.size).sum();
         tracing::info!(image = %self.reference, blobs = blobs.len(), bytes = total, "pulling");
+        // All at once, because an interrupted pull's lease is about to be deleted.
+        for blob in &blobs {
+            self.store.containerd.retain_blob(&blob.digest).await?;
+        }
         let mut calls: Vec<BoxFuture<'_, Result<u64, PullError>>> = Vec::new();
         for blob in &blobs {
             calls.push(self.blob(blob).boxed());
@@ -255,7 +259,6 @@ impl Pull<'_> {
     }
 
     async fn blob(&self, blob: &Blob) -> Result<u64, PullError> {
-        self.store.containerd.retain_blob(&blob.digest).await?;
         let _downloading = self.store.locks.take(&blob.digest).await;
         if self.store.has(&blob.digest).await? || self.blob_of_peer(blob).await {
             return Ok(blob.size);

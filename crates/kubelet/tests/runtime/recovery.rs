@@ -3,16 +3,20 @@
 use std::sync::Arc;
 
 use api::types::core::v1::Pod;
+use container_runtime::containerd::Containerd;
+use container_runtime::images::credentials::Credentials;
 use container_runtime::images::registry::Registries;
+use container_runtime::images::store::ImageStore;
 use container_runtime::oci::ContainerEdits;
 use container_runtime::pod::Role;
 use container_runtime::runtime::Runtime;
 use container_runtime::runtime::containers::NewContainer;
 use container_runtime::runtime::record::ContainerStart;
 use kubelet::pods::worker::task::Dependencies;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::machine::{IMAGE, Machine, pod, run};
+use crate::machine::{IMAGE, Machine, pod, run, until};
+use crate::registry_server::{Front, Registry};
 
 fn host_network_pod(command: &[&str]) -> Arc<Pod> {
     pod(json!({
@@ -84,5 +88,39 @@ fn start_errors_name_variables_without_their_values() {
         }
         let observed = tools.runtime.observe("uid-p").await.expect("observe");
         assert!(!format!("{observed:?}").contains("hunter2"), "{observed:?}");
+    });
+}
+
+#[test]
+fn a_lease_lasts_exactly_as_long_as_its_pull() {
+    run(async |machine: &mut Machine| {
+        machine.tools_with(&Arc::default(), Registries::default()).await;
+        let registry = Registry::start(&machine.path("registry"), Value::Null).await;
+        registry.push_image("app", "1", &[]).await;
+        let front = Front::start(registry.address).await;
+        front.faults.lock().hangs = true;
+        let containerd = Containerd::connect(&machine.path("c.sock"), &machine.namespace()).await;
+        let containerd = containerd.expect("containerd").with_lease_owner("/one".to_owned());
+        for (id, owner) in [("abandoned", "/one"), ("foreign", "/other")] {
+            machine.ctr(&["leases", "create", "--id", id, &format!("corten.dev/lease-owner={owner}")]);
+        }
+        let own = || {
+            machine.ctr(&["leases", "ls"]).lines().find(|line| line.starts_with("corten-")).map(str::to_owned)
+        };
+        assert!(machine.ctr(&["leases", "ls"]).contains("abandoned"));
+        let reference = kubelet::pods::images::parse(&format!("{}/app:1", front.address)).expect("a name");
+        let (store, registries, credentials) =
+            (ImageStore::new(containerd.clone()), Registries::default(), Credentials::default());
+        tokio::select! {
+            pulled = registries.pull(&reference, &credentials, &store, &[]) => panic!("{pulled:?}"),
+            () = async {
+                let lease = until("the lease", async || own()).await;
+                assert!(!lease.contains("gc.expire"), "{lease}");
+                containerd.remove_abandoned_leases().await.expect("removed");
+                let left = machine.ctr(&["leases", "ls"]);
+                assert!(own().is_some() && left.contains("foreign") && !left.contains("abandoned"), "{left}");
+            } => {}
+        }
+        until("the cancelled pull's lease to go", async || own().is_none().then_some(())).await;
     });
 }
