@@ -101,6 +101,7 @@ const LEASE_HOURS: i64 = 24;
 #[derive(Clone, Debug)]
 pub struct Containerd {
     channel: Channel,
+    socket: PathBuf,
     namespace: String,
     snapshotter: Option<String>,
     lease: Option<Arc<Lease>>,
@@ -139,6 +140,7 @@ impl Containerd {
             .map_err(|source| RuntimeError::Connect { path: socket.to_owned(), source })?;
         Ok(Self {
             channel,
+            socket: socket.to_owned(),
             namespace: namespace.to_owned(),
             snapshotter: None,
             lease: None,
@@ -165,6 +167,10 @@ impl Containerd {
     #[must_use]
     pub fn snapshotter(&self) -> &str {
         self.snapshotter.as_deref().unwrap_or(DEFAULT_SNAPSHOTTER)
+    }
+
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
     }
 
     /// The containerd namespace that requests go to.

@@ -68,6 +68,7 @@ impl Runtime {
     pub async fn start_container(&self, new: NewContainer<'_>) -> Result<String, StartError> {
         // Whoever has waited for long goes on: one that hangs holds nobody up.
         let _turn = tokio::time::timeout(LONGEST_TURN, self.turns.acquire()).await;
+        let _starting = self.starts.read().await;
         let uid = pod::id(new.pod).uid;
         let id = ids::generate(&uid);
         let configured = self.handler(new.handler).map_err(StartError::unmade)?;
@@ -460,10 +461,11 @@ impl Runtime {
             self.remove_snapshot_of(&container.snapshotter, id).await?;
             self.remove_image_defined_volumes(&labels::pod_id(&container.labels).uid, id).await?;
         }
-        self.delete(id).await?;
         log_links::unlink(&self.settings.logs, id)
             .map_err(RuntimeError::io(format!("remove the link to the log of {id}")))?;
-        self.remove_pipes(id)
+        self.remove_pipes(id)?;
+        // The record goes last, so that an interrupted removal is repeated.
+        self.delete(id).await
     }
 }
 

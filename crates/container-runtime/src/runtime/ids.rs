@@ -14,6 +14,16 @@ pub fn of_pod(pod_uid: &str) -> impl Fn(&str) -> bool + use<> {
     move |id| id.get(16..48) == Some(&digits) || id.starts_with(&digits)
 }
 
+/// Whether two IDs belong to one Pod, in either format.
+pub(super) fn share_pod(first: &str, second: &str) -> bool {
+    first == second
+        || [16..48, 0..32].into_iter().any(|range| {
+            first
+                .get(range)
+                .is_some_and(|digits| second.get(16..48) == Some(digits) || second.starts_with(digits))
+        })
+}
+
 /// The ID of a sandbox's pause container.
 pub(super) fn pause(sandbox: &str) -> String {
     format!("{sandbox:.58}-pause")

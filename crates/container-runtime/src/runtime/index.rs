@@ -1,11 +1,14 @@
 //! Index of this kubelet's container IDs by Pod, because containerd scans all containers for a label
 //! query. It also records the UID ranges of user namespaces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
 
 use super::user_namespaces;
+
+/// More than can be removed while one list request runs.
+const REMEMBERED_REMOVALS: usize = 256;
 
 /// The ids; complete as soon as all records were looked at once.
 #[derive(Debug, Default)]
@@ -16,14 +19,17 @@ struct Known {
     is_whole: bool,
     /// With the first of its users, for the sandbox of a pod that has its own.
     ids: BTreeMap<String, Option<u32>>,
+    /// The latest removals, the newest first.
+    removed: VecDeque<String>,
 }
 
 impl Index {
-    /// Takes note of all records that there are. One that was removed meanwhile does no
-    /// harm: it is not found when it is asked for.
+    /// Takes note of all records that there are. One that was removed since they were listed
+    /// is skipped, or it would hold its UID range for ever.
     pub(super) fn learn(&self, all: impl Iterator<Item = (String, Option<u32>)>) {
         let mut known = self.0.lock();
-        known.ids.extend(all);
+        let Known { ids, removed, .. } = &mut *known;
+        ids.extend(all.filter(|(id, _)| !removed.contains(id)));
         known.is_whole = true;
     }
 
@@ -49,7 +55,11 @@ impl Index {
 
     /// A record is gone.
     pub(super) fn remove(&self, id: &str) {
-        self.0.lock().ids.remove(id);
+        let mut known = self.0.lock();
+        if known.ids.remove(id).is_some() {
+            known.removed.push_front(id.to_owned());
+            known.removed.truncate(REMEMBERED_REMOVALS);
+        }
     }
 
     /// A pod is gone, with what was to be made for it and never was.
@@ -86,6 +96,7 @@ mod tests {
         index.learn([(id("a", 2), None), (id("b", 1), Some(65_536))].into_iter());
         assert_eq!(index.of("a"), Some(vec![id("a", 1), id("a", 2)]));
         index.remove(&id("a", 1));
+        index.learn([(id("a", 1), None)].into_iter());
         assert_eq!(index.of("a"), Some(vec![id("a", 2)]));
         assert_eq!(index.of("c"), Some(Vec::new()));
         assert_eq!(index.reserve_users(&id("d", 1), ""), Some(131_072));

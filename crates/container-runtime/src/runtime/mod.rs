@@ -27,8 +27,10 @@ pub mod metrics;
 pub mod namespaces;
 pub mod network;
 mod new_container;
+mod orphaned_processes;
 mod orphans;
 pub mod pause;
+mod processes;
 pub mod record;
 mod relabel;
 mod rootfs;
@@ -51,7 +53,7 @@ use metrics::OperationMetrics;
 use network::PodNetwork;
 use prost_types::Any;
 use record::{Exit, Observed, State};
-use tokio::sync::Semaphore;
+use tokio::sync::{RwLock, Semaphore};
 
 use crate::cgroups::Cgroups;
 use crate::cgroups::limits::CpuLimit;
@@ -111,6 +113,10 @@ pub struct Runtime {
     operations: OperationMetrics,
     /// Containers are started a few at a time: all at once, each would be as late as the last.
     turns: Arc<Semaphore>,
+    /// Each container start holds a read lock.
+    starts: Arc<RwLock<()>>,
+    /// Processes that the last search found to be orphaned.
+    suspects: Arc<parking_lot::Mutex<HashSet<processes::ProcessId>>>,
 }
 
 /// Something happened to containers.
@@ -149,6 +155,8 @@ impl Runtime {
             index,
             operations,
             turns,
+            starts: Arc::default(),
+            suspects: Arc::default(),
         }
     }
 

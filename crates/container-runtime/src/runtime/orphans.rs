@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots as snaps};
+use containerd_client::types::v1::Process;
 use prost_types::Any;
 
 use super::sandbox::SPEC_TYPE;
@@ -30,10 +31,7 @@ impl Runtime {
             }
         }
         let recorded: HashSet<String> = ours.into_iter().map(|container| container.id).collect();
-        for key in self.roots().await?.into_iter().filter(|key| !recorded.contains(key)) {
-            tracing::info!(snapshot = key, "removing an orphaned snapshot");
-            self.remove_snapshot(&key).await?;
-        }
+        self.remove_orphaned_snapshots().await?;
         self.remove_lost_tasks().await?;
         for entry in std::fs::read_dir(self.settings.state.join("views")).into_iter().flatten().flatten() {
             let what = RuntimeError::io(format!("remove {}", entry.path().display()));
@@ -53,6 +51,40 @@ impl Runtime {
         Ok(())
     }
 
+    /// Removes the tasks, snapshots, leases, shims and loggers that belong to nothing. It may run
+    /// beside container starts, and is meant to be called periodically: a process is killed by the
+    /// second call that finds it.
+    ///
+    /// # Errors
+    /// When containerd fails. The other kinds of orphans are still removed.
+    pub async fn remove_orphans(&self) -> Result<(), RuntimeError> {
+        let tasks = self.remove_lost_tasks().await;
+        let processes = self.kill_orphaned_processes().await;
+        let snapshots = self.remove_orphaned_snapshots().await;
+        let leases = self.containerd.remove_abandoned_leases().await;
+        tasks.and(processes).and(snapshots).and(leases)
+    }
+
+    async fn remove_orphaned_snapshots(&self) -> Result<(), RuntimeError> {
+        let keys = self.roots().await?;
+        // A start creates the snapshot before the record.
+        if self.starts.try_write().is_err() {
+            return Ok(());
+        }
+        let recorded: HashSet<String> =
+            self.ours().await?.into_iter().map(|container| container.id).collect();
+        for key in keys.into_iter().filter(|key| !recorded.contains(key)) {
+            tracing::info!(snapshot = key, "removing an orphaned snapshot");
+            self.remove_snapshot(&key).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn list_tasks(&self) -> Result<Vec<Process>, RuntimeError> {
+        let request = self.containerd.request(services::ListTasksRequest::default());
+        Ok(self.containerd.tasks().list(request).await.map_err(failed("list tasks"))?.into_inner().tasks)
+    }
+
     /// Removes tasks without a record: containerd had still been making them when the record
     /// was removed, for a kubelet that died or gave up. Their shims would stay for ever.
     ///
@@ -63,9 +95,7 @@ impl Runtime {
         for begun in self.list(format!("labels.\"{}\"=={}", labels::KIND, labels::LOST)).await? {
             self.remove_lost(&begun.id).await?;
         }
-        let request = self.containerd.request(services::ListTasksRequest::default());
-        let tasks = self.containerd.tasks().list(request).await.map_err(failed("list tasks"))?.into_inner();
-        for id in tasks.tasks.into_iter().map(|task| task.id).filter(|id| !self.index.has(id)) {
+        for id in self.list_tasks().await?.into_iter().map(|task| task.id).filter(|id| !self.index.has(id)) {
             if self.record(&id).await?.is_some() {
                 continue;
             }

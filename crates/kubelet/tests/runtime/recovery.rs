@@ -1,5 +1,6 @@
 //! The container runtime by itself, while its node changes or loses state.
 
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use api::types::core::v1::Pod;
@@ -13,6 +14,7 @@ use container_runtime::runtime::Runtime;
 use container_runtime::runtime::containers::NewContainer;
 use container_runtime::runtime::record::ContainerStart;
 use kubelet::pods::worker::task::Dependencies;
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::machine::{IMAGE, Machine, pod, run, until};
@@ -122,5 +124,54 @@ fn a_lease_lasts_exactly_as_long_as_its_pull() {
             } => {}
         }
         until("the cancelled pull's lease to go", async || own().is_none().then_some(())).await;
+    });
+}
+
+/// Starts a shim that containerd does not know, and returns its ID.
+fn start_orphaned_shim(machine: &Machine, namespace: &str) -> String {
+    let id = uuid::Uuid::new_v4().simple().to_string().repeat(2);
+    let (bundle, socket) = (machine.path(&id), machine.path("c.sock"));
+    std::fs::create_dir(&bundle).expect("mkdir");
+    for (name, text) in [("config.json", "{}"), ("log", "")] {
+        std::fs::write(bundle.join(name), text).expect("write");
+    }
+    let status = Command::new("containerd-shim-runc-v2")
+        .args(["-namespace", namespace, "-id", &id, "-address"])
+        .arg(&socket)
+        .arg("start")
+        .env("TTRPC_ADDRESS", machine.path("c.sock.ttrpc"))
+        .current_dir(&bundle)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .status();
+    assert!(status.expect("the shim runs").success());
+    id
+}
+
+/// The PIDs of the processes whose command line contains a text.
+fn processes_with(text: &str) -> Vec<Pid> {
+    let entries = std::fs::read_dir("/proc").expect("/proc").flatten();
+    let found = entries.filter(|entry| {
+        std::fs::read_to_string(entry.path().join("cmdline")).is_ok_and(|line| line.contains(text))
+    });
+    found.filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(Pid::from_raw)).collect()
+}
+
+#[test]
+fn only_orphaned_shims_of_our_namespace_are_killed() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        let running = start(&tools, &host_network_pod(&["sleep", "1000"]), "").await.expect("a start");
+        let orphan = start_orphaned_shim(machine, &machine.namespace());
+        let foreign = start_orphaned_shim(machine, "other");
+        tools.runtime.remove_orphans().await.expect("the first search");
+        assert_eq!(processes_with(&orphan).len(), 1);
+        until("the orphan's end", async || {
+            tools.runtime.remove_orphans().await.expect("a search");
+            processes_with(&orphan).is_empty().then_some(())
+        })
+        .await;
+        assert_eq!(processes_with(&foreign).len(), 1);
+        assert_eq!(processes_with(&running).len(), 2, "the shim and the logger");
     });
 }

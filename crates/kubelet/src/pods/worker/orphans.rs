@@ -17,8 +17,8 @@ impl PodManager {
     pub(super) async fn run_housekeeping(&self) {
         loop {
             tokio::time::sleep(HOUSEKEEPING_PERIOD).await;
-            if let Err(error) = self.tools().runtime.remove_lost_tasks().await {
-                tracing::debug!(%error, "cannot remove orphaned tasks");
+            if let Err(error) = self.tools().runtime.remove_orphans().await {
+                tracing::debug!(%error, "cannot remove orphans from containerd");
             }
             self.remove_orphans().await;
         }

@@ -1,0 +1,68 @@
+//! Processes of the node, as `/proc` shows them.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+/// Tells a process from a later one with the same PID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct ProcessId {
+    pub(super) pid: i32,
+    /// Clock ticks since the boot.
+    pub(super) start_time: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Process {
+    pub(super) id: ProcessId,
+    pub(super) parent: i32,
+    /// The kernel's name for the program: at most 15 bytes.
+    pub(super) name: String,
+}
+
+/// All processes, zombies included.
+pub(super) fn list() -> Vec<Process> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| Process::read(entry.file_name().to_str()?.parse().ok()?)).collect()
+}
+
+impl Process {
+    fn read(pid: i32) -> Option<Self> {
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+        let field = |index: usize| fields.split(' ').nth(index);
+        let id = ProcessId { pid, start_time: field(19)?.parse().ok()? };
+        Some(Self { id, parent: field(1)?.parse().ok()?, name: name.to_owned() })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.id.pid).into()
+    }
+
+    pub(super) fn arguments(&self) -> Vec<String> {
+        let line = std::fs::read(self.path("cmdline")).unwrap_or_default();
+        String::from_utf8_lossy(&line).split_terminator('\0').map(str::to_owned).collect()
+    }
+
+    /// Whether the process is in our PID namespace, and its path `theirs` is the file at `ours`. Nodes
+    /// that run in containers use equal paths for different files.
+    pub(super) fn shares_file(&self, theirs: &Path, ours: &Path) -> bool {
+        let theirs = self.path("root").join(theirs.strip_prefix("/").unwrap_or(theirs));
+        is_same_file(&self.path("ns/pid"), Path::new("/proc/self/ns/pid")) && is_same_file(&theirs, ours)
+    }
+
+    /// Sends SIGKILL, unless the PID has been reused.
+    pub(super) fn kill(&self) {
+        if Self::read(self.id.pid).is_some_and(|current| current.id == self.id) {
+            let _already_exited = kill(Pid::from_raw(self.id.pid), Signal::SIGKILL);
+        }
+    }
+}
+
+fn is_same_file(first: &Path, second: &Path) -> bool {
+    let identity = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    identity(first).is_some_and(|first| Some(first) == identity(second))
+}
