@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots as snaps};
-use containerd_client::tonic::Status;
+use containerd_client::tonic::{Code, Status};
 use containerd_client::types::Mount;
+use containerd_client::types::v1::Status as TaskStatus;
 use nix::sys::signal::Signal;
 
 use super::container_mounts::add_image_defined_volumes;
@@ -30,6 +31,10 @@ const KILLED: Duration = Duration::from_secs(10);
 
 /// How long a container waits for others that are being started.
 const LONGEST_TURN: Duration = Duration::from_secs(5);
+
+/// How long an unanswered start waits for containerd to return.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A container that was not started.
 #[derive(Debug)]
@@ -56,6 +61,8 @@ enum TaskError {
     Runtime(RuntimeError),
     /// The container is at fault, or its program may have run.
     Container(RuntimeError),
+    /// containerd did not answer the start request, which may yet take effect. The next observation tells.
+    Unanswered(RuntimeError),
 }
 
 impl Runtime {
@@ -78,6 +85,7 @@ impl Runtime {
         drop(views);
         match run {
             Ok(()) => Ok(id),
+            Err(TaskError::Unanswered(error)) => Err(StartError::not_run(error)),
             Err(TaskError::Runtime(error)) => {
                 self.remove_container(&id).await.map_err(StartError::not_run)?;
                 Err(StartError::not_run(error))
@@ -319,7 +327,24 @@ impl Runtime {
         let start = services::StartRequest { container_id: id.to_owned(), ..Default::default() };
         let starting = async { self.containerd.tasks().start(self.containerd.request(start)).await };
         let started = self.operations.timed("start_container", starting).await;
-        started.map(drop).map_err(error_of).map_err(TaskError::Container)
+        match started {
+            Ok(_) => Ok(()),
+            Err(status) if !is_unanswered(&status) => Err(TaskError::Container(error_of(status))),
+            Err(status) => {
+                let has_started = tokio::time::timeout(RECONNECT_TIMEOUT, self.has_started(id)).await;
+                if has_started == Ok(true) { Ok(()) } else { Err(TaskError::Unanswered(error_of(status))) }
+            }
+        }
+    }
+
+    /// Whether a task runs or has run. Waits until containerd answers.
+    async fn has_started(&self, id: &str) -> bool {
+        loop {
+            if let Ok(process) = self.process(id).await {
+                return process.is_some_and(|process| process.status() != TaskStatus::Created);
+            }
+            tokio::time::sleep(RECONNECT_INTERVAL).await;
+        }
     }
 
     /// Sends a signal to a container; harmless if it does not run.
@@ -450,6 +475,22 @@ impl Runtime {
         self.remove_container(id).await
     }
 
+    /// Removes a container that was observed as created but not started.
+    ///
+    /// # Errors
+    /// When containerd fails, or a late start request has taken effect since. The container then stays,
+    /// so that its program does not run twice.
+    pub async fn remove_unstarted_container(&self, id: &str) -> Result<(), RuntimeError> {
+        let request = self.containerd.request(services::DeleteTaskRequest { container_id: id.to_owned() });
+        let deleted = self.containerd.tasks().delete(request).await;
+        if let Err(error) = gone_is_fine(deleted.map_err(failed(format!("delete task of {id}"))))
+            && self.process(id).await?.is_some_and(|process| process.status() == TaskStatus::Running)
+        {
+            return Err(error);
+        }
+        self.remove_container(id).await
+    }
+
     /// Removes a container with everything but its log. Harmless if it is gone.
     ///
     /// # Errors
@@ -467,6 +508,12 @@ impl Runtime {
         // The record goes last, so that an interrupted removal is repeated.
         self.delete(id).await
     }
+}
+
+/// Whether a request timed out or lost its connection, as opposed to being refused.
+fn is_unanswered(status: &Status) -> bool {
+    std::error::Error::source(status).is_some()
+        || matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded)
 }
 
 /// Parses `SIGTERM`, `term`, `15` or `SIGRTMIN+3`. Real-time signals have glibc's numbers.
@@ -488,6 +535,13 @@ fn parse_signal(text: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_is_an_answer() {
+        assert!(!is_unanswered(&Status::unknown("OCI runtime start failed")));
+        assert!(is_unanswered(&Status::cancelled("Timeout expired")));
+        assert!(is_unanswered(&Status::from_error(Box::new(std::io::Error::other("broken pipe")))));
+    }
 
     #[test]
     fn signals() {

@@ -329,7 +329,13 @@ impl Runtime {
             let exit = if is_whole { exit } else { self.conclude(container, exit).await? };
             return Ok(Some(State::Exited(exit)));
         }
-        let Some(process) = self.process(&container.id).await? else { return Ok(None) };
+        let Some(process) = self.process(&container.id).await? else {
+            // A container that was not started when its record was read may have a task by now.
+            if !labels::is_started(container) {
+                return Ok(None);
+            }
+            return Ok(self.settle_lost(&container.id).await?.map(State::Exited));
+        };
         use containerd_client::types::v1::Status;
         match process.status() {
             // Its making was broken off, and ended it: the program never ran.
@@ -339,7 +345,9 @@ impl Runtime {
                 let exit = self.settle(container, process.exit_status, at).await?;
                 Ok(Some(State::Exited(exit)))
             }
-            Status::Created | Status::Unknown => Ok(Some(State::Created)),
+            Status::Created => Ok(Some(State::Created)),
+            // If the shim gives no state, a started container counts as running.
+            Status::Unknown if !labels::is_started(container) => Ok(Some(State::Created)),
             _ => Ok(Some(State::Running { pid: process.pid })),
         }
     }
@@ -391,6 +399,21 @@ impl Runtime {
         self.label(&container.id, labels::exit(code, reason, at)).await?;
         let exit = Exit { code, reason: reason.to_owned(), message: None, finished_at: at };
         self.conclude(container, exit).await
+    }
+
+    /// Records the exit of a started container whose task was lost, with a reboot or with its shim. As
+    /// in containerd's CRI plugin, it finished when the loss was noticed.
+    async fn settle_lost(&self, id: &str) -> Result<Option<Exit>, RuntimeError> {
+        // Another observer may have recorded the real exit and deleted the task.
+        let Some(container) = self.record(id).await? else { return Ok(None) };
+        if let Some(exit) = labels::recorded_exit(&container) {
+            return Ok(Some(exit));
+        }
+        processes::kill_container(id).await?;
+        let exit =
+            Exit { code: 255, reason: "Unknown".to_owned(), message: None, finished_at: crate::time::now() };
+        self.label(id, labels::exit(exit.code, &exit.reason, exit.finished_at)).await?;
+        self.conclude(&container, exit).await.map(Some)
     }
 
     /// Removes the task of a container that has ended, which ends its logger, and

@@ -2,9 +2,15 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+
+use crate::containerd::RuntimeError;
+
+const KILL_ATTEMPTS: u32 = 50;
+const KILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tells a process from a later one with the same PID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -26,6 +32,21 @@ pub(super) struct Process {
 pub(super) fn list() -> Vec<Process> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| Process::read(entry.file_name().to_str()?.parse().ok()?)).collect()
+}
+
+/// Kills the processes in the cgroup of a container without a task, and waits for their exit.
+pub(super) async fn kill_container(id: &str) -> Result<(), RuntimeError> {
+    for _ in 0..KILL_ATTEMPTS {
+        let id = id.to_owned();
+        let found = tokio::task::spawn_blocking(move || {
+            list().into_iter().filter(|process| process.runs_in(&id)).inspect(Process::kill).count()
+        });
+        if matches!(found.await, Ok(0)) {
+            return Ok(());
+        }
+        tokio::time::sleep(KILL_INTERVAL).await;
+    }
+    Err(RuntimeError::Unfit(format!("container {id} has lost its task, but its processes survive SIGKILL")))
 }
 
 impl Process {
@@ -52,6 +73,12 @@ impl Process {
     pub(super) fn shares_file(&self, theirs: &Path, ours: &Path) -> bool {
         let theirs = self.path("root").join(theirs.strip_prefix("/").unwrap_or(theirs));
         is_same_file(&self.path("ns/pid"), Path::new("/proc/self/ns/pid")) && is_same_file(&theirs, ours)
+    }
+
+    /// Under either driver, a container's cgroup has its ID in its name. Zombies have no arguments.
+    fn runs_in(&self, container: &str) -> bool {
+        std::fs::read_to_string(self.path("cgroup")).is_ok_and(|cgroups| cgroups.contains(container))
+            && !self.arguments().is_empty()
     }
 
     /// Sends SIGKILL, unless the PID has been reused.

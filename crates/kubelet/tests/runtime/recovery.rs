@@ -175,3 +175,18 @@ fn only_orphaned_shims_of_our_namespace_are_killed() {
         assert_eq!(processes_with(&running).len(), 2, "the shim and the logger");
     });
 }
+
+#[test]
+fn a_lost_task_finishes_when_its_loss_is_noticed() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        let id = start(&tools, &host_network_pod(&["sleep", "1000"]), "").await.expect("a start");
+        tools.runtime.remove_unstarted_container(&id).await.expect_err("it runs");
+        machine.ctr(&["tasks", "rm", "-f", &id]);
+        let lost_at = jiff::Timestamp::now();
+        let first = tools.runtime.observe("uid-p").await.expect("observe");
+        let exit = first.containers[0].exit().expect("an exit");
+        assert!(exit.code == 255 && exit.reason == "Unknown" && exit.finished_at >= lost_at, "{exit:?}");
+        assert_eq!(tools.runtime.observe("uid-p").await.expect("observe"), first);
+    });
+}

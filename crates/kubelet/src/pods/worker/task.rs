@@ -342,7 +342,7 @@ impl Worker {
             // A container that never started shares its log with the one that took its place.
             match record.exit() {
                 Some(_) => runtime.prune_container(&record.id).await?,
-                None => runtime.remove_container(&record.id).await?,
+                None => runtime.remove_unstarted_container(&record.id).await?,
             }
         }
         for id in &plan.prune_sandboxes {
