@@ -312,7 +312,12 @@ impl View<'_> {
                 if is_patient && waited < wait && !is_changed(self.pod, record, container) {
                     plan.backing_off.insert(container.name.clone(), wait.saturating_sub(waited));
                 } else {
-                    plan.start.push(start(self.pod, role, container, Some(record)));
+                    let mut next = start(self.pod, role, container, Some(record));
+                    if !is_patient {
+                        // Upstream's back-off is in memory, so it starts over after a reboot.
+                        next.backoff_seconds = next.backoff_seconds.min(BACKOFF_FIRST);
+                    }
+                    plan.start.push(next);
                 }
             }
         }

@@ -179,6 +179,9 @@ fn back_off_grows_and_is_forgiven() {
         assert_eq!(starts(&plan), expected, "{backoff} {ran} {ended_ago}");
         assert_eq!(plan.wake_after().map(|time| time.as_secs()), wake, "{backoff} {ran} {ended_ago}");
     }
+    let mut rebooted = with(300, 1, 1);
+    rebooted.containers[0].sandbox_id = "earlier".to_owned();
+    assert_eq!(starts(&planned(&pod, &rebooted, &none)), [("c", 4, 10)]);
 }
 
 #[test]
