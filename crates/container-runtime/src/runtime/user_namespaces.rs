@@ -38,8 +38,9 @@ pub(super) fn free(set_apart: &str, taken: &BTreeSet<u32>) -> Option<u32> {
         Some((first.trim().parse::<u32>().ok()?, count.trim().parse::<u32>().ok()?))
     });
     let (first, count) = own.unwrap_or((LENGTH, u32::MAX - 2 * LENGTH));
-    let first = first.checked_next_multiple_of(LENGTH)?;
-    let mut ranges = (0..count / LENGTH).map_while(|number| first.checked_add(number * LENGTH));
+    // The node's own IDs are never mapped, and the kernel refuses a range that holds `u32::MAX`.
+    let end = first.saturating_add(count) / LENGTH;
+    let mut ranges = (first.div_ceil(LENGTH).max(1)..end).map(|number| number * LENGTH);
     ranges.find(|range| !taken.contains(range))
 }
 
@@ -196,6 +197,9 @@ mod tests {
             ("", &[][..], Some(65_536)),
             ("somebody:100000:65536\n", &[65_536], Some(131_072)),
             ("kubelet:1000000:131072", &[], Some(1_048_576)),
+            ("kubelet:1000000:131072", &[1_048_576], None),
+            ("kubelet:0:131072", &[], Some(65_536)),
+            ("kubelet:4294901760:65536", &[], None),
             ("kubelet:1048576:131072", &[1_048_576], Some(1_114_112)),
             ("kubelet:1048576:131072", &[1_048_576, 1_114_112], None),
         ] {
