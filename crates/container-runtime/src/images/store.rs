@@ -7,6 +7,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use containerd_client::services::v1 as services;
@@ -113,13 +114,21 @@ pub struct ImageStore {
     pub(super) locks: KeyedLocks,
     /// Sizes of others, by digest.
     sizes: Arc<Mutex<HashMap<String, u64>>>,
+    /// The last call of `find` for each digest.
+    requested: Arc<Mutex<HashMap<String, Instant>>>,
 }
 
 impl ImageStore {
     /// The store behind a connection.
     #[must_use]
     pub fn new(containerd: Containerd) -> Self {
-        Self { containerd, known: Arc::default(), locks: KeyedLocks::default(), sizes: Arc::default() }
+        Self {
+            containerd,
+            known: Arc::default(),
+            locks: KeyedLocks::default(),
+            sizes: Arc::default(),
+            requested: Arc::default(),
+        }
     }
 
     /// The same store under a lease that protects what is being added, until it is
@@ -137,6 +146,7 @@ impl ImageStore {
     /// When containerd fails, or what it has is not an image for this machine.
     pub async fn find(&self, name: &str) -> Result<Option<Arc<Image>>, RuntimeError> {
         let Some((target, access)) = self.lookup(name).await? else { return Ok(None) };
+        self.requested.lock().insert(target.digest.clone(), crate::time::monotonic());
         let known = self.known.lock().get(&target.digest).cloned();
         let image = match known {
             Some(image) if self.is_unpacked(&image.chain).await => image,
@@ -148,6 +158,12 @@ impl ImageStore {
         };
         let id = identity(name, &target.digest);
         Ok(Some(Arc::new(Image { name: name.to_owned(), id, access, ..image })))
+    }
+
+    /// When an image was last pulled, or looked up for a container.
+    #[must_use]
+    pub fn last_requested(&self, digest: &str) -> Option<Instant> {
+        self.requested.lock().get(digest).copied()
     }
 
     /// Whether a snapshot exists. containerd collects it once its image is removed.
@@ -210,12 +226,13 @@ impl ImageStore {
     }
 
     /// The digests of images that must stay: those that containers of anybody in this
-    /// namespace were made from, and the pinned ones.
+    /// namespace were made from, those of image volumes, and the pinned ones.
     pub async fn in_use(&self) -> Result<HashSet<String>, RuntimeError> {
         let request = self.containerd.request(services::ListContainersRequest { filters: Vec::new() });
         let containers = self.containerd.containers().list(request).await;
         let containers = containers.map_err(failed("list containers"))?.into_inner().containers;
-        let used: HashSet<&str> = containers.iter().map(|container| container.image.as_str()).collect();
+        let names = containers.iter().map(|container| container.image.clone());
+        let used: HashSet<String> = names.chain(containers.iter().flat_map(volume_images)).collect();
         let images = self.images().await?.into_iter();
         let stays =
             images.filter(|image| used.contains(image.name.as_str()) || image.labels.contains_key(PINNED));
@@ -265,6 +282,18 @@ impl ImageStore {
         let request = services::DeleteImageRequest { name: name.to_owned(), ..Default::default() };
         let removed = self.containerd.images().delete(self.containerd.request(request)).await;
         gone_is_fine(removed.map_err(failed(format!("remove image {name}"))))
+    }
+
+    /// Removes a name, unless a pull has moved it from this digest to another.
+    ///
+    /// # Errors
+    /// When containerd fails.
+    pub async fn remove_version(&self, name: &str, digest: &str) -> Result<(), RuntimeError> {
+        if self.named(name).await?.is_some_and(|(target, _)| target.digest == digest) {
+            self.remove(name).await?;
+            self.requested.lock().remove(digest);
+        }
+        Ok(())
     }
 
     /// Writes a manifest (or a list) whose blobs are here, and gives it names; `holder` is who
@@ -453,6 +482,14 @@ impl ImageStore {
         let committed = self.containerd.snapshots().commit(self.containerd.request(commit)).await;
         committed.map(drop).map_err(failed(format!("commit layer {}", layer.digest)))
     }
+}
+
+/// The full names of the images that a sandbox's Pod mounts as volumes.
+fn volume_images(sandbox: &services::Container) -> Vec<String> {
+    let Some(pod) = crate::runtime::labels::pod_of(sandbox) else { return Vec::new() };
+    let volumes = crate::pod::spec(&pod).volumes.iter().flatten();
+    let references = volumes.filter_map(|volume| volume.image.as_ref()?.reference.as_deref());
+    references.filter_map(|name| Some(super::reference::parse(name).ok()?.whole())).collect()
 }
 
 /// The directory that receives writes to a snapshot's overlay or bind mount.

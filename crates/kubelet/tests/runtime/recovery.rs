@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::types::core::v1::Pod;
 use container_runtime::containerd::Containerd;
@@ -13,6 +14,8 @@ use container_runtime::pod::Role;
 use container_runtime::runtime::Runtime;
 use container_runtime::runtime::containers::NewContainer;
 use container_runtime::runtime::record::ContainerStart;
+use container_runtime::time::monotonic;
+use kubelet::pods::images::gc::{ImageGc, Limits};
 use kubelet::pods::worker::task::Dependencies;
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -188,5 +191,37 @@ fn a_lost_task_finishes_when_its_loss_is_noticed() {
         let exit = first.containers[0].exit().expect("an exit");
         assert!(exit.code == 255 && exit.reason == "Unknown" && exit.finished_at >= lost_at, "{exit:?}");
         assert_eq!(tools.runtime.observe("uid-p").await.expect("observe"), first);
+    });
+}
+
+#[test]
+fn image_gc_spares_requested_images_and_image_volumes() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        let store = tools.images.store();
+        let collector = |least_age| {
+            let limits = Limits { high: 85, low: 80, least_age, greatest_age: None };
+            ImageGc::new(store.clone(), limits, machine.path("lib"), "node", Arc::clone(&tools.cluster))
+        };
+        let least_age = Duration::from_secs(3);
+        let gc = collector(least_age);
+        gc.remove_unused().await;
+        let first_seen = monotonic();
+        until("the minimum age", async || (first_seen.elapsed() > least_age).then_some(())).await;
+        store.find(IMAGE).await.expect("find").expect("the image");
+        gc.remove_unused().await;
+        assert_eq!(store.list().await.expect("list").len(), 1, "a container is about to use it");
+
+        let mounting = pod(json!({
+            "metadata": {"name": "p", "namespace": "default", "uid": "uid-p"},
+            "spec": {"hostNetwork": true, "containers": [], "volumes": [{"name": "v", "image": {"reference": IMAGE}}]}
+        }));
+        let sandbox = create_sandbox(&tools.runtime, &mounting).await;
+        collector(Duration::ZERO).remove_unused().await;
+        assert_eq!(store.list().await.expect("list").len(), 1, "a Pod mounts it");
+        let id = container_runtime::pod::id(&mounting);
+        tools.runtime.remove_sandbox(&id, &sandbox).await.expect("removed");
+        collector(Duration::ZERO).remove_unused().await;
+        assert!(store.list().await.expect("list").is_empty());
     });
 }

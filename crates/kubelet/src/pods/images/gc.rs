@@ -176,12 +176,21 @@ impl ImageGc {
     }
 
     async fn free(&self, bytes: u64) -> Result<u64, RuntimeError> {
+        let begun = monotonic();
         let used = self.store.in_use().await?;
         let all = self.store.list().await?;
         let now = monotonic();
-        let unused = self.note(&all, &used, now);
+        // No container refers to an image yet between its pull and the container's creation.
+        let is_requested = |image: &Present| {
+            self.store.last_requested(&image.digest).is_some_and(|at| at + self.limits.least_age >= begun)
+        };
+        let mut unused = self.note(&all, &used, now);
+        unused.retain(|image| !is_requested(image));
         let mut freed = 0;
         for image in choose(unused, bytes, &self.limits, now) {
+            if is_requested(&image) {
+                continue;
+            }
             // One that cannot be removed does not keep the others.
             match self.remove(&image, &all).await {
                 Ok(()) => freed += image.size,
@@ -200,7 +209,7 @@ impl ImageGc {
     async fn remove(&self, image: &Present, all: &[(String, String, u64)]) -> Result<(), RuntimeError> {
         for (name, ..) in all.iter().filter(|(_, digest, _)| *digest == image.digest) {
             tracing::info!(image = name, bytes = image.size, "removing an unused image");
-            self.store.remove(name).await?;
+            self.store.remove_version(name, &image.digest).await?;
         }
         Ok(())
     }
@@ -216,7 +225,8 @@ impl ImageGc {
             if used.contains(digest) {
                 *last = Some(now);
             } else {
-                unused.push(Present { digest: digest.to_owned(), size, since: *since, used: *last });
+                let used = (*last).max(self.store.last_requested(digest));
+                unused.push(Present { digest: digest.to_owned(), size, since: *since, used });
             }
         }
         unused
