@@ -37,7 +37,7 @@ def stock_programs():
     return conda("kubernetes", "kubernetes-client=1.34.3", "kubernetes-server=1.34.3")
 
 
-def start_stock(cluster, programs):
+def start_stock(cluster, programs, *extra):
     cluster.controllers.append(Daemon(Path("etcd"), 2, ["--data-dir=etcd"]))
     flags = """--etcd-servers=http://127.0.0.1:2379 --advertise-address=10.99.0.2 --secure-port=6442
         --tls-cert-file=server.crt --tls-private-key-file=server.key --client-ca-file=ca.crt
@@ -45,7 +45,7 @@ def start_stock(cluster, programs):
         --allow-privileged
         --service-account-issuer=test --service-cluster-ip-range=10.96.0.0/16 --authorization-mode=RBAC
         --watch-cache=false --enable-priority-and-fairness=false"""
-    cluster.servers[2] = Daemon(programs / "kube-apiserver", 2, flags.split())
+    cluster.servers[2] = Daemon(programs / "kube-apiserver", 2, [*flags.split(), *extra])
     cluster.wait_until_ready(2)
 
 

@@ -4,6 +4,7 @@ import http.server
 import json
 import os
 import ssl
+import sys
 import threading
 
 import images
@@ -52,6 +53,10 @@ class Registry(http.server.ThreadingHTTPServer):
 
     def tag(self, name, descriptor):
         self.content[name] = self.content[descriptor["digest"]]
+
+    def handle_error(self, request, address):
+        if not isinstance(sys.exception(), ConnectionError):
+            super().handle_error(request, address)
 
     def count(self, *parts):
         return sum(all(part in request for part in parts) for request in self.requests)

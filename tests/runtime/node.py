@@ -1,4 +1,4 @@
-"""A kubelet without an API server, Corten's or the stock one, with a containerd of its own."""
+"""A kubelet, Corten's or the stock one, with a containerd of its own. `connected.py` adds an API server."""
 
 import itertools
 import json
@@ -11,6 +11,8 @@ from pathlib import Path
 import images
 
 WORK = Path("/run/test")
+ADDRESS = "192.0.2.1"
+IS_STOCK = os.environ.get("KUBELET") == "stock"
 NUMBERS = itertools.count(1)
 IDLE = "trap exit TERM; sleep 1000 & wait"
 CONTAINERD = """version = 2
@@ -52,8 +54,11 @@ def log_text(records):
 
 
 class Node:
+    poll_interval = 0.05
+
     def __init__(self, is_stock=False, extra_images=None, config="", environment=None):
         self.number, self.is_stock, self.processes = next(NUMBERS), is_stock, []
+        self.daemons = {}
         self.path = WORK / f"node{self.number}"
         self.cgroup = f"{os.environ['CGROUP_ROOT']}-{self.number}"
         self.environment = os.environ | (environment or {})
@@ -67,7 +72,21 @@ class Node:
 
     def spawn(self, name, *command):
         with open(self.path / f"{name}.log", "a") as log:
-            self.processes.append(subprocess.Popen(command, stdout=log, stderr=log, env=self.environment))
+            self.daemons[name] = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment)
+        self.processes.append(self.daemons[name])
+
+    def kill(self, name):
+        process = self.daemons[name]
+        self.processes.remove(process)
+        process.kill()
+        process.wait()
+
+    def restart(self, name):
+        """Starts a killed daemon again."""
+        boots = self.daemon_log(name).count("successfully booted")
+        self.spawn(name, *self.daemons[name].args)
+        if name == "containerd":
+            self.until("containerd", lambda: self.daemon_log(name).count("successfully booted") > boots)
 
     def start_containerd(self, extra):
         disabled = ["internal.v1.opt", "nri.v1.nri"]
@@ -85,19 +104,19 @@ class Node:
 
     def start_kubelet(self, *extra):
         path = self.path
-        flags = [f"--root-dir={path}/kubelet", f"--pod-manifest-path={path}/manifests", "--node-ip=192.0.2.1"]
+        flags = [f"--root-dir={path}/kubelet", f"--pod-manifest-path={path}/manifests", f"--node-ip={ADDRESS}"]
         flags += [f"--container-runtime-endpoint=unix://{path}/containerd.sock", f"--cgroup-root=/{self.cgroup}"]
-        flags += ["--cluster-dns=10.96.0.10", "--cluster-domain=cluster.local"]
+        flags += ["--cluster-dns=10.96.0.10", "--cluster-domain=cluster.local", *extra]
         if self.is_stock:
             self.start_stock_kubelet(flags)
             return
         flags += [f"--state-dir={path}/state", f"--pod-logs-dir={path}/logs", f"--image-archives={path}/archives"]
         flags += [f"--cni-conf-dir={path}/cni", f"--cni-cache-dir={path}/cni-cache", f"--cni-bridge=cni{self.number}"]
         flags += [f"--pod-cidr=10.88.{self.number}.0/24", f"--containerd-config={path}/config.toml"]
-        flags += [f"--registry-config-dir={path}/certs.d", *extra]
+        flags += [f"--registry-config-dir={path}/certs.d"]
         self.spawn("kubelet", f"{os.environ['CORTEN_BIN']}/kubelet", *flags)
 
-    def start_stock_kubelet(self, flags):
+    def start_stock_kubelet(self, flags, **settings):
         self.ctr("images", "import", self.path / "archives/all.tar")
         cgroups = Path("/sys/fs/cgroup")
         for hierarchy in [cgroups] if (cgroups / "cgroup.controllers").exists() else cgroups.iterdir():
@@ -116,7 +135,7 @@ class Node:
             # Tolerates a missing /dev/kmsg.
             "featureGates": {"KubeletInUserNamespace": True},
         }
-        write(self.path / "kubelet.json", json.dumps(config))
+        write(self.path / "kubelet.json", json.dumps(config | settings))
         # It would change these sysctls for the whole host, so it gets a plain file in their place.
         write(self.path / "sysctl", "0")
         script = f"""set -e; mount --make-private /proc; cd /proc/sys
@@ -140,10 +159,11 @@ class Node:
     def until(self, what, check):
         deadline = time.monotonic() + int(os.environ.get("TIMEOUT", "120"))
         while not (result := check()):
-            if time.monotonic() > deadline or any(process.poll() is not None for process in self.processes):
+            has_exited = any(process.poll() is not None and process in self.processes for process in self.processes)
+            if time.monotonic() > deadline or has_exited:
                 logs = self.daemon_log("containerd")[-600:] + self.daemon_log()[-2000:]
                 raise AssertionError(f"gave up waiting for {what} on {self.path.name}\n{logs}")
-            time.sleep(0.05)
+            time.sleep(self.poll_interval)
         return result
 
     def ctr(self, *arguments):

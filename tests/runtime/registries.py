@@ -3,14 +3,12 @@
 import base64
 import itertools
 import json
-import os
 import unittest
 
 import images
 from mock_registry import Registry, certificate
-from node import Node, container, write
+from node import IS_STOCK, Node, container, write
 
-IS_STOCK = os.environ.get("KUBELET") == "stock"
 LOGIN = base64.b64encode(b"user:secret").decode()
 NAMES = (f"pull{n}" for n in itertools.count())
 
