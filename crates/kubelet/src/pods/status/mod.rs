@@ -23,7 +23,7 @@ use container_runtime::pod::{self, Role, resources};
 use container_runtime::runtime::record::Observed;
 use jiff::Timestamp;
 
-use crate::pods::worker::plan::ProbeResults;
+use crate::pods::worker::plan::{ProbeResults, asks_for_all};
 use crate::pods::worker::stage::{Stage, Verdict};
 use crate::resource_managers::allocation::Pending;
 
@@ -70,7 +70,7 @@ pub fn api_time(time: Timestamp) -> Time {
 pub fn pod_status(inputs: &Inputs<'_>, now: Timestamp) -> PodStatus {
     let pod = inputs.pod;
     let old = pod.status.clone().unwrap_or_default();
-    let verdict = inputs.stage.verdict();
+    let verdict = inputs.stage.verdict().filter(|_| old.phase.as_deref() != Some("Succeeded"));
     let is_refused = verdict.is_some_and(|verdict| verdict.is_refusal);
     // What was over before is as it was: its containers may have been collected.
     if is_refused || (pod::is_over(pod) && inputs.observed.containers.is_empty()) {
@@ -215,11 +215,12 @@ fn activity(status: &ContainerStatus) -> Activity {
 /// Upstream's `getPhase`, and what it makes of a pod that has been brought down.
 fn phase(inputs: &Inputs<'_>, init: &[ContainerStatus], main: &[ContainerStatus]) -> &'static str {
     let is_over = matches!(inputs.stage, Stage::Terminated(_)) && !pod::is_static(inputs.pod);
+    let restarts_all = asks_for_all(inputs.pod, inputs.observed).is_some();
     // It has ended, but not for good: by its own rules, or because it is replaced.
     let is_due = |role: Role, container: &Container, code: i32| {
-        let ended = inputs.observed.latest(&container.name).filter(|record| record.exit().is_some());
+        let latest = inputs.observed.latest(&container.name);
         let by_rules = || pod::should_restart(inputs.pod, role, container, code);
-        ended.map_or_else(by_rules, |record| !record.is_over(inputs.pod, role, container))
+        restarts_all || latest.map_or_else(by_rules, |record| !record.is_over(inputs.pod, role, container))
     };
     let (mut waits, mut runs) = (false, false);
     for (container, status) in pod::init_containers(inputs.pod).iter().zip(init) {

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use api::types::core::v1::{Container, Pod};
 use container_runtime::pod::{self, Role};
-use container_runtime::runtime::record::{ContainerRecord, Observed};
+use container_runtime::runtime::record::{ContainerRecord, Observed, State};
 use container_runtime::time::elapsed;
 use jiff::Timestamp;
 
@@ -242,6 +242,9 @@ fn terminated(inputs: &Inputs<'_>) -> Vec<Action> {
 
 /// Why the pod must end now, if it must.
 fn ending(inputs: &Inputs<'_>, now: Timestamp) -> Option<Ending> {
+    if pod::is_over(inputs.pod) {
+        return Some(Ending { verdict: None });
+    }
     if let Some(verdict) = inputs.eviction {
         return Some(Ending { verdict: Some(verdict.clone()) });
     }
@@ -254,13 +257,26 @@ fn ending(inputs: &Inputs<'_>, now: Timestamp) -> Option<Ending> {
     if deadline_left(inputs.pod, now).is_some_and(|left| left.is_zero()) {
         return Some(Ending { verdict: Some(Verdict::deadline()) });
     }
-    let is_over = pod::is_over(inputs.pod) || has_finished(inputs.pod, inputs.observed);
+    let is_over = has_finished(inputs.pod, inputs.observed) || has_lost_its_only_sandbox(inputs);
     is_over.then_some(Ending { verdict: None })
+}
+
+/// A new sandbox would run the init containers again, which `restartPolicy: Never` forbids.
+fn has_lost_its_only_sandbox(inputs: &Inputs<'_>) -> bool {
+    let has_own_policy =
+        |(role, container): (Role, &Container)| role != Role::Sidecar && container.restart_policy.is_some();
+    pod::spec(inputs.pod).restart_policy.as_deref() == Some("Never")
+        && !pod::containers(inputs.pod).any(has_own_policy)
+        && inputs.observed.sandbox().is_none()
+        && inputs.observed.containers.iter().any(|record| record.state != State::Created)
 }
 
 /// Whether every container ended and none is to be started again.
 #[must_use]
 pub fn has_finished(pod: &Pod, observed: &Observed) -> bool {
+    if plan::asks_for_all(pod, observed).is_some() {
+        return false;
+    }
     let is_over = |role: Role, container: &Container| match observed.latest(&container.name) {
         Some(record) => record.is_over(pod, role, container),
         None => plan::has_run_without_record(pod, role, container),

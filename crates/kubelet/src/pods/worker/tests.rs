@@ -482,3 +482,58 @@ fn a_container_that_containerd_lost_runs_again_only_by_its_policy() {
         assert_eq!(plan.start.iter().map(|start| &start.name).collect::<Vec<_>>(), expected, "{policy}");
     }
 }
+
+/// The stage and the phase that follow from an observation.
+fn stage_and_phase(pod: &Pod, observed: &Observed) -> (Stage, String) {
+    let (stage, _) = step(Stage::Syncing, pod, observed, |_| {});
+    let inputs = crate::pods::status::Inputs {
+        pod,
+        stage: &stage,
+        observed,
+        probes: &ProbeResults::default(),
+        waiting: &std::collections::HashMap::new(),
+        host_addresses: &[],
+        pending: None,
+        resize_error: None,
+    };
+    let phase = crate::pods::status::pod_status(&inputs, now()).phase.unwrap_or_default();
+    (stage, phase)
+}
+
+#[test]
+fn a_pod_does_not_finish_between_two_instances_of_a_container() {
+    let rule = json!({"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}});
+    let pod = a_pod(json!({"restartPolicy": "Never", "containers": [{"name": "c"}],
+        "initContainers": [{"name": "s", "restartPolicy": "Always", "restartPolicyRules": [rule]}]}));
+    let killed = with_sandbox(vec![record(&pod, "s", 0, exited(42)), record(&pod, "c", 0, exited(137))]);
+    assert_eq!(stage_and_phase(&pod, &killed), (Stage::Syncing, "Running".to_owned()));
+
+    let pod = a_pod(json!({"restartPolicy": "OnFailure", "containers": [{"name": "c"}]}));
+    let replaced = ContainerRecord { is_replaced: true, ..record(&pod, "c", 0, exited(0)) };
+    let starting = with_sandbox(vec![replaced, record(&pod, "c", 1, State::Created)]);
+    assert_eq!(stage_and_phase(&pod, &starting), (Stage::Syncing, "Running".to_owned()));
+}
+
+#[test]
+fn a_pod_that_succeeded_is_not_failed_by_its_deadline() {
+    let spec = json!({"restartPolicy": "Never", "activeDeadlineSeconds": 1, "containers": [{"name": "c"}]});
+    let mut pod = a_pod(spec);
+    let status = json!({"phase": "Succeeded", "startTime": "1970-01-02T00:00:00Z"});
+    pod.status = serde_json::from_value(status).expect("a status");
+    let observed = with_sandbox(vec![record(&pod, "c", 0, exited(0))]);
+    assert_eq!(stage_and_phase(&pod, &observed), (Stage::Terminated(PLAIN), "Succeeded".to_owned()));
+}
+
+#[test]
+fn a_pod_that_never_restarts_gets_no_second_sandbox() {
+    for (policy, stage, phase) in
+        [("Never", Stage::Terminated(PLAIN), "Failed"), ("OnFailure", Stage::Syncing, "Pending")]
+    {
+        let pod = a_pod(
+            json!({"restartPolicy": policy, "initContainers": [{"name": "i"}], "containers": [{"name": "c"}]}),
+        );
+        let mut rebooted = with_sandbox(vec![record(&pod, "i", 0, exited(0))]);
+        rebooted.sandboxes[0].is_ready = false;
+        assert_eq!(stage_and_phase(&pod, &rebooted), (stage, phase.to_owned()), "{policy}");
+    }
+}
