@@ -151,7 +151,7 @@ impl Worker {
         }
         let (pod, pending_resize) = self.allocate(&desired.pod, &observed).await?;
         let (stage, actions) = self.decide(&desired, &pod, &observed);
-        self.enter(&stage, &observed).await;
+        self.enter(&stage, &observed).await?;
         let needs_refresh = needs_volume_refresh(&context.state.borrow(), &pod, &observed);
         context.update(|state| {
             if state.pod.metadata.generation != pod.metadata.generation {
@@ -229,7 +229,7 @@ impl Worker {
     }
 
     /// Ends the operations and probes that a stage and an observation have made obsolete.
-    async fn enter(&mut self, stage: &Stage, observed: &Observed) {
+    async fn enter(&mut self, stage: &Stage, observed: &Observed) -> Result<(), SyncError> {
         let context = &self.context;
         let previous = context.state.borrow().stage.clone();
         if *stage != previous {
@@ -250,11 +250,13 @@ impl Worker {
             task.abort();
             let _cancelled = task.await;
         }
-        if matches!(stage, Stage::Terminated(_)) {
-            // Before the final status, after which the scheduler may send the next Pod.
+        if matches!(stage, Stage::Terminated(_)) && *stage != previous {
+            // Before the final status, after which the next Pod may get these resources and devices.
+            context.tools.claims.release(&context.id.uid).await.map_err(SyncError::ResourceClaims)?;
             context.tools.allocations.release(&context.id.uid);
             context.tools.placement.release(&context.id.uid);
         }
+        Ok(())
     }
 
     async fn act(&mut self, pod: &Arc<Pod>, observed: &Observed, action: Action) -> Result<Next, SyncError> {
