@@ -100,6 +100,8 @@ pub struct Prober {
     results: Arc<Mutex<ProbeResults>>,
     counts: Arc<Mutex<Counts>>,
     changed: Arc<tokio::sync::Notify>,
+    /// The Pod's IP address. That of a `hostNetwork` Pod changes with the node's.
+    host: Arc<Mutex<Option<IpAddr>>>,
     tasks: HashMap<String, Vec<(Kind, JoinHandle<Result<(), daemon::panics::Panicked>>)>>,
 }
 
@@ -113,7 +115,14 @@ impl Prober {
     /// No probes yet; `changed` is told when a result changes.
     #[must_use]
     pub fn new(runtime: Runtime, changed: Arc<tokio::sync::Notify>) -> Self {
-        Self { runtime, results: Arc::default(), counts: Arc::default(), changed, tasks: HashMap::new() }
+        Self {
+            runtime,
+            results: Arc::default(),
+            counts: Arc::default(),
+            changed,
+            host: Arc::default(),
+            tasks: HashMap::new(),
+        }
     }
 
     /// The results now.
@@ -138,6 +147,7 @@ impl Prober {
         addresses: &[IpAddr],
         tell: &Tell,
     ) {
+        *self.host.lock() = addresses.first().copied();
         let running: HashSet<String> =
             observed.running().map(|record| record.id.clone()).filter(|id| !starting.contains(id)).collect();
         self.tasks.retain(|id, tasks| {
@@ -161,7 +171,7 @@ impl Prober {
             let subject = Subject {
                 id: record.id.clone(),
                 container: container.into_owned(),
-                host: addresses.first().copied(),
+                host: Arc::clone(&self.host),
                 since: record.created_at,
                 runtime: self.runtime.clone(),
                 results: Arc::clone(&self.results),
@@ -193,7 +203,7 @@ impl Prober {
 struct Subject {
     id: String,
     container: Container,
-    host: Option<IpAddr>,
+    host: Arc<Mutex<Option<IpAddr>>>,
     since: Timestamp,
     runtime: Runtime,
     results: Arc<Mutex<ProbeResults>>,
@@ -267,7 +277,8 @@ impl Subject {
 
     /// Checks once, and tells what is worth telling; nothing, if it could not be found out.
     async fn check(&self, kind: Kind, probe: &Probe) -> Option<bool> {
-        let target = Target { container: &self.id, specification: &self.container, host: self.host };
+        let host = *self.host.lock();
+        let target = Target { container: &self.id, specification: &self.container, host };
         let limit = seconds(probe.timeout_seconds, 1);
         let mut verdict = check::check(&self.runtime, probe, &target, limit).await;
         for _ in 1..TRIES {
