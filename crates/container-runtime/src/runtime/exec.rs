@@ -15,6 +15,10 @@ use super::exec_mark::ExecMark;
 use super::stdio::make_fifo;
 use crate::containerd::{RuntimeError, decode_spec, encode_spec, failed, gone_is_fine};
 
+/// How long the output of a probe or hook is read after its exit. A daemon that it started keeps the
+/// pipes open.
+const OUTPUT_AFTER_EXIT: Duration = Duration::from_secs(2);
+
 /// A process to be started in a container.
 #[derive(Clone, Debug)]
 pub struct Command {
@@ -204,9 +208,17 @@ impl Runtime {
         };
         let (mut stdout, mut stderr) = (process.stdout.take(), process.stderr.take());
         let (mut code, mut output, mut error_output) = (None, Vec::new(), Vec::new());
-        let waiting = async { code = Some(process.wait().await) };
         let all = async {
-            tokio::join!(waiting, collect(&mut stdout, &mut output), collect(&mut stderr, &mut error_output));
+            let mut reading = std::pin::pin!(futures::future::maybe_done(futures::future::join(
+                collect(&mut stdout, &mut output),
+                collect(&mut stderr, &mut error_output),
+            )));
+            let mut waiting = std::pin::pin!(process.wait());
+            code = Some(tokio::select! {
+                code = &mut waiting => code,
+                () = &mut reading => waiting.await,
+            });
+            let _held_by_a_daemon = tokio::time::timeout(OUTPUT_AFTER_EXIT, reading).await;
         };
         tokio::select! {
             _ = tokio::time::timeout(limit, all) => {}

@@ -48,7 +48,9 @@ async fn cleanup(machine: &Machine) {
 
     // Daemons of commands that succeed, with and without the command's output.
     for script in ["sleep 1001 >/dev/null 2>&1 &", "sleep 1002 &"] {
-        let outcome = runtime.exec_to_end(&id, &shell(script), TIMEOUT).await.expect("exec");
+        let command = shell(script);
+        let exec = tokio::time::timeout(PATIENCE, runtime.exec_to_end(&id, &command, 100 * PATIENCE));
+        let outcome = exec.await.expect("the daemon is not waited for").expect("exec");
         assert_eq!(outcome.code, Some(0), "{script}");
     }
     let kept = ["1000", "1001", "1002"];
