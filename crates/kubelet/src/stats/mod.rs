@@ -221,7 +221,10 @@ impl StatsProvider {
         let logs = runtime.settings().logs.join(pod::log_directory(&id));
         let mut space = PodSpace::default();
         for container in containers {
-            let own = runtime.root_usage(&container.id).await.unwrap_or_default();
+            // The container can fill its termination message file like any other.
+            let messages = runtime.pod_directory(&id.uid).join("containers").join(&container.name);
+            let own = runtime.root_usage(&container.id).await.unwrap_or_default()
+                + self.findings.of(messages).await;
             space.containers.push((
                 container.name.clone(),
                 own,
