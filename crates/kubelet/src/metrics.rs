@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::types::core::v1::{ContainerStatus, PodStatus};
+use api::types::core::v1::{ContainerStatus, Pod, PodStatus};
 use container_runtime::pod::Role;
 use container_runtime::runtime::metrics::OperationMetrics;
 use daemon::metrics::Gauges;
@@ -31,6 +31,8 @@ const STEPS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.
 pub struct Metrics {
     started_pods: Counter,
     failed_pods: Counter,
+    started_user_namespaced: Counter,
+    failed_user_namespaced: Counter,
     started: Counters<1>,
     failed: Counters<2>,
     terminated: Counters<3>,
@@ -50,6 +52,10 @@ const fn kind(role: Role) -> &'static str {
     }
 }
 
+fn has_user_namespace(pod: &Pod) -> bool {
+    container_runtime::pod::spec(pod).host_users == Some(false)
+}
+
 impl Metrics {
     /// Nothing was done yet, but what the runtime tells of itself.
     #[must_use]
@@ -58,6 +64,8 @@ impl Metrics {
         let metrics = Self {
             started_pods: Counter::default(),
             failed_pods: Counter::default(),
+            started_user_namespaced: Counter::default(),
+            failed_user_namespaced: Counter::default(),
             started: Family::default(),
             failed: Family::default(),
             terminated: Family::default(),
@@ -79,6 +87,10 @@ impl Metrics {
         };
         counter("started_pods", "Pods started", &self.started_pods);
         counter("started_pods_errors", "Failures to create a Pod sandbox", &self.failed_pods);
+        let help = "Pods started with a user namespace";
+        counter("started_user_namespaced_pods", help, &self.started_user_namespaced);
+        let help = "Failures to start a sandbox or container with a user namespace";
+        counter("started_user_namespaced_pods_errors", help, &self.failed_user_namespaced);
         registry.register("kubelet_started_containers", "Containers started", self.started.clone());
         let help = "Containers that could not be started";
         registry.register("kubelet_started_containers_errors", help, self.failed.clone());
@@ -109,7 +121,10 @@ impl Metrics {
     }
 
     /// A sandbox was made, or could not be.
-    pub(crate) fn sandbox(&self, is_made: bool) {
+    pub(crate) fn sandbox(&self, pod: &Pod, is_made: bool) {
+        if has_user_namespace(pod) {
+            if is_made { &self.started_user_namespaced } else { &self.failed_user_namespaced }.inc();
+        }
         if is_made { &self.started_pods } else { &self.failed_pods }.inc();
     }
 
@@ -119,7 +134,8 @@ impl Metrics {
     }
 
     /// A container could not be started; `reason` is what its status says.
-    pub(crate) fn not_started(&self, role: Role, reason: &str) {
+    pub(crate) fn not_started(&self, pod: &Pod, role: Role, reason: &str) {
+        self.failed_user_namespaced.inc_by(has_user_namespace(pod).into());
         let labels = [("container_type", kind(role).to_owned()), ("code", reason.to_owned())];
         self.failed.get_or_create(&labels).inc();
     }

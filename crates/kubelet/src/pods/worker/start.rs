@@ -77,7 +77,7 @@ impl PodContext {
             self.state.send_modify(|state| {
                 state.starting.remove(&start.name);
                 if let Err(StartFailure { waiting, retry_after }) = outcome {
-                    self.tools.metrics.not_started(start.role, &waiting.reason);
+                    self.tools.metrics.not_started(&state.pod, start.role, &waiting.reason);
                     state.retry_at.insert(start.name.clone(), monotonic() + retry_after);
                     state.waiting.insert(start.name.clone(), waiting);
                 }

@@ -390,7 +390,7 @@ impl Worker {
         {
             context.warning(reason, message, None);
         }
-        tools.metrics.sandbox(created.is_ok());
+        tools.metrics.sandbox(pod, created.is_ok());
         created.inspect_err(|error| {
             let message = format!("Failed to create pod sandbox: {}", api::text::chain(error));
             context.warning("FailedCreatePodSandBox", message, None);
