@@ -259,13 +259,49 @@ fn containers_are_added_and_resized() {
     };
     let (new, errors) = resized(json!({"resources": {"requests": {"cpu": "2"}}}));
     assert_eq!((errors, new.generation()), (Vec::new(), 2));
-    assert_eq!(
-        resized(json!({"image": "other"})).1,
-        ["spec: Forbidden: only cpu and memory resources are mutable"]
-    );
+    let (new, errors) = resized(json!({"image": "other"}));
+    assert_eq!((errors, new.at(&["spec"])), (Vec::new(), old.at(&["spec"])), "other fields are dropped");
+    let (new, _) = updated("pods", Part::Other("resize"), &old, json!({"metadata": {"labels": {"x": "y"}}}));
+    assert_eq!(new.labels(), old.labels());
     assert_eq!(
         resized(json!({"resources": {"requests": {"cpu": null, "memory": "1Mi"}}})).1,
         ["spec.containers[0].resources.requests: Forbidden: resource requests cannot be removed"]
+    );
+}
+
+#[test]
+fn pod_level_resources_are_resized() {
+    let requests = |requests: Value| json!({"spec": {"resources": {"requests": requests}}});
+    let old = made("pods", &valid(), requests(json!({"cpu": "1", "memory": "1Gi"})));
+    let limits = |limits: Value| json!({"spec": {"resources": {"limits": limits}}});
+    for (changes, expected) in [
+        (requests(json!({"cpu": "2"})), ""),
+        (limits(json!({"cpu": "2"})), ""),
+        (requests(json!({"cpu": null})), "pod-level resource requests cannot be removed"),
+        (json!({"spec": {"resources": null}}), "pod-level resources cannot be removed"),
+        (limits(json!({"cpu": "1", "memory": "1Gi"})), "Pod QOS Class may not change"),
+        (limits(json!({"hugepages-2Mi": "2Mi"})), "only cpu and memory resources are mutable at pod-level"),
+    ] {
+        let (new, errors) = updated("pods", Part::Other("resize"), &old, changes.clone());
+        assert_eq!((errors.is_empty(), new.generation()), (expected.is_empty(), 2), "{changes}: {errors:?}");
+        assert!(errors.concat().contains(expected), "{changes}: {errors:?}");
+    }
+    let old = made("pods", &valid(), with_container(json!({"resources": {"requests": {"cpu": "1"}}})));
+    let (_, errors) = updated("pods", Part::Other("resize"), &old, requests(json!({"cpu": "2"})));
+    assert_eq!(errors, Vec::<String>::new(), "they can be added");
+}
+
+#[test]
+fn init_containers_are_resized() {
+    let init = |requests: Value| json!({"spec": {"initContainers": [{"name": "i", "image": "i", "resources": {"requests": requests}}]}});
+    let old = made("pods", &valid(), init(json!({"cpu": "1"})));
+    let errors = |requests: Value| updated("pods", Part::Other("resize"), &old, init(requests)).1;
+    assert_eq!(errors(json!({"cpu": "2"})), Vec::<String>::new());
+    assert_eq!(
+        errors(json!({"cpu": "1", "ephemeral-storage": "1"})),
+        [
+            "spec.initContainers[0]: Forbidden: only cpu and memory resources for init or sidecar containers are mutable"
+        ]
     );
 }
 

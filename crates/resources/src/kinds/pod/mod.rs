@@ -91,8 +91,10 @@ impl Strategy for Pod {
                 metadata::raise_generation(new, old);
             }
             Part::Other("resize") => {
-                let spec = new.field("spec").clone();
+                let spec = update::resized_spec(new.field("spec"), old.field("spec"));
                 keep_all_but(new, old);
+                let kept = ["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"];
+                metadata::keep_metadata(&kept, new, old);
                 new.set("spec", spec);
                 metadata::raise_generation(new, old);
             }

@@ -359,6 +359,23 @@ pub(super) fn ephemeral_containers(new: &Object, old: &Object) -> ErrorList {
     errors
 }
 
+/// The old spec with the resources and resize policies of a write to `pods/resize`. A write with
+/// other containers is left for validation to reject.
+pub(super) fn resized_spec(written: &Value, old: &Value) -> Value {
+    if !same_containers(written, old, &Path::new("spec"), &mut ErrorList::new()) {
+        return written.clone();
+    }
+    let mut spec = old.clone();
+    copy(&mut spec, written, &["resources"]);
+    for list in ["initContainers", "containers"] {
+        let containers = spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for (container, written) in containers.zip(written.list(list)) {
+            copy(container, written, &["resources", "resizePolicy"]);
+        }
+    }
+    spec
+}
+
 /// Rules for `pods/resize`: only CPU and memory change.
 pub(super) fn resize(new: &Object, old: &Object) -> ErrorList {
     let root = Path::new("");
@@ -378,19 +395,19 @@ pub(super) fn resize(new: &Object, old: &Object) -> ErrorList {
     if running.iter().find(|one| one.field("state").has("running")).is_some_and(|one| !one.has("resources")) {
         errors.forbidden(&path, "Pod running on node without support for resize");
     }
+    pod_level_resize(after, before, &path, &mut errors);
     if !same_containers(after, before, &path, &mut errors) {
         return errors;
     }
     let mut rest = after.clone();
+    copy(&mut rest, before, &["resources"]);
     for list in ["initContainers", "containers"] {
         let at = path.child(list);
         let old = before.list(list);
         let new = rest.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
         for (index, (container, old)) in new.zip(old).enumerate() {
-            let changed = !same(container, old);
             for kind in ["requests", "limits"] {
-                let (now, was) = (&container["resources"][kind], old.field("resources").field(kind));
-                if was.as_object().into_iter().flatten().any(|(name, _)| now.get(name).is_none()) {
+                if removes_resource(container, old, kind) {
                     let index = at.index(index);
                     let resources = index.child("resources");
                     errors.forbidden(&resources.child(kind), format!("resource {kind} cannot be removed"));
@@ -402,8 +419,9 @@ pub(super) fn resize(new: &Object, old: &Object) -> ErrorList {
             }
             if list == "containers" {
                 errors.forbidden(&path, "only cpu and memory resources are mutable");
-            } else if changed {
-                errors.forbidden(&path, "resources for non-sidecar init containers are immutable");
+            } else {
+                let detail = "only cpu and memory resources for init or sidecar containers are mutable";
+                errors.forbidden(&at.index(index), detail);
             }
         }
     }
@@ -413,7 +431,36 @@ pub(super) fn resize(new: &Object, old: &Object) -> ErrorList {
     errors
 }
 
-/// Makes a container's CPU and memory what they were.
+/// Rules for a resize of `spec.resources`.
+fn pod_level_resize(after: &Value, before: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+    let (was, at) = (before.field("resources"), path.child("resources"));
+    if after.field("resources").is_null() {
+        if was.has("requests") || was.has("limits") {
+            errors.forbidden(&at, "pod-level resources cannot be removed");
+        }
+        return;
+    }
+    let mut masked = serde_json::json!({"resources": after.field("resources")});
+    let mut changes_others = false;
+    for kind in ["requests", "limits"] {
+        if removes_resource(after, before, kind) {
+            errors.forbidden(&at.child(kind), format!("pod-level resource {kind} cannot be removed"));
+        }
+        keep_compute(&mut masked, before, kind);
+        changes_others |= !same(masked.field("resources").field(kind), was.field(kind));
+    }
+    if changes_others {
+        errors.forbidden(path, "only cpu and memory resources are mutable at pod-level");
+    }
+}
+
+/// Whether a container or a Pod's spec has lost one of its `requests` or `limits`.
+fn removes_resource(new: &Value, old: &Value, kind: &str) -> bool {
+    let (now, was) = (new.field("resources").field(kind), old.field("resources").field(kind));
+    was.as_object().into_iter().flatten().any(|(name, _)| now.get(name).is_none())
+}
+
+/// Makes the CPU and memory of a container or of a Pod's spec what they were.
 fn keep_compute(container: &mut Value, old: &Value, kind: &str) {
     let was = old.field("resources").field(kind).clone();
     let Some(map) = container.as_object_mut() else { return };
