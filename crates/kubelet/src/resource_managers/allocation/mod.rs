@@ -152,6 +152,7 @@ impl Allocations {
     pub fn settle(&self, pod: &Arc<Pod>) -> (Arc<Pod>, Option<Pending>) {
         let uid = pod::id(pod).uid;
         let mut state = self.state.lock();
+        let place = state.waiting.iter().position(|other| pod::id(other).uid == uid);
         state.waiting.retain(|other| pod::id(other).uid != uid);
         let Some(known) = state.pods.get(&uid) else { return (Arc::clone(pod), None) };
         let granted = grant_of(known);
@@ -167,7 +168,9 @@ impl Allocations {
             }
             Err(pending) => {
                 if pending.reason == "Deferred" {
-                    state.waiting.push(Arc::clone(pod));
+                    // A Pod keeps its place in the queue, however often it is synced.
+                    let place = place.unwrap_or(state.waiting.len());
+                    state.waiting.insert(place, Arc::clone(pod));
                 }
                 (with_grant(pod, &granted), Some(pending))
             }
@@ -211,13 +214,12 @@ impl Allocations {
             (is_growing(state, pod), std::cmp::Reverse(pod::priority(pod)), class)
         });
         let before = waiting.len();
-        for pod in waiting {
-            if resize(state, &pod).is_ok() {
-                state.pods.insert(pod::id(&pod).uid, pod);
-            } else {
-                state.waiting.push(pod);
-            }
+        // A resize can free one resource while it takes another, so each grant starts over.
+        while let Some(index) = waiting.iter().position(|pod| resize(state, pod).is_ok()) {
+            let pod = waiting.remove(index);
+            state.pods.insert(pod::id(&pod).uid, pod);
         }
+        state.waiting = waiting;
         if state.waiting.len() < before {
             self.grants.send_modify(|count| *count += 1);
         }

@@ -205,3 +205,16 @@ fn a_rejection_names_pid_pressure() {
     let Admission::Refused(verdict) = allocations.admit(&asking("a", "1")) else { panic!("admitted") };
     assert_eq!(verdict.message, "The node had condition: [PIDPressure]. ");
 }
+
+#[test]
+fn the_longest_deferred_resize_is_granted_first() {
+    let all = Allocations::default();
+    all.set_node(NodeFacts { taints: Vec::new(), ..node() });
+    for (uid, cpu) in [("big", "1500m"), ("a", "100m"), ("b", "100m")] {
+        assert_eq!(all.admit(&asking(uid, cpu)), Admission::Admitted);
+    }
+    let is_deferred = |uid: &str| all.settle(&asking(uid, "1500m")).1.is_some();
+    assert_eq!(["a", "b", "a"].map(is_deferred), [true; 3]);
+    all.release("big");
+    assert_eq!(["b", "a"].map(is_deferred), [true, false]);
+}
