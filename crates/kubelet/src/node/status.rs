@@ -69,7 +69,11 @@ pub fn status(node: &Node, inputs: &Inputs) -> Value {
         "volumesInUse": inputs.volumes,
         "runtimeHandlers": inputs.handlers.iter().map(handler).collect::<Vec<_>>(),
         "features": {"supplementalGroupsPolicy": true},
-        "declaredFeatures": ["RestartAllContainersOnContainerExits"],
+        "declaredFeatures": [
+            "InPlacePodLevelResourcesVerticalScaling",
+            "InPlacePodVerticalScalingInitContainers",
+            "RestartAllContainersOnContainerExits",
+        ],
         "nodeInfo": inputs.info,
     })
 }

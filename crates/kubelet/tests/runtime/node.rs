@@ -101,6 +101,44 @@ async fn a_pod_is_resized(machine: &Machine) {
     gone(machine, &tools, kubelet, &["grows"]).await;
 }
 
+/// A pod-level limit reaches the Pod's cgroup and a running init container, unless it is below the usage.
+async fn pod_level_limits_are_resized(machine: &Machine) {
+    let cluster = Arc::new(Fake::default());
+    let tools = machine.tools(&cluster).await;
+    let kubelet = Kubelet::start(&tools);
+    kubelet.synced().await;
+    let cgroups = tools.runtime.cgroups();
+    for (generation, memory, actuated, mebibytes) in [
+        (1, "64Mi", "64Mi", 64_u64),
+        (2, "48Mi", "48Mi", 48),
+        (3, "10Ki", "48Mi", 48),
+        (4, "96Mi", "96Mi", 96),
+    ] {
+        let mut wanted = a_pod("whole", "true");
+        wanted["metadata"]["generation"] = json!(generation);
+        wanted["spec"]["initContainers"] =
+            json!([{"name": "i", "image": IMAGE, "command": ["sleep", "1000"]}]);
+        wanted["spec"]["resources"] = json!({"requests": {"memory": memory}, "limits": {"memory": memory}});
+        let wanted = pod(wanted);
+        let group = cgroups.group_of(&wanted);
+        kubelet.send(PodChange::Set(wanted)).await;
+        let shown = status(&cluster, "whole", |status| {
+            let mut conditions = status["conditions"].as_array().into_iter().flatten();
+            let resizing = conditions.find(|one| one["type"] == "PodResizeInProgress");
+            status["observedGeneration"] == generation
+                && status["initContainerStatuses"][0]["state"]["running"].is_object()
+                && resizing.map_or(memory == actuated, |one| one["reason"] == "Error")
+        })
+        .await;
+        assert_eq!(shown["resources"]["limits"]["memory"], actuated, "{shown:#}");
+        assert_eq!(shown["allocatedResources"]["memory"], memory, "{shown:#}");
+        let observed = tools.runtime.observe("uid-of-whole").await.expect("observe");
+        let init = cgroups.of_container(&group, &observed.latest("i").expect("a container").id);
+        assert_eq!([cgroups.memory_limit(&group), cgroups.memory_limit(&init)], [Some(mebibytes << 20); 2]);
+    }
+    gone(machine, &tools, kubelet, &["whole"]).await;
+}
+
 /// An image as a volume, and a container whose end begins all of them anew.
 async fn images_and_rules(machine: &Machine) {
     let cluster = Arc::new(Fake::default());
@@ -252,6 +290,11 @@ fn a_port_of_the_host_is_taken_once() {
 #[test]
 fn a_running_pod_gets_other_resources() {
     run(async |machine| a_pod_is_resized(machine).await);
+}
+
+#[test]
+fn pod_level_resources_are_resized() {
+    run(async |machine| pod_level_limits_are_resized(machine).await);
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub(super) fn conditions(inputs: &Inputs<'_>, status: &PodStatus, now: Timestamp
 const RESTARTING: &str = "AllContainersRestarting";
 const PENDING: &str = "PodResizePending";
 /// The condition of a pod whose containers are being given their new resources.
-pub(crate) const IN_PROGRESS: &str = "PodResizeInProgress";
+const IN_PROGRESS: &str = "PodResizeInProgress";
 
 /// Whether the pod begins anew, if one of its containers can ask for that.
 fn restarting(inputs: &Inputs<'_>, phase: &str) -> Option<Finding> {
@@ -87,12 +87,34 @@ fn resizing(inputs: &Inputs<'_>) -> Vec<(&'static str, Finding)> {
         let share = running.and_then(|record| record.share);
         share.is_some_and(|share| share != ContainerResources::of(inputs.pod, container))
     });
-    if differs {
-        let message = inputs.resize_error.map(str::to_owned);
-        let reason = message.as_ref().map(|_| "Error");
-        findings.push((IN_PROGRESS, Finding { is_true: true, reason, message }));
+    if differs || inputs.resize_error.is_some() {
+        findings.push((IN_PROGRESS, in_progress(inputs)));
     }
     findings
+}
+
+fn in_progress(inputs: &Inputs<'_>) -> Finding {
+    let message = inputs.resize_error.map(str::to_owned);
+    Finding { is_true: true, reason: message.as_ref().map(|_| "Error"), message }
+}
+
+/// Whether a status has the condition `PodResizeInProgress`.
+pub(crate) fn is_resizing(status: &PodStatus) -> bool {
+    status.conditions.iter().flatten().any(|condition| condition.type_ == IN_PROGRESS)
+}
+
+/// Amends the status of a Pod whose cgroup has yet to be resized, which the runtime's records do not
+/// show. `status.resources` keeps the last actuated values.
+pub(crate) fn report_unresized_cgroup(inputs: &Inputs<'_>, status: &mut PodStatus, now: Timestamp) {
+    let Some(old) = &inputs.pod.status else { return };
+    if old.resources.is_some() {
+        status.resources.clone_from(&old.resources);
+    }
+    if !is_resizing(status) {
+        let old = old.conditions.as_deref().unwrap_or_default();
+        let added = condition(inputs, IN_PROGRESS, in_progress(inputs), old, now);
+        status.conditions.get_or_insert_default().push(added);
+    }
 }
 
 /// What is to be said of a pod that the node ends for others' sake.
@@ -118,13 +140,15 @@ fn condition(
         // A change of resources that waits for another reason waits anew.
         .filter(|told| !matches!(name, PENDING | IN_PROGRESS) || told.reason.as_deref() == finding.reason)
         .and_then(|condition| condition.last_transition_time.clone());
+    // While a newer resize is pending, the one in progress belongs to an earlier generation.
+    let earlier = before.filter(|_| name == IN_PROGRESS && inputs.pending.is_some());
     PodCondition {
         type_: name.to_owned(),
         status: status.to_owned(),
         reason: finding.reason.map(str::to_owned),
         message: finding.message,
         last_transition_time: since.or_else(|| Some(api_time(now))),
-        observed_generation: inputs.pod.metadata.generation,
+        observed_generation: earlier.map_or(inputs.pod.metadata.generation, |old| old.observed_generation),
         ..PodCondition::default()
     }
 }

@@ -10,6 +10,7 @@ use super::{Inputs, Waiting, pod_status};
 use crate::pods::worker::plan::ProbeResults;
 use crate::pods::worker::stage::{Ending, Stage, Verdict};
 use crate::pods::worker::tests::{RUNNING, a_pod, exited, now, record, with_sandbox};
+use crate::resource_managers::allocation::Pending;
 
 fn of(pod: &Pod, observed: &Observed, stage: &Stage, waiting: &[(&str, &str)]) -> PodStatus {
     let ids = || observed.running().map(|record| record.id.clone()).collect();
@@ -311,4 +312,36 @@ fn resizes_are_told() {
     let mut done = before;
     done.status = Some(changing);
     assert!(!has(&of(&done, &running, &Stage::Syncing, &[]), "PodResizeInProgress"), "it goes by itself");
+}
+
+#[test]
+fn a_pod_level_resize_shows_the_actuated_resources() {
+    let of_cpu = |cpu: &str, generation: i64| {
+        let mut pod = a_pod(json!({"containers": [{"name": "c"}], "resources": {"requests": {"cpu": cpu}}}));
+        pod.metadata.generation = Some(generation);
+        pod
+    };
+    let before = of_cpu("1", 1);
+    let observed = with_sandbox(vec![record(&before, "c", 0, RUNNING)]);
+    let mut status = of(&before, &observed, &Stage::Syncing, &[]);
+    let deferred = Pending { reason: "Deferred", message: String::new(), generation: Some(3) };
+    for (generation, pending) in [(2, None), (3, Some(&deferred))] {
+        let pod = Pod { status: Some(status), ..of_cpu("2", generation) };
+        let inputs = Inputs {
+            pod: &pod,
+            stage: &Stage::Syncing,
+            observed: &observed,
+            probes: &ProbeResults::default(),
+            waiting: &HashMap::new(),
+            host_addresses: &[],
+            pending,
+            resize_error: None,
+        };
+        status = pod_status(&inputs, now());
+        super::conditions::report_unresized_cgroup(&inputs, &mut status, now());
+        let shown = json!(status);
+        assert_eq!([&shown["resources"]["requests"]["cpu"], &shown["allocatedResources"]["cpu"]], ["1", "2"]);
+        let condition = status.conditions.iter().flatten().find(|one| one.type_ == "PodResizeInProgress");
+        assert_eq!(condition.expect("a condition").observed_generation, Some(2));
+    }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::types::core::v1::{Container, Pod, PodStatus, ResourceStatus};
+use api::types::core::v1::{Container, Pod, ResourceStatus};
 use container_runtime::pod::{self, PodId, Role};
 use container_runtime::runtime::record::{Observed, State};
 use container_runtime::time::{monotonic, now};
@@ -21,7 +21,7 @@ use super::plan::ProbeResults;
 use super::stage::Stage;
 use crate::cluster::EventMessage;
 use crate::pods::probes::{Prober, Tell};
-use crate::pods::status::conditions::IN_PROGRESS;
+use crate::pods::status::conditions::{is_resizing, report_unresized_cgroup};
 use crate::pods::status::{self, Waiting, ownership, pod_status};
 use crate::resource_managers::allocation::Pending;
 use crate::volumes::Ready;
@@ -53,6 +53,8 @@ pub(super) struct PodState {
     /// No status is published before the first observation.
     has_observed: bool,
     pub(super) pending_resize: Option<Pending>,
+    /// A resize is allocated, and has not reached the Pod's cgroup.
+    pub(super) is_resize_in_progress: bool,
     pub(super) resize_error: Option<String>,
     /// Mounted volumes, by name.
     pub(super) volumes: HashMap<String, Ready>,
@@ -136,6 +138,7 @@ impl PodContext {
             id: pod::id(&pod),
             prober: Mutex::new(Prober::new(tools.runtime.clone(), Arc::clone(&probes_changed))),
             state: watch::Sender::new(PodState {
+                is_resize_in_progress: pod.status.as_ref().is_some_and(is_resizing),
                 pod,
                 stage: Stage::Syncing,
                 observed: Observed::default(),
@@ -247,6 +250,9 @@ impl PodContext {
             resize_error: state.resize_error.as_deref(),
         };
         let mut status = pod_status(&inputs, now());
+        if state.is_resize_in_progress && state.stage == Stage::Syncing {
+            report_unresized_cgroup(&inputs, &mut status, now());
+        }
         for container in status.container_statuses.iter_mut().flatten() {
             let health = self.device_health(&pod, &container.name);
             container.allocated_resources_status = Some(health).filter(|health| !health.is_empty());
@@ -316,10 +322,6 @@ fn hide_post_start(state: &PodState) -> Observed {
         }
     }
     observed
-}
-
-fn is_resizing(status: &PodStatus) -> bool {
-    status.conditions.iter().flatten().any(|condition| condition.type_ == IN_PROGRESS)
 }
 
 /// The `fieldPath` of a container in an Event.

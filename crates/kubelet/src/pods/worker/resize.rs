@@ -1,4 +1,4 @@
-//! Resizes running containers in place.
+//! Resizes a Pod's cgroup and its running containers in place.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use container_runtime::containerd::RuntimeError;
 use container_runtime::pod::allocation::Assignment;
 use container_runtime::pod::resources::whole_limit;
 
-use super::context::PodContext;
+use super::context::{PodContext, resize_summary};
 use super::plan::Resize;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,16 +23,17 @@ enum ResizeError {
 }
 
 impl PodContext {
-    /// Resizes containers, and returns whether that succeeded. A failure goes into the Pod's status.
+    /// Resizes the Pod and containers, and returns whether that succeeded. A failure goes into its status.
     pub(super) async fn resize(&self, pod: &Pod, resizes: &[Resize]) -> bool {
         let error = self.try_resize(pod, resizes).await.err().map(|error| api::text::chain(&error));
         let is_done = error.is_none();
-        if self.state.borrow().resize_error != error {
-            if let Some(error) = &error {
-                self.warning("ResizeError", format!("Pod resize error: {error}"), None);
-            }
-            self.update(|state| state.resize_error = error);
+        if !is_done && self.state.borrow().resize_error != error {
+            self.warning("ResizeError", resize_summary("Pod resize error", pod, error.as_deref()), None);
         }
+        self.update(|state| {
+            state.is_resize_in_progress = !is_done;
+            state.resize_error = error;
+        });
         is_done
     }
 
@@ -41,7 +42,8 @@ impl PodContext {
         let runtime = &self.tools.runtime;
         let group = runtime.cgroups().group_of(pod);
         let usage = |group: &str| runtime.cgroups().usage(group).map_or(0, |usage| usage.memory);
-        let errors = limits_below_usage(pod, resizes, |id| match id {
+        let pod_limit = runtime.cgroups().memory_limit(&group);
+        let errors = limits_below_usage(pod, pod_limit, resizes, |id| match id {
             Some(id) => usage(&runtime.cgroups().of_container(&group, id)),
             None => usage(&group),
         });
@@ -76,15 +78,21 @@ fn aggregate(errors: &[String]) -> String {
 }
 
 /// A message for each new memory limit below the current usage, which would cause an OOM kill.
-/// `used` gives the usage of a container, or of the Pod.
-fn limits_below_usage(pod: &Pod, resizes: &[Resize], used: impl Fn(Option<&str>) -> u64) -> Vec<String> {
+/// `pod_limit` is the current limit of the Pod's cgroup; `used` gives the usage of a container, or of the Pod.
+fn limits_below_usage(
+    pod: &Pod,
+    pod_limit: Option<u64>,
+    resizes: &[Resize],
+    used: impl Fn(Option<&str>) -> u64,
+) -> Vec<String> {
     let is_exceeded = |limit: Quantity, used: u64| i64::try_from(used).unwrap_or(i64::MAX) >= limit.units();
     let lesser: Vec<(&Resize, Quantity)> = resizes
         .iter()
         .filter_map(|resize| Some((resize, resize.to.memory_limit.filter(|limit| !limit.is_zero())?)))
         .filter(|(resize, limit)| resize.from.memory_limit.is_none_or(|old| *limit < old))
         .collect();
-    let whole = whole_limit(pod, "memory").filter(|_| !lesser.is_empty());
+    let whole = whole_limit(pod, "memory")
+        .filter(|limit| !limit.is_zero() && pod_limit.is_none_or(|old| limit.units().unsigned_abs() < old));
     let of_pod = whole.map(|limit| (limit, used(None))).filter(|(limit, used)| is_exceeded(*limit, *used));
     let of_pod = of_pod.map(|(limit, used)| {
         format!("attempting to set pod memory limit ({}) below current usage ({used})", limit.units())
@@ -128,7 +136,7 @@ mod tests {
                     .map(|(name, (from, to))| Resize { id: name.to_owned(), name: name.to_owned(), from, to })
                     .collect();
             let used = |id: Option<&str>| if id.is_some() { 50 } else { 100 };
-            let all = limits_below_usage(&after, &resizes, used);
+            let all = limits_below_usage(&after, Some(from[0] + from[1]), &resizes, used);
             all.iter()
                 .map(|one| one.split(" memory").next().unwrap_or_default().replace("attempting to set ", ""))
                 .collect::<Vec<_>>()
@@ -138,5 +146,13 @@ mod tests {
         assert_eq!(complaints([90, 30], [60, 30]), ["pod"]);
         assert_eq!(complaints([90, 90], [40, 50]), ["pod", "container \"a\"", "container \"b\""]);
         assert_eq!(complaints([30, 40], [40, 45]), [""; 0], "more is never too little");
+    }
+
+    #[test]
+    fn a_pod_level_limit_is_checked_when_no_container_changes() {
+        let pod = a_pod(json!({"containers": [{"name": "c"}], "resources": {"limits": {"memory": "80"}}}));
+        for (current, errors) in [(None, 1), (Some(200), 1), (Some(80), 0)] {
+            assert_eq!(limits_below_usage(&pod, current, &[], |_| 100).len(), errors, "{current:?}");
+        }
     }
 }

@@ -67,11 +67,12 @@ impl Worker {
         shown: watch::Sender<Shown>,
     ) -> Self {
         let context = Arc::new(PodContext::new(tools, desired.clone(), nudge, shown));
+        let is_cgroup_stale = context.state.borrow().is_resize_in_progress;
         Self {
             desired,
             grants: context.tools.allocations.grants(),
             granted: context.tools.allocations.grant(&context.id.uid).unwrap_or_default(),
-            is_cgroup_stale: false,
+            is_cgroup_stale,
             is_torn_down: false,
             is_status_final: false,
             setup: None,
@@ -192,9 +193,12 @@ impl Worker {
                 context.tools.runtime.remember_grant(&sandbox.id, &grant).await?;
                 context.normal("ResizeStarted", resize_summary("Pod resize started", &allocated, None), None);
             }
-            self.is_cgroup_stale = !self.granted.is_empty();
+            self.is_cgroup_stale |= !self.granted.is_empty();
             self.granted = grant;
-            context.state.send_modify(|state| state.resize_error = None);
+            context.state.send_modify(|state| {
+                state.is_resize_in_progress = self.is_cgroup_stale && observed.sandbox().is_some();
+                state.resize_error = None;
+            });
         }
         let identity = |pending: &Pending| (pending.reason, pending.generation);
         let previous = context.state.borrow().pending_resize.as_ref().map(identity);
@@ -263,7 +267,12 @@ impl Worker {
         let context = Arc::clone(&self.context);
         match action {
             Action::Prepare if self.setup.is_none() => {
-                self.ensure_cgroup(pod)?;
+                if observed.running().next().is_some() {
+                    // Lower limits must pass the checks of a resize, and reach the containers first.
+                    self.is_cgroup_stale = true;
+                } else {
+                    self.ensure_cgroup(pod)?;
+                }
                 self.start_setup_loops();
             }
             Action::Prepare => {}
@@ -321,14 +330,11 @@ impl Worker {
             if !plan.begin_anew.is_empty() || plan.create_sandbox.is_some() {
                 return Ok(Next::Now);
             }
-            if plan.resize.is_empty() {
-                if self.is_cgroup_stale {
-                    self.ensure_cgroup(pod)?;
-                    self.is_cgroup_stale = false;
+            if self.is_cgroup_stale || !plan.resize.is_empty() {
+                self.is_cgroup_stale = !context.resize(pod, &plan.resize).await;
+                if !self.is_cgroup_stale {
+                    return Ok(Next::Now);
                 }
-            } else if context.resize(pod, &plan.resize).await {
-                return Ok(Next::Now);
-            } else {
                 next = Next::Within(RESIZE_RETRY);
             }
         } else if self.is_cgroup_stale {
