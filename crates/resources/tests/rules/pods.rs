@@ -261,8 +261,10 @@ fn containers_are_added_and_resized() {
     assert_eq!((errors, new.generation()), (Vec::new(), 2));
     let (new, errors) = resized(json!({"image": "other"}));
     assert_eq!((errors, new.at(&["spec"])), (Vec::new(), old.at(&["spec"])), "other fields are dropped");
-    let (new, _) = updated("pods", Part::Other("resize"), &old, json!({"metadata": {"labels": {"x": "y"}}}));
-    assert_eq!(new.labels(), old.labels());
+    for part in ["resize", "ephemeralcontainers"] {
+        let (new, _) = updated("pods", Part::Other(part), &old, json!({"metadata": {"labels": {"x": "y"}}}));
+        assert_eq!(new.labels(), old.labels(), "{part}");
+    }
     assert_eq!(
         resized(json!({"resources": {"requests": {"cpu": null, "memory": "1Mi"}}})).1,
         ["spec.containers[0].resources.requests: Forbidden: resource requests cannot be removed"]

@@ -93,8 +93,6 @@ impl Strategy for Pod {
             Part::Other("resize") => {
                 let spec = update::resized_spec(new.field("spec"), old.field("spec"));
                 keep_all_but(new, old);
-                let kept = ["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"];
-                metadata::keep_metadata(&kept, new, old);
                 new.set("spec", spec);
                 metadata::raise_generation(new, old);
             }
@@ -156,13 +154,15 @@ impl Strategy for Pod {
     }
 }
 
-/// The old object with the metadata of the write.
+/// The old object with the write's resourceVersion and other bookkeeping metadata.
 fn keep_all_but(new: &mut Object, old: &Object) {
     let mut kept = old.clone();
     if let Some(metadata) = new.remove("metadata") {
         kept.set("metadata", metadata);
     }
     *new = kept;
+    let protected = ["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"];
+    metadata::keep_metadata(&protected, new, old);
 }
 
 fn prepare_status(new: &mut Object, old: &Object) {
