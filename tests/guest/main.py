@@ -23,9 +23,7 @@ def parse_arguments():
     parser.add_argument(
         "--upgrade-from", type=Path, metavar="DIR", help="test the upgrade from release 0.1's programs instead"
     )
-    parser.add_argument(
-        "--offline-boot", action="store_true", help="test a worker that boots without its control plane instead"
-    )
+    parser.add_argument("--worker", action="store_true", help="test a worker's offline boot and churn instead")
     parser.add_argument("--debug", action="store_true", help="after a failure, keep the guests and offer to go on")
     return parser.parse_args()
 
@@ -72,7 +70,7 @@ def run_step(step, cluster, debug):
 
 def main():
     arguments, cache = parse_arguments(), Path(os.environ["GUEST_CACHE"])
-    scenario = "upgrade" if arguments.upgrade_from else "offline" if arguments.offline_boot else "install"
+    scenario = "upgrade" if arguments.upgrade_from else "worker" if arguments.worker else "install"
     steps = importlib.import_module(scenario).STEPS
     with tempfile.TemporaryDirectory(prefix="corten-hosts-", dir="/var/tmp") as directory:
         work = Path(directory)

@@ -78,3 +78,8 @@ class Workers:
     def test_ephemeral_storage_limit_of_a_sidecar(self):
         sidecar = self.filling_container("sidecar", restartPolicy="Always")
         self.check_eviction(self.roomy_container("main"), initContainers=[sidecar])
+
+    @corten_only("stock does not count the file")
+    def test_ephemeral_storage_limit_covers_the_termination_message(self):
+        limits = {"limits": {"ephemeral-storage": "500Ki"}}
+        self.check_eviction(self.container(says="$(printf '%01000000d' 0 > /dev/termination-log)", resources=limits))

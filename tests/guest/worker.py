@@ -1,12 +1,15 @@
-"""A worker with --offline-boot loses power together with its control plane, and boots alone."""
+"""A worker boots without its control plane, and runs short Pods while its kubelet and containerd are killed."""
 
 import json
+import random
 import shlex
 
-from commands import wait
+import churn_workload
+from commands import Failure, wait
 from install import init, install_package
-from lan import get
+from lan import REGISTRY, get
 
+CHURN_ROUNDS, PODS_PER_ROUND, JOURNALS = 6, 5, "/var/tmp/churn"
 CHECKPOINTS = [f"/var/{place}/checkpoint.json" for place in ("lib/kubelet", "cache/kube-proxy", "cache/kube-dns")]
 
 
@@ -76,4 +79,46 @@ def control_plane_returns(cluster):
     assert tasks() == before, "containers were restarted"
 
 
-STEPS = [init, application_on_a_worker, offline_boot, control_plane_returns]
+def churn(cluster):
+    worker, dice, journals = cluster.second, random.Random(1), {}
+
+    def inventory():
+        return churn_workload.inventory(worker.run, churn_workload.Layout())
+
+    def phases():
+        return {pod["status"]["phase"] for pod in cluster.get(f"pods -l {churn_workload.LABEL}")["items"]}
+
+    cluster.apply("v1", "ConfigMap", churn_workload.LABEL, data=churn_workload.CONFIG_MAP["data"])
+    cluster.apply("v1", "Secret", churn_workload.LABEL, stringData=churn_workload.SECRET["stringData"])
+    before = inventory()
+    for turn in range(CHURN_ROUNDS):
+        pods = []
+        for number in range(turn * PODS_PER_ROUND, (turn + 1) * PODS_PER_ROUND):
+            pod, lines = churn_workload.generate(dice, number, worker.name, f"{REGISTRY}/redis:1", JOURNALS)
+            pod["spec"]["imagePullSecrets"] = [{"name": "registry"}]
+            pods.append(pod)
+            journals[pod["metadata"]["name"]] = lines
+        cluster.kubectl("create -f -", json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}).encode())
+        unit = ("kubelet", "containerd")[turn % 2]
+        worker.run(f"sleep {dice.uniform(1, 8):.1f}; systemctl kill --kill-whom=main --signal=KILL {unit}")
+        cluster.kubectl(f"delete pod {pods[0]['metadata']['name']} --force --grace-period=0")
+        wait("the Pods end", lambda: phases() <= {"Succeeded", "Failed"})
+        if turn == 0:
+            assert {"container", "file"} <= {kind for kind, _ in inventory() - before}
+        cluster.kubectl(f"delete pods -l {churn_workload.LABEL}")
+
+    def is_clean():
+        if leaks := inventory() - before:
+            raise Failure(f"left behind: {sorted(leaks)}")
+        return True
+
+    wait("the node is clean", is_clean)
+    assert any(kind == "cgroup" and name.endswith(".slice") for kind, name in before), "not the systemd driver"
+    runs = worker.run(f"cd {JOURNALS}; grep -H . *").split()
+    assert len(runs) == len(set(runs)), f"a container ran twice: {runs}"
+    kept = [name for index, name in enumerate(journals) if index % PODS_PER_ROUND]
+    print(f"{sum(f'{name}:main' in runs for name in kept)} of {len(kept)} Pods ran their main container")
+    cluster.check_rows()
+
+
+STEPS = [init, application_on_a_worker, offline_boot, control_plane_returns, churn]
