@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 pub const DEFAULT_SNAPSHOTTER: &str = "overlayfs";
 /// Largest answer accepted: a list of containers carries their specifications.
 const LARGEST_ANSWER: usize = 256 << 20;
+const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 /// A call to containerd that failed.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +71,25 @@ impl RuntimeError {
     pub fn errno(what: impl Into<String>) -> impl FnOnce(nix::errno::Errno) -> Self {
         let what = what.into();
         move |errno| Self::Io { what, source: errno.into() }
+    }
+}
+
+/// Whether a request timed out or lost its connection, as opposed to being refused.
+pub(crate) fn is_unanswered(status: &Status) -> bool {
+    std::error::Error::source(status).is_some()
+        || matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded)
+}
+
+/// Repeats an idempotent request until containerd answers. Shims and their processes outlive it.
+pub(crate) async fn until_answered<T, F>(mut request: impl FnMut() -> F) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>>,
+{
+    loop {
+        match request().await {
+            Err(status) if is_unanswered(&status) => tokio::time::sleep(RECONNECT_DELAY).await,
+            answer => return answer,
+        }
     }
 }
 

@@ -112,6 +112,44 @@ class ContainerdOutage(Lifecycles, OutageTest):
         self.wait_journal("main term")
         self.assertGreaterEqual(time.monotonic() - self.deleted_at, 25)
 
+    @corten_only("stock loses track of the hook")
+    def test_an_exec_pre_stop_hook_runs_once(self):
+        self.start(self.container(lifecycle=self.hook("preStop"), on_term="exit"))
+        self.delete()
+        self.wait_journal("preStop start")
+        self.stage()
+        self.wait_for_recovery()
+        self.release("preStop")
+        self.wait_deleted()
+        self.assert_journal("main start, preStop start, preStop exit, main term, ")
+
+    def test_an_exec_post_start_hook_is_awaited(self):
+        self.create(self.container(lifecycle=self.hook("postStart"), on_term="exit"), restartPolicy="Never")
+        self.wait_journal("postStart start")
+        self.stage()
+        self.wait_for_recovery()
+        self.release("postStart")
+        self.wait_ready()
+        self.assertNotIn("main term", self.journal())
+
+    @corten_only("stock leaves the probe's processes")
+    def test_an_exec_probe_that_hangs_is_killed_and_one_that_exits_does_not_fail(self):
+        def probe(script):
+            once = f"test -e /j/armed || exit 0; mkdir /j/once-{len(script)} || exit 0; {script}"
+            command = {"command": ["sh", "-c", once]}
+            return {"exec": command, "timeoutSeconds": 8, "periodSeconds": 1, "failureThreshold": 1}
+
+        def arm():
+            write(self.directory / "armed", "")
+            self.until("the probe", lambda: processes_with("sleep\x007782"))
+
+        self.start(self.container(readinessProbe=probe("sleep 7781 & sleep 7782; :"), livenessProbe=probe("sleep 3")))
+        self.stage(just_before=arm)
+        self.wait_for_recovery()
+        self.until("the kill", lambda: not processes_with("sleep\x00778"))
+        self.wait_ready()
+        self.assert_journal("main start, ")
+
 
 class ApiServerOutage(Lifecycles, OutageTest):
     daemon = API_SERVER

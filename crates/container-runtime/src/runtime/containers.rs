@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots as snaps};
-use containerd_client::tonic::{Code, Status};
+use containerd_client::tonic::Status;
 use containerd_client::types::Mount;
 use containerd_client::types::v1::Status as TaskStatus;
 use nix::sys::signal::Signal;
@@ -18,7 +18,7 @@ use super::rootfs::ImageFiles;
 use super::sandbox::blocking;
 use super::user_namespaces::IdMappedMounts;
 use super::{Runtime, ids, labels, log_links};
-use crate::containerd::{RuntimeError, encode_spec, failed, gone_is_fine};
+use crate::containerd::{RuntimeError, encode_spec, failed, gone_is_fine, is_unanswered};
 use crate::oci::host_mount::HostMount;
 use crate::oci::users::User;
 use crate::oci::{ProcessNamespace, SpecInputs, users};
@@ -508,12 +508,6 @@ impl Runtime {
         // The record goes last, so that an interrupted removal is repeated.
         self.delete(id).await
     }
-}
-
-/// Whether a request timed out or lost its connection, as opposed to being refused.
-fn is_unanswered(status: &Status) -> bool {
-    std::error::Error::source(status).is_some()
-        || matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded)
 }
 
 /// Parses `SIGTERM`, `term`, `15` or `SIGRTMIN+3`. Real-time signals have glibc's numbers.

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::Runtime;
 use super::exec_mark::ExecMark;
 use super::stdio::make_fifo;
-use crate::containerd::{RuntimeError, decode_spec, encode_spec, failed, gone_is_fine};
+use crate::containerd::{RuntimeError, decode_spec, encode_spec, failed, gone_is_fine, until_answered};
 
 /// How long the output of a probe or hook is read after its exit. A daemon that it started keeps the
 /// pipes open.
@@ -174,7 +174,7 @@ impl Runtime {
         encode_spec("Process", &process)
     }
 
-    /// Runs a program until it has exited and its output has ended, for at most `limit`.
+    /// Runs a program until it has exited, for at most `limit`.
     ///
     /// If it still runs then, or when this future is dropped, it is killed with all its descendants.
     /// The descendants of a program that has exited are left running.
@@ -229,7 +229,8 @@ impl Runtime {
             if let Err(error) = tokio::task::spawn_blocking(move || mark.kill_all()).await {
                 tracing::warn!(container, %error, "cannot kill the children of an exec process");
             }
-            return drop(reply.send(Ok(timed_out)));
+            // While containerd is away, a command that has exited looks like one that hangs.
+            return drop(reply.send(self.process(container).await.map(|_| timed_out)));
         };
         output.extend(error_output);
         let has_exited = code.is_ok();
@@ -265,7 +266,11 @@ impl Runtime {
             exec_id: exec.to_owned(),
             stdin: true,
         };
-        let closed = self.containerd.tasks().close_io(self.containerd.request(request)).await;
+        let containerd = &self.containerd;
+        let closed = until_answered(|| async {
+            containerd.tasks().close_io(containerd.request(request.clone())).await
+        })
+        .await;
         gone_is_fine(closed.map_err(failed("close input")))
     }
 
@@ -312,8 +317,11 @@ impl Handle {
         let request =
             services::WaitRequest { container_id: self.container.clone(), exec_id: self.id.clone() };
         let containerd = &self.runtime.containerd;
-        let answer =
-            containerd.tasks().wait(containerd.open_ended(request)).await.map_err(failed("wait for exec"))?;
+        let answer = until_answered(|| async {
+            containerd.tasks().wait(containerd.open_ended(request.clone())).await
+        })
+        .await;
+        let answer = answer.map_err(failed("wait for exec"))?;
         Ok(i32::try_from(answer.into_inner().exit_status).unwrap_or(255))
     }
 
@@ -325,7 +333,10 @@ impl Handle {
             all: false,
         };
         let containerd = &self.runtime.containerd;
-        match containerd.tasks().kill(containerd.request(request)).await {
+        let killed =
+            until_answered(|| async { containerd.tasks().kill(containerd.request(request.clone())).await })
+                .await;
+        match killed {
             Err(status) if status.message().contains("already finished") => Ok(()),
             other => gone_is_fine(other.map_err(failed("kill exec"))),
         }
@@ -335,7 +346,10 @@ impl Handle {
         let request =
             services::DeleteProcessRequest { container_id: self.container.clone(), exec_id: self.id.clone() };
         let containerd = &self.runtime.containerd;
-        let deleted = containerd.tasks().delete_process(containerd.request(request)).await;
+        let deleted = until_answered(|| async {
+            containerd.tasks().delete_process(containerd.request(request.clone())).await
+        })
+        .await;
         gone_is_fine(deleted.map_err(failed("delete exec")))
     }
 
