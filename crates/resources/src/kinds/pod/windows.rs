@@ -115,6 +115,14 @@ fn options(of: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     }
 }
 
+/// Whether a Windows domain is a NetBIOS name or a DNS name.
+fn is_domain(domain: &str) -> bool {
+    let is_netbios = (1..=15).contains(&domain.chars().count())
+        && !domain.starts_with('.')
+        && !domain.contains(['\\', '/', ':', '*', '?', '"', '<', '>', '|']);
+    is_netbios || domain.split('.').all(|label| names::label(&label.to_ascii_lowercase()).is_empty())
+}
+
 /// `DOMAIN\\USER`, or the user alone.
 fn user(name: &str, path: &Path<'_>, errors: &mut ErrorList) {
     let mut add = |detail: String| errors.invalid(path, name, format!("runAsUserName{detail}"));
@@ -131,9 +139,6 @@ fn user(name: &str, path: &Path<'_>, errors: &mut ErrorList) {
     if domain.is_some_and(|domain| domain.len() >= MAX_DOMAIN) {
         add(format!("'s Domain length must be under {MAX_DOMAIN} characters"));
     }
-    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
-    let is_domain =
-        |domain: &str| !domain.is_empty() && !domain.starts_with('.') && domain.bytes().all(is_word);
     if domain.is_some_and(|domain| !is_domain(domain)) {
         add("'s Domain doesn't match the NetBios nor the DNS format".to_owned());
     }
@@ -155,6 +160,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_domain_is_a_netbios_or_a_dns_name() {
+        for domain in ["NT AUTHORITY", "a_b", "Corp.Example.Company.com"] {
+            assert!(is_domain(domain), "{domain}");
+        }
+        for domain in ["", ".a", "a:b", "too long for NetBIOS", "corp..example.company"] {
+            assert!(!is_domain(domain), "{domain}");
+        }
+    }
 
     #[test]
     fn windows() {
