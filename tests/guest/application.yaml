@@ -33,6 +33,7 @@ spec:
                 rm -rf /data/new
                 initdb --pgdata=/data/new --pwfile=<(echo "$PGPASSWORD")
                 echo 'host all all all scram-sha-256' >> /data/new/pg_hba.conf
+                sync /data/new/pg_hba.conf
                 mv /data/new /data/db && sync /data
               fi
               exec postgres -D /data/db -k /tmp -h '*' -c jit=off
