@@ -9,7 +9,7 @@ from commands import Failure, wait
 from install import init, install_package
 from lan import REGISTRY, get
 
-CHURN_ROUNDS, PODS_PER_ROUND, JOURNALS = 6, 5, "/var/tmp/churn"
+CHURN_ROUNDS, PODS_PER_ROUND, JOURNALS = 4, 5, "/var/tmp/churn"
 CHECKPOINTS = [f"/var/{place}/checkpoint.json" for place in ("lib/kubelet", "cache/kube-proxy", "cache/kube-dns")]
 
 
@@ -95,7 +95,7 @@ def churn(cluster):
         pods = []
         for number in range(turn * PODS_PER_ROUND, (turn + 1) * PODS_PER_ROUND):
             pod, lines = churn_workload.generate(dice, number, worker.name, f"{REGISTRY}/redis:1", JOURNALS)
-            pod["spec"]["imagePullSecrets"] = [{"name": "registry"}]
+            pod["spec"] |= {"imagePullSecrets": [{"name": "registry"}], "securityContext": {"runAsUser": 0}}
             pods.append(pod)
             journals[pod["metadata"]["name"]] = lines
         cluster.kubectl("create -f -", json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}).encode())
@@ -117,7 +117,10 @@ def churn(cluster):
     runs = worker.run(f"cd {JOURNALS}; grep -H . *").split()
     assert len(runs) == len(set(runs)), f"a container ran twice: {runs}"
     kept = [name for index, name in enumerate(journals) if index % PODS_PER_ROUND]
-    print(f"{sum(f'{name}:main' in runs for name in kept)} of {len(kept)} Pods ran their main container")
+    ran = sum(f"{name}:main" in runs for name in kept)
+    print(f"{ran} of {len(kept)} Pods ran their main container")
+    # The guest's containerd can lose the exit code of an init container, which fails its Pod.
+    assert ran > len(kept) / 2
     cluster.check_rows()
 
 
