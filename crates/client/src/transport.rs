@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use api::yaml::decode_text;
 use hyper_util::rt::TokioIo;
-use nix::sys::socket::{setsockopt, sockopt};
 use rustls::CipherSuite;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -30,10 +30,11 @@ const READINESS_TIMEOUT: Duration = Duration::from_secs(3);
 const DIAL: Duration = Duration::from_secs(15);
 /// How long a server may take before the next one is tried beside it.
 const HEAD_START: Duration = Duration::from_millis(300);
-/// Idle seconds before TCP keepalive probes start.
-const KEEPALIVE_IDLE: u32 = 5;
-/// Milliseconds without a TCP acknowledgement after which a gRPC peer's host counts as down.
-const USER_TIMEOUT: u32 = 8000;
+/// Idle time before TCP keepalive probes start.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
+/// Time without a TCP acknowledgement after which a gRPC peer's host counts as down.
+#[cfg(target_os = "linux")]
+const USER_TIMEOUT: Duration = Duration::from_secs(8);
 const GRPC_PROTOCOLS: &[&[u8]] = &[b"h2"];
 
 /// The client side of mutual TLS.
@@ -262,13 +263,14 @@ impl Dialer {
             std::io::Error::new(error.kind(), format!("connect to {host}:{port}: {error}"))
         })?;
         stream.set_nodelay(true)?;
-        setsockopt(&stream, sockopt::KeepAlive, &true)?;
-        setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
-        setsockopt(&stream, sockopt::TcpKeepInterval, &if self.is_grpc() { 1 } else { KEEPALIVE_IDLE })?;
+        let socket = SockRef::from(&stream);
+        let interval = if self.is_grpc() { Duration::from_secs(1) } else { KEEPALIVE_IDLE };
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(interval))?;
         // The user timeout also ends a connection whose peer stops reading, which is how HTTP/1.1
         // applies backpressure.
+        #[cfg(target_os = "linux")]
         if self.is_grpc() {
-            setsockopt(&stream, sockopt::TcpUserTimeout, &USER_TIMEOUT)?;
+            socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
         }
         Ok(stream)
     }
