@@ -30,6 +30,7 @@ pub struct CriConfig {
     pub(crate) enable_unprivileged_icmp: Option<bool>,
     pub(crate) ignore_image_defined_volumes: bool,
     pub(crate) device_ownership_from_security_context: bool,
+    enable_selinux: bool,
     snapshotter: Option<String>,
     registry: RegistrySection,
     /// Settings in the files that have no effect on this runtime.
@@ -106,6 +107,12 @@ impl CriConfig {
         &self.registry.config_path
     }
 
+    /// Whether containers get SELinux labels on a host that has SELinux.
+    #[must_use]
+    pub const fn enables_selinux(&self) -> bool {
+        self.enable_selinux
+    }
+
     /// Whether a runtime sets `SystemdCgroup`.
     #[must_use]
     pub fn wants_systemd_cgroup(&self) -> bool {
@@ -177,6 +184,17 @@ pub(crate) fn glob(pattern: &Path) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn selinux_is_off_unless_enabled() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let file = dir.path().join("config.toml");
+        assert!(!CriConfig::read(&file).expect("no file").enables_selinux());
+        for section in ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime"] {
+            std::fs::write(&file, format!("[plugins.'{section}']\nenable_selinux = true")).expect("write");
+            assert!(CriConfig::read(&file).expect("valid").enables_selinux(), "{section}");
+        }
+    }
 
     #[test]
     fn imports_are_merged_in_order() {

@@ -85,12 +85,12 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let thresholds = thresholds(&flags, &images)?;
     let version = containerd.version().await?;
     let identity = node::Identity::of(&flags, &name, &addresses, version, thresholds.clone())?;
-    let allocations = allocations(&flags, &name, &identity, &cgroups)?;
+    let machine = machine(&flags, &cgroups, handlers.config());
+    let allocations = allocations(&flags, &name, &identity, &cgroups, machine.confinement)?;
     follow_node(cluster.as_ref(), Arc::clone(&allocations));
 
     let network = network(&flags).with_checkpoint(checkpoint.clone(), &name);
     let settings = runtime_settings(&flags, images.clone(), handlers)?;
-    let machine = machine(&flags, &cgroups);
     let runtime = Runtime::new(containerd.clone(), settings, machine, network.clone(), cgroups)
         .with_resolv_conf(flags.resolv_conf.clone())
         .with_seccomp_default(flags.seccomp_default);
@@ -313,6 +313,7 @@ fn allocations(
     name: &str,
     identity: &node::Identity,
     cgroups: &Cgroups,
+    confinement: SecurityModules,
 ) -> anyhow::Result<Arc<Allocations>> {
     let machine = identity.machine(&flags.root_dir, Vec::new());
     let allocatable = identity.allocatable(&machine);
@@ -323,7 +324,6 @@ fn allocations(
     let memory = identity.unreserved(&machine).get("memory").copied().filter(|_| is_reserved);
     cgroups.enforce(cpu, memory).context("enforce node allocatable")?;
     let (labels, taints) = identity.marks();
-    let confinement = SecurityModules::detect();
     let allocations = Arc::new(Allocations::default());
     allocations.set_node(NodeFacts {
         name: name.to_owned(),
@@ -498,13 +498,17 @@ fn network(flags: &Flags) -> Network {
     .with_proxy(flags.pod_network_backend, flags.pod_network_dir.clone())
 }
 
-fn machine(flags: &Flags, cgroups: &Cgroups) -> container_runtime::oci::HostInfo {
+fn machine(flags: &Flags, cgroups: &Cgroups, config: &CriConfig) -> container_runtime::oci::HostInfo {
     let mut machine = machine_info::machine(cgroups, &flags.root_dir);
     if flags.memory_swap_behavior == SwapBehavior::LimitedSwap {
         if machine.memory.swap.is_none() {
             tracing::warn!("ignoring LimitedSwap, which needs cgroup v2");
         }
         machine.memory.swap = machine.memory.swap.map(|_| machine_info::swap());
+    }
+    if machine.confinement.selinux && !config.enables_selinux() {
+        tracing::warn!("SELinux does not confine containers, because containerd's enable_selinux is off");
+        machine.confinement.selinux = false;
     }
     if let Err(error) = machine.confinement.load_default_profile() {
         tracing::warn!(%error, "cannot load the default AppArmor profile");
