@@ -32,6 +32,7 @@ set -- configure
 /usr/bin/*
 /usr/lib/corten
 /usr/lib/systemd/system/*
+/usr/libexec/corten
 /usr/share/bash-completion/completions/*
 /usr/share/corten
 /usr/share/fish/vendor_completions.d/*

@@ -30,11 +30,19 @@ pub const CONTROL_PLANE_KUBECONFIGS: [&str; 5] =
 pub const NODE_KUBECONFIGS: [&str; 2] = ["kubelet.conf", "kube-proxy.conf"];
 /// The kubeconfig of kube-dns on a worker.
 pub(crate) const WORKER_DNS_KUBECONFIG: &str = "kube-dns-worker.conf";
-/// Where the .deb and the .rpm install the programs.
+/// The programs of the .deb, and the .rpm's links to its programs. Units name this directory.
 pub const PACKAGE_DIRECTORY: &str = "/usr/lib/corten";
+/// The programs of the .rpm. SELinux labels them `bin_t`, which systemd may start as a service.
+const RPM_DIRECTORY: &str = "/usr/libexec/corten";
 /// The kubelet's `CacheDirectory=`. It holds the list of API servers, because daemons
 /// with users of their own cannot enter the kubelet's directory.
 pub const SHARED_CACHE: &str = "/var/cache/kubernetes";
+
+/// The directory that units name for the release of this kubeadm executable.
+fn programs_directory(kubeadm: &Path) -> &Path {
+    let directory = kubeadm.parent().unwrap_or(Path::new("/"));
+    if directory == Path::new(RPM_DIRECTORY) { Path::new(PACKAGE_DIRECTORY) } else { directory }
+}
 
 /// The files and folders.
 #[derive(Clone, Debug)]
@@ -79,7 +87,7 @@ impl Host {
             kubelet_state: "/run/kubelet".into(),
             pod_logs: "/var/log/pods".into(),
             units: "/etc/systemd/system".into(),
-            programs: own.parent().unwrap_or(Path::new("/")).to_owned(),
+            programs: programs_directory(&own).to_owned(),
             cni_configuration: "/etc/cni/net.d".into(),
             cni_cache: "/var/lib/cni".into(),
             containerd: cri_socket.trim_start_matches("unix://").into(),
@@ -255,6 +263,17 @@ fn addresses() -> impl Iterator<Item = IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn both_packages_have_one_programs_directory() {
+        for (kubeadm, directory) in [
+            ("/usr/lib/corten/kubeadm", PACKAGE_DIRECTORY),
+            ("/usr/libexec/corten/kubeadm", PACKAGE_DIRECTORY),
+            ("/usr/local/bin/kubeadm", "/usr/local/bin"),
+        ] {
+            assert_eq!(programs_directory(Path::new(kubeadm)), Path::new(directory));
+        }
+    }
 
     #[test]
     fn names_of_nodes() {
