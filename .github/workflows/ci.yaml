@@ -78,6 +78,7 @@ jobs:
       - name: Check that the tag names the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: deploy/package
+      - run: rustup target add aarch64-unknown-linux-gnu && deploy/package --target aarch64-unknown-linux-gnu
       - uses: actions/upload-artifact@v4
         with:
           name: packages
