@@ -3,6 +3,7 @@
 import argparse
 import fcntl
 import os
+import signal
 import sys
 
 from . import plan
@@ -22,6 +23,7 @@ def main(table: list[Suite], words: list[str]) -> int:
     split = words.index("--") if "--" in words else len(words)
     options, arguments = parse(table, words[:split], has_arguments=split < len(words)), words[split + 1 :]
     if options.list:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         width = max(len(suite.name) for suite in table)
         for suite in table:
             print(f"{suite.name:{width}}  {suite.tier:7}  {suite.description}")
