@@ -10,10 +10,10 @@ from harness.lan import PASSWORD, REGISTRY, ROUTER, USER, get
 
 
 class Cluster:
-    def __init__(self, first, second, kubectl):
+    def __init__(self, first, second, *kubectl):
         self.first, self.second = first, second
         self.kubeconfig = Path(f"{first.files}.conf")
-        self.cli = Cli(kubectl, f"--kubeconfig={self.kubeconfig}", env={"HOME": self.kubeconfig.parent}, timeout=500)
+        self.cli = Cli(*kubectl, f"--kubeconfig={self.kubeconfig}", env={"HOME": self.kubeconfig.parent}, timeout=500)
         self.rows = []
 
     def copy_kubeconfig(self):

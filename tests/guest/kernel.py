@@ -28,7 +28,7 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("test_program", nargs="?", type=absolute, help="by default, builds kube-proxy's privileged tests")
 program = parser.parse_args().test_program
 with Results() as results, tempfile.TemporaryDirectory() as work:
-    guest.prepare()
+    guest.AMD64.prepare()
     program = program or re.findall(r'"executable":"([^"]*/deps/[^"]*)"', run(BUILD, cwd=ROOT, timeout=7200))[-1]
     (media := Path(work, "media")).mkdir()
     run("strip", "-o", media / "tests", program)

@@ -27,14 +27,16 @@ def parse_arguments():
         "--upgrade-from", type=Path, metavar="DIR", help="test the upgrade from release 0.1's programs instead"
     )
     parser.add_argument("--worker", action="store_true", help="test a worker's offline boot and churn instead")
+    parser.add_argument("--arm64", action="store_true", help="test the arm64 package with the example instead")
     parser.add_argument("--debug", action="store_true", help="after a failure, keep the guests and offer to go on")
     return parser.parse_args()
 
 
-def make_media(work, arguments):
-    deb = arguments.deb or max(TARGET.glob("package/corten_*_amd64.deb"), key=os.path.getmtime)
+def make_media(work, arguments, image):
+    deb = arguments.deb or max(TARGET.glob(f"package/corten_*_{image.architecture}.deb"), key=os.path.getmtime)
     (work / "media/previous").mkdir(parents=True)
     shutil.copy(deb, work / "media/corten.deb")
+    shutil.copy(ROOT / "deploy/make-image", work / "media")
     run("dpkg-deb", "--extract", deb, work / "package")
     if arguments.upgrade_from:
         for program in (work / "package/usr/lib/corten").iterdir():
@@ -68,18 +70,22 @@ def run_step(results, step, cluster, debug):
 
 def main():
     arguments = parse_arguments()
+    image = guest.ARM64 if arguments.arm64 else guest.AMD64
     if not RUN_NAME:
-        guest.prepare()
+        image.prepare()
         if not arguments.deb:
-            subprocess.run([ROOT / "deploy/package", "deb"], check=True)
+            target = ["--target", "aarch64-unknown-linux-gnu"] if arguments.arm64 else []
+            subprocess.run([ROOT / "deploy/package", *target, "deb"], check=True)
     isolate(temporary="/var/tmp")
-    scenario = "upgrade" if arguments.upgrade_from else "worker" if arguments.worker else "install"
+    chosen = {"arm64": arguments.arm64, "upgrade": arguments.upgrade_from, "worker": arguments.worker}
+    scenario = next((name for name, is_chosen in chosen.items() if is_chosen), "install")
     with Results() as results:
         work = Path(tempfile.gettempdir())
-        media, lan = make_media(work, arguments), Lan(work, guest.CACHE / "applications.tar")
-        guests = [guest.Guest(number, lan, media) for number in (1, 2)]
+        media, lan = make_media(work, arguments, image), Lan(work, image.cache / "applications.tar")
+        guests = [guest.Guest(number, lan, media, image) for number in (1, 2)]
         # kubectl runs outside, since each start of a program takes seconds under emulation.
-        cluster = Cluster(*guests, work / "package/usr/lib/corten/kubectl")
+        emulator = ["qemu-aarch64"] if arguments.arm64 else []
+        cluster = Cluster(*guests, *emulator, work / "package/usr/lib/corten/kubectl")
         for step in importlib.import_module(scenario).STEPS:
             run_step(results, step, cluster, arguments.debug)
 

@@ -80,6 +80,10 @@ def program(name: str) -> Need:
     return Need(name, f"command -v {name}", f"put {name} on PATH")
 
 
+def rust_target(triple: str) -> Need:
+    return Need(f"Rust's standard library for {triple}", f"rustup target add {triple}")
+
+
 ROOT_USER = Need("root", '[ "$(id -u)" = 0 ]', "run tests/run as root")
 NAMESPACES = Need(
     "namespaces",

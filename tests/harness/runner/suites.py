@@ -17,6 +17,7 @@ from .needs import (
     given,
     packages,
     program,
+    rust_target,
     tool,
 )
 from .schedule import BACKGROUND
@@ -145,6 +146,8 @@ SLOW_SUITES = [
     Suite("hosts", "the .deb and a real application on two Debian 13 guests", "tests/hosts", GUESTS),
     Suite("hosts-worker", "a guest that boots without its control plane, and churn with cgroup v2",
           "tests/hosts --worker", GUESTS),
+    Suite("hosts-arm64", "the arm64 package and the example on an emulated guest", "tests/hosts --arm64",
+          (*GUESTS, packages("hosts-arm64"), rust_target("aarch64-unknown-linux-gnu"))),
     Suite("guest-kernel", "kube-proxy's packet tests and WireGuard on Debian 13's kernel", "tests/guest/kernel",
           GUESTS),
 ]
