@@ -165,7 +165,9 @@ impl Cluster for Objects {
         done(Ok(answer.to_string().into()))
     }
     fn change(&self, target: Target, patch: Patch) -> Answer<'_, Bytes> {
-        let Patch::Merge(patch) = patch else { panic!("only merge patches are used") };
+        let (Patch::Merge(patch) | Patch::Strategic(patch)) = patch else {
+            panic!("only merge patches are used")
+        };
         let changed = self.merge(&target.resource, &target.namespace, &target.name, &patch);
         done(changed.map(|value| value.to_string().into()))
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::types::core::v1::{Container, HostPathVolumeSource, Pod, VolumeMount};
@@ -10,7 +10,7 @@ use container_runtime::oci::host_mount::{Access, HostMount};
 use container_runtime::pod;
 use container_runtime::pod::expansion::Budget;
 
-use super::{Ready, VolumeError, VolumeManager, blocking, host_path, projected, subpath};
+use super::{Ready, VolumeError, VolumeManager, blocking, host_path, local_path, projected, subpath};
 
 /// How long a container start waits for the current contents of a volume.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,6 +21,8 @@ struct PlannedMount<'a> {
     volume_path: PathBuf,
     /// Set if the volume is a path of the host.
     host_path: Option<HostPathVolumeSource>,
+    /// The directory of a local-path volume.
+    local_path: Option<PathBuf>,
     sub_path: Option<String>,
     mount: HostMount,
 }
@@ -47,6 +49,9 @@ impl VolumeManager {
         for one in &planned {
             if let Some(source) = &one.host_path {
                 ensure_host_path(source).map_err(|error| one.error(error))?;
+            }
+            if let Some(directory) = &one.local_path {
+                check_local_path(directory, &one.volume_path).map_err(|error| one.error(error))?;
             }
             if let Some(sub_path) = &one.sub_path {
                 subpath::bind(&one.volume_path, sub_path, &one.mount.source)
@@ -87,7 +92,8 @@ impl VolumeManager {
         ready: &HashMap<String, Ready>,
         environment: &[(String, String)],
     ) -> Result<Vec<PlannedMount<'a>>, VolumeError> {
-        let pod_directory = self.pod_directory(&pod::id(pod).uid);
+        let uid = pod::id(pod).uid;
+        let pod_directory = self.pod_directory(&uid);
         let mut planned = Vec::new();
         for (index, wanted) in container.volume_mounts.iter().flatten().enumerate() {
             let name = wanted.name.as_str();
@@ -99,8 +105,10 @@ impl VolumeManager {
                 Some(_) => pod_directory.join(format!("volume-subpaths/{name}/{}/{index}", container.name)),
             };
             let spec = pod::spec(pod).volumes.iter().flatten().find(|one| one.name == name);
+            let local_path = self.local_paths.lock().get(&(uid.clone(), name.to_owned())).cloned();
             // Only a hostPath, in the Pod or behind a claim, is outside the Pod's directory.
-            let host_path = (!volume.path.starts_with(&pod_directory)).then(|| HostPathVolumeSource {
+            let is_host_path = local_path.is_none() && !volume.path.starts_with(&pod_directory);
+            let host_path = is_host_path.then(|| HostPathVolumeSource {
                 path: volume.path.display().to_string(),
                 type_: spec.and_then(|spec| spec.host_path.as_ref()?.type_.clone()),
             });
@@ -115,7 +123,14 @@ impl VolumeManager {
                 },
                 takes_label: volume.takes_label,
             };
-            planned.push(PlannedMount { name, volume_path: volume.path.clone(), host_path, sub_path, mount });
+            planned.push(PlannedMount {
+                name,
+                volume_path: volume.path.clone(),
+                host_path,
+                local_path,
+                sub_path,
+                mount,
+            });
         }
         Ok(planned)
     }
@@ -124,6 +139,10 @@ impl VolumeManager {
 async fn prepare_source(planned: &PlannedMount<'_>) -> io::Result<()> {
     if let Some(source) = planned.host_path.clone() {
         blocking::with_timeout(&planned.volume_path, move || ensure_host_path(&source)).await?;
+    }
+    if let Some(directory) = planned.local_path.clone() {
+        let mounted = planned.volume_path.clone();
+        blocking::with_timeout(&planned.volume_path, move || check_local_path(&directory, &mounted)).await?;
     }
     let Some(sub_path) = planned.sub_path.clone() else { return Ok(()) };
     let (base, target) = (planned.volume_path.clone(), planned.mount.source.clone());
@@ -135,6 +154,14 @@ async fn prepare_source(planned: &PlannedMount<'_>) -> io::Result<()> {
 
 fn ensure_host_path(source: &HostPathVolumeSource) -> io::Result<()> {
     host_path::create_if_missing(&host_path::prepare(source)?)
+}
+
+/// The directory can be lost or replaced while the Pod runs.
+fn check_local_path(directory: &Path, mounted: &Path) -> io::Result<()> {
+    if local_path::is_current(directory, mounted)? {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("{} was replaced, and is not mounted again yet", directory.display())))
 }
 
 fn access(wanted: &VolumeMount, volume: &Ready) -> Access {
@@ -183,7 +210,6 @@ fn sub_path(wanted: &VolumeMount, environment: &[(String, String)]) -> Result<Op
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
     use std::sync::Arc;
 
     use serde_json::{Value, json};

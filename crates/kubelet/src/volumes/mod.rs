@@ -155,6 +155,8 @@ pub struct VolumeManager {
     metrics: Arc<metrics::VolumeMetrics>,
     /// Claims in use, by the pod's uid: who counts how full they are asks nobody else.
     claimed: Arc<Mutex<HashMap<String, Vec<InUse>>>>,
+    /// The directories of local-path volumes, by Pod UID and volume name. Each container start checks them.
+    local_paths: Arc<Mutex<HashMap<(String, String), PathBuf>>>,
     /// By `UID/VOLUME`: a refresh and a container start may both write a volume.
     projecting: KeyedLocks,
 }
@@ -179,6 +181,7 @@ impl VolumeManager {
             disks,
             metrics: Arc::default(),
             claimed: Arc::default(),
+            local_paths: Arc::default(),
             projecting: KeyedLocks::default(),
         }
     }
@@ -369,6 +372,7 @@ impl VolumeManager {
     /// When something is still in use, or a driver is not there to take its own down.
     pub async fn remove(&self, uid: &str) -> Result<(), VolumeError> {
         self.claimed.lock().remove(uid);
+        self.local_paths.lock().retain(|(pod, _), _| pod != uid);
         let directory = self.pod_directory(uid);
         let io = |source| VolumeError::Io { volume: directory.display().to_string(), source };
         let subpaths = directory.join("volume-subpaths");

@@ -42,17 +42,11 @@ impl VolumeManager {
             self.csi.expand(pod, claimed, &wanted, &path).await?;
             return Ok(Ready::persistent(path, wanted.is_read_only));
         }
+        if let Some(directory) = local_path::directory(&claimed.volume) {
+            return self.provisioned(pod, volume, claimed, directory).await.map_err(io);
+        }
         if let Some(source) = &spec.host_path {
-            let path = host_path::set_up(source).await.map_err(io)?;
-            if local_path::is_provisioned(&claimed.volume) {
-                let (directory, pod) = (path.clone(), pod.clone());
-                let opened = blocking::with_timeout(&path, move || {
-                    host_path::create_if_missing(&directory)?;
-                    local_path::set_permissions(&directory, &pod)
-                });
-                opened.await.map_err(io)?;
-            }
-            return Ok(Ready::shared(path, is_read_only));
+            return Ok(Ready::shared(host_path::set_up(source).await.map_err(io)?, is_read_only));
         }
         if let Some(source) = &spec.local {
             return self.local(pod, claimed, source).await.map_err(io);
@@ -70,6 +64,31 @@ impl VolumeManager {
             return self.disk(pod, &name, &wanted, claimed.is_block(), &options).await;
         }
         Err(unsupported(&volume.name))
+    }
+
+    /// A volume of the local-path provisioner. One of type `hostPath` has no bind mount and no `fsGroup`.
+    async fn provisioned(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        claimed: &Claimed,
+        directory: PathBuf,
+    ) -> io::Result<Ready> {
+        let uid = pod::id(pod).uid;
+        local_path::ensure_directory(self.cluster.as_ref(), pod, &volume.name, claimed, &directory).await?;
+        self.local_paths.lock().insert((uid.clone(), volume.name.clone()), directory.clone());
+        let Some(source) = claimed.spec().local else {
+            return Ok(Ready::persistent(directory, claimed.is_read_only));
+        };
+        let (target, path) = (self.directory(&uid, "local-volume", &claimed.name()), directory.clone());
+        blocking::with_timeout(&directory, move || {
+            if mounts::is_mounted(&target) && !local_path::is_current(&path, &target)? {
+                mounts::unmount_below(&target)?;
+            }
+            Ok(())
+        })
+        .await?;
+        self.local(pod, claimed, &source).await
     }
 
     /// A directory or a device of this node. Each pod has a mount of its own, which says who
@@ -118,7 +137,11 @@ impl VolumeManager {
                     self.cluster.tell_pod(pod, EventMessage::warning("AlreadyMountedVolume", message));
                 }
             }
-            _ => give(self.cluster.as_ref(), pod, &target, is_read_only).await?,
+            _ => {
+                if !keeps_modes(pod, claimed, &target).await? {
+                    give(self.cluster.as_ref(), pod, &target, is_read_only).await?;
+                }
+            }
         }
         Ok(Ready::persistent(target, is_read_only))
     }
@@ -163,5 +186,13 @@ impl VolumeManager {
 
 async fn stat(path: &Path) -> io::Result<std::fs::Metadata> {
     let owned = path.to_owned();
-    blocking::with_timeout(path, move || std::fs::metadata(owned)).await
+    blocking::with_timeout(path, move || local_path::stat_existing(&owned)).await
+}
+
+async fn keeps_modes(pod: &Pod, claimed: &Claimed, path: &Path) -> io::Result<bool> {
+    if !local_path::is_provisioned(&claimed.volume) {
+        return Ok(false);
+    }
+    let (owned, pod) = (path.to_owned(), pod.clone());
+    blocking::with_timeout(path, move || local_path::keeps_modes(&owned, &pod)).await
 }

@@ -50,6 +50,29 @@ impl Node {
         self.cluster.put("persistentvolumes", volume);
     }
 
+    /// Binds the claim `c` to a new local-path volume of this type. Returns the volume's directory.
+    fn provision(&self, kind: &str) -> PathBuf {
+        let directory = self.path("volumes/pvc-c_n_c");
+        let claim = json!({"metadata": {"name": "c", "namespace": "n", "uid": "c"},
+            "spec": {"volumeName": "pvc-c"}, "status": {"phase": "Bound"}});
+        self.cluster.put("persistentvolumeclaims", claim);
+        let mut spec = json!({"claimRef": {"uid": "c"}});
+        spec[kind] = json!({"path": directory});
+        if kind == "hostPath" {
+            spec[kind]["type"] = json!("DirectoryOrCreate");
+        }
+        let annotations = json!({"pv.kubernetes.io/provisioned-by": "corten.dev/local-path"});
+        let volume = json!({"metadata": {"name": "pvc-c", "annotations": annotations}, "spec": spec});
+        self.cluster.put("persistentvolumes", volume);
+        directory
+    }
+
+    async fn assert_missing(&self, pod: &Pod, directory: &Path) {
+        let error = self.prepare(pod).await.expect_err("the directory is lost").to_string();
+        assert!(error.contains(&format!("path \"{}\" does not exist", directory.display())), "{error}");
+        assert!(!directory.exists());
+    }
+
     /// Attaches an empty loop device. The kernel frees it once it is unmounted and the file is closed.
     fn new_disk(&self) -> (String, fs::File) {
         let image = self.path("disk");
@@ -185,6 +208,87 @@ async fn only_unused_volumes_are_opened_and_only_dedicated_parents_are_closed() 
         node.prepare(&pod).await.expect("ready");
         let [parent, volume] = [parent, volume].map(|path| fs::metadata(path).expect("stat"));
         assert_eq!((parent.mode() & 0o777, volume.mode() & 0o777, volume.uid()), expected, "{existing}");
+    }
+}
+
+#[tokio::test]
+async fn a_local_path_directory_is_created_once() {
+    for kind in ["local", "hostPath"] {
+        let node = Node::start();
+        let directory = node.provision(kind);
+        let ready = node.volumes.prepare(&pod_with("a", claim(false), json!({}))).await.expect("created");
+        assert!(ready["v"].takes_label, "{kind}");
+        assert_eq!(group_and_mode(&directory).1, 0o777);
+        fs::write(ready["v"].path.join("note"), "").expect("write");
+        let for_backups = node.path("kubelet/pods/a/volumes/kubernetes.io~local-volume/pvc-c/note");
+        assert_eq!(for_backups.exists(), kind == "local");
+        node.volumes.remove_pod("a").await.expect("removed");
+        assert!(directory.join("note").exists());
+
+        // A new host has neither the volume nor the kubelet's state.
+        fs::remove_dir_all(node.path("volumes")).expect("lost");
+        fs::remove_dir_all(node.path("kubelet")).expect("lost");
+        let next = pod_with("b", claim(false), json!({}));
+        node.assert_missing(&next, &directory).await;
+        fs::create_dir_all(&directory).expect("mkdir");
+        node.prepare(&next).await.expect("the administrator chose an empty volume");
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_an_older_kubelet_mounted_is_not_created_again() {
+    let node = Node::start();
+    let directory = node.provision("hostPath");
+    let mut restored = pod_with("a", claim(false), json!({}));
+    let status = json!({"name": "c", "image": "", "imageID": "", "ready": true, "restartCount": 0, "containerID": "containerd://1"});
+    restored.status = serde_json::from_value(json!({"containerStatuses": [status]})).expect("a status");
+    node.assert_missing(&restored, &directory).await;
+    node.assert_missing(&pod_with("replacement", claim(false), json!({})), &directory).await;
+}
+
+#[tokio::test]
+async fn a_retained_volume_is_not_created_for_another_claim() {
+    let node = Node::start();
+    let directory = node.path("volumes/pvc-1");
+    let provisioner = json!({"pv.kubernetes.io/provisioned-by": "corten.dev/local-path"});
+    node.bind_claim(json!({"local": {"path": directory}}), provisioner);
+    node.assert_missing(&pod_with("a", claim(false), json!({})), &directory).await;
+}
+
+#[tokio::test]
+async fn a_container_restarts_only_once_its_lost_directory_is_restored() {
+    for kind in ["local", "hostPath"] {
+        let node = Node::start();
+        let (directory, pod) = (node.provision(kind), pod_with("a", claim(false), json!({})));
+        let ready = node.volumes.prepare(&pod).await.expect("created");
+        let start = || node.volumes.mounts(&pod, &pod::spec(&pod).containers[0], &ready, &[]);
+        fs::remove_dir(&directory).expect("lost");
+        assert!(start().is_err(), "{kind}");
+        node.assert_missing(&pod, &directory).await;
+        fs::create_dir(&directory).expect("mkdir");
+        fs::write(directory.join("restored"), "").expect("write");
+        node.prepare(&pod).await.expect("refreshed");
+        assert!(start().expect("it starts")[0].source.join("restored").exists(), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn fs_group_leaves_a_database_in_a_local_path_volume_alone() {
+    let always = json!({"fsGroup": 70, "fsGroupChangePolicy": "Always"});
+    for (kind, next, expected) in [
+        ("local", json!({"fsGroup": 70}), (70, 0o700)),
+        ("local", json!({"fsGroup": 80}), (80, 0o770)),
+        ("local", always.clone(), (70, 0o770)),
+        ("hostPath", always, (0, 0o700)),
+    ] {
+        let node = Node::start();
+        let database = node.provision(kind).join("db");
+        node.prepare(&pod_with("a", claim(false), json!({"fsGroup": 70}))).await.expect("created");
+        fs::create_dir(&database).expect("mkdir");
+        fs::set_permissions(&database, Permissions::from_mode(0o700)).expect("chmod");
+        node.volumes.remove_pod("a").await.expect("removed");
+        node.prepare(&pod_with("b", claim(false), next.clone())).await.expect("mounted again");
+        assert_eq!(group_and_mode(&database), expected, "{kind} {next}");
     }
 }
 

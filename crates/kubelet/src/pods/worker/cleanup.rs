@@ -1,4 +1,4 @@
-//! Tears down and removes a terminated Pod, and completes the local-path provisioner's cleanup Pods.
+//! Tears down and removes a terminated Pod, and completes the local-path provisioner's helper Pods.
 
 use api::types::core::v1::{Pod, PodStatus};
 use container_runtime::pod;
@@ -58,16 +58,16 @@ impl PodContext {
         }
     }
 
-    /// Deletes the volume and reports the Pod's final phase. Returns false for any other Pod, and
+    /// Does a helper Pod's work and reports its final phase. Returns false for any other Pod, and
     /// once the API server has that phase. Admission is not asked: a full disk must be freed.
-    pub(super) async fn delete_local_path(&self, pod: &Pod) -> bool {
-        let is_pending = !pod::is_over(pod) && pod.metadata.deletion_timestamp.is_none();
-        let Some(directory) = local_path::cleanup_target(pod).filter(|_| is_pending) else { return false };
-        let (phase, message) = match tokio::fs::remove_dir_all(&directory).await {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                ("Failed", Some(format!("delete {}: {error}", directory.display())))
-            }
-            _ => ("Succeeded", None),
+    pub(super) async fn run_local_path_helper(&self, pod: &Pod) -> bool {
+        if pod::is_over(pod) || pod.metadata.deletion_timestamp.is_some() {
+            return false;
+        }
+        let (phase, message) = match local_path::run_helper(pod).await {
+            None => return false,
+            Some(Ok(())) => ("Succeeded", None),
+            Some(Err(message)) => ("Failed", Some(message)),
         };
         let status =
             PodStatus { phase: Some(phase.to_owned()), message, ..pod.status.clone().unwrap_or_default() };

@@ -146,7 +146,9 @@ impl Worker {
         self.is_status_final |= context.tools.writer.is_written(&context.id);
         let desired = self.desired.borrow_and_update().clone();
         let observed = context.tools.runtime.observe(&context.id.uid).await?;
-        if !desired.is_gone && observed.containers.is_empty() && context.delete_local_path(&desired.pod).await
+        if !desired.is_gone
+            && observed.containers.is_empty()
+            && context.run_local_path_helper(&desired.pod).await
         {
             return Ok(IDLE);
         }
