@@ -70,6 +70,8 @@ pub fn status(node: &Node, inputs: &Inputs) -> Value {
         "runtimeHandlers": inputs.handlers.iter().map(handler).collect::<Vec<_>>(),
         "features": {"supplementalGroupsPolicy": true},
         "declaredFeatures": [
+            // The local-path provisioner makes `local` volumes only for kubelets that create their directories.
+            "CortenLocalVolumes",
             "InPlacePodLevelResourcesVerticalScaling",
             "InPlacePodVerticalScalingInitContainers",
             "RestartAllContainersOnContainerExits",
