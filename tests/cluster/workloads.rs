@@ -33,7 +33,7 @@ pub(crate) fn a_volume_is_writable_private_and_deleted_without_an_image(cluster:
         "containers": [{"command": ["touch", "/data/row"], "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
     });
     run_to_completion(&kubectl, "writer", spec);
-    let path = kubectl.run(&["get", "pv", "-o", "jsonpath={.items[0].spec.hostPath.path}"]);
+    let path = kubectl.run(&["get", "pv", "-o", "jsonpath={.items[0].spec.local.path}"]);
     let directory = Path::new(&path);
     assert!(directory.join("row").exists());
     let nobody_lists = |path: &Path| {

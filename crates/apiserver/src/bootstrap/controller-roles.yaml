@@ -85,6 +85,7 @@ local-path-provisioner:
     - {verbs: [create, delete], groups: [""], resources: [persistentvolumes, pods]}
     - {verbs: [get], groups: [""], resources: [nodes, persistentvolumes]}
     - {verbs: [get, patch], groups: [""], resources: [persistentvolumeclaims]}
+    - {verbs: [patch], groups: [""], resources: [persistentvolumeclaims/status]}
     - {verbs: [update], groups: [""], resources: [persistentvolumes/finalizers]}
 namespace-controller:
   rules:

@@ -35,6 +35,7 @@ pub const ALL: &[(&str, Start)] = &[
     ("persistentvolume-binder-controller", crate::storage::volume_binder::start_recycling),
     ("local-path-provisioner", crate::storage::local_path::start),
     ("local-path-provisioner", crate::storage::local_path::start_cleaning),
+    ("local-path-provisioner", crate::storage::local_path::host_path_check::start),
     ("persistentvolume-attach-detach-controller", crate::storage::attach_detach::start),
     ("persistentvolume-expander-controller", crate::storage::volume_expander::start),
     ("persistentvolumeclaim-protection-controller", crate::storage::pvc_protection::start),

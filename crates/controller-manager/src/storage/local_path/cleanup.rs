@@ -1,22 +1,15 @@
 //! The end of a volume: a pod on its node takes the directory away, then the
 //! volume goes.
 
-use api::types::core::v1::{self, Container, HostPathVolumeSource, PersistentVolume, Volume};
+use api::types::core::v1::PersistentVolume;
 use client::events::reference;
 use jiff::Timestamp;
 use reconcile::{Action, Plan};
 
-use super::provision::HOST;
+use super::helper_pod::CLEAN;
 use super::{PROVISIONED_BY, PROVISIONER, Released};
-use crate::informers::trimmed_pod::Pod;
-use crate::objects::{owners, pods};
-use crate::storage::cleanup_pods::{NAMESPACE, PAUSE, cleaner, require_claim_gone, require_unchanged};
-
-/// The label of a cleaning pod that names its volume.
-const VOLUME: &str = "corten.dev/volume";
-/// Names the directory to delete. The kubelet deletes it itself and never starts the container,
-/// which is there for older kubelets.
-const DELETE_DIRECTORY: &str = "corten.dev/delete-local-path";
+use crate::objects::pods;
+use crate::storage::cleanup_pods::{NAMESPACE, PAUSE, require_claim_gone, require_unchanged};
 
 /// Whether a volume of ours is to be taken away.
 pub(super) fn is_due(volume: &PersistentVolume) -> bool {
@@ -30,24 +23,6 @@ pub(super) fn is_due(volume: &PersistentVolume) -> bool {
         && policy == Some("Delete")
         && claim.is_some_and(|claim| claim.uid.as_ref().is_some_and(|uid| !uid.is_empty()))
         && volume.metadata.deletion_timestamp.is_none()
-}
-
-/// The name of the pod that takes a volume's directory away.
-pub(super) fn pod_name(volume: &PersistentVolume) -> String {
-    format!("clean-{}", owners::name(volume))
-}
-
-/// The volume that a cleaning pod is for.
-pub(super) fn volume_of(pod: &Pod) -> Option<String> {
-    pod.metadata.labels.as_ref()?.get(VOLUME).cloned()
-}
-
-/// The host name of the node that has a volume's directory.
-pub(super) fn host(volume: &PersistentVolume) -> Option<&str> {
-    let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
-    let terms = required.node_selector_terms.iter();
-    let mut expressions = terms.flat_map(|term| term.match_expressions.iter().flatten());
-    expressions.find(|one| one.key == HOST)?.values.as_ref()?.first().map(String::as_str)
 }
 
 pub(super) fn plan(released: &Released, now: Timestamp) -> Plan {
@@ -66,7 +41,7 @@ pub(super) fn plan(released: &Released, now: Timestamp) -> Plan {
         return if_still_released(Action::delete(volume));
     }
     let Some(pod) = &released.pod else {
-        let pod = cleaning_pod(volume, &released.image);
+        let pod = CLEAN.build(volume, &released.image);
         return pod.map(|pod| if_still_released(Action::create(&pod))).unwrap_or_default();
     };
     match pods::phase(pod) {
@@ -81,26 +56,4 @@ pub(super) fn plan(released: &Released, now: Timestamp) -> Plan {
         }
         _ => Plan::default(),
     }
-}
-
-/// A pod that sees only the parent directory, and deletes the volume's in it.
-fn cleaning_pod(volume: &PersistentVolume, image: &str) -> Option<v1::Pod> {
-    let path = &volume.spec.as_ref()?.host_path.as_ref()?.path;
-    let (root, directory) =
-        path.rsplit_once('/').filter(|(root, name)| !root.is_empty() && !name.is_empty())?;
-    let command = ["rm", "-rf", "--", &format!("/volumes/{directory}")].map(str::to_owned).to_vec();
-    let container = Container {
-        name: "clean".to_owned(),
-        image: Some(image.to_owned()),
-        command: Some(command),
-        ..Container::default()
-    };
-    let source = HostPathVolumeSource { path: root.to_owned(), type_: Some("DirectoryOrCreate".to_owned()) };
-    let source = Volume { name: "volumes".to_owned(), host_path: Some(source), ..Volume::default() };
-    let mut pod = cleaner(volume, pod_name(volume), container, source);
-    pod.metadata.labels = Some([(VOLUME.to_owned(), owners::name(volume).to_owned())].into());
-    pod.metadata.annotations = Some([(DELETE_DIRECTORY.to_owned(), directory.to_owned())].into());
-    pod.spec.get_or_insert_default().node_selector =
-        Some([(HOST.to_owned(), host(volume)?.to_owned())].into());
-    Some(pod)
 }

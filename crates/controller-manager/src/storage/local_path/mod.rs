@@ -1,7 +1,9 @@
 //! The local-path provisioner ([`PROVISIONER`]): PersistentVolumes in a directory of the selected Node,
-//! deleted by a cleanup Pod.
+//! which the kubelet creates at the first mount and a cleanup Pod deletes.
 
 mod cleanup;
+mod helper_pod;
+pub(crate) mod host_path_check;
 mod provision;
 #[cfg(test)]
 mod tests;
@@ -140,7 +142,7 @@ pub fn start_cleaning(context: &Context) -> Controller {
         })
         .mapped(&pods, |change| {
             let pod = change.new.or(change.old).filter(|_| change.key.namespace == NAMESPACE);
-            pod.and_then(|pod| cleanup::volume_of(pod))
+            pod.and_then(|pod| helper_pod::volume_of(pod))
                 .map(|name| ObjectKey::new("", name))
                 .into_iter()
                 .collect()
@@ -164,13 +166,13 @@ impl Reconciler for Cleaner {
     fn observe(&self, key: &ObjectKey) -> Option<Released> {
         let volume =
             self.volumes.get_key(key).filter(|volume| volume.metadata.deletion_timestamp.is_none())?;
-        let pod = self.pods.get(NAMESPACE, &cleanup::pod_name(&volume));
-        let pod = pod.filter(|pod| cleanup::volume_of(pod).as_ref() == Some(&key.name));
+        let pod = self.pods.get(NAMESPACE, &helper_pod::CLEAN.name(&volume));
+        let pod = pod.filter(|pod| helper_pod::volume_of(pod).as_ref() == Some(&key.name));
         if pod.is_none() && !cleanup::is_due(&volume) {
             return None;
         }
         let is_claim_bound_elsewhere = self.is_claim_bound_elsewhere(&volume);
-        let host = cleanup::host(&volume);
+        let host = helper_pod::host(&volume);
         let has_node =
             host.is_some_and(|host| self.nodes.list().iter().any(|node| provision::host_name(node) == host));
         Some(Released { volume, pod, has_node, is_claim_bound_elsewhere, image: self.image.clone() })

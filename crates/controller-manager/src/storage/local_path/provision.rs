@@ -2,8 +2,8 @@
 
 use api::metav1::ObjectMeta;
 use api::types::core::v1::{
-    HostPathVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
-    PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
+    HostPathVolumeSource, LocalVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
 };
 use client::events::reference;
 use client::verbs::target;
@@ -19,6 +19,8 @@ pub(super) const HOST: &str = "kubernetes.io/hostname";
 const WANTED_OF: &str = "volume.kubernetes.io/storage-provisioner";
 const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+/// The declared feature of a kubelet that creates a volume's directory once, whatever the volume's type.
+const LOCAL_VOLUMES: &str = "CortenLocalVolumes";
 /// The longest file name. Object names are ASCII.
 const NAME_MAX: usize = 255;
 
@@ -48,6 +50,12 @@ pub(super) fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
 pub(super) fn host_name(node: &Node) -> &str {
     let labels = node.metadata.labels.as_ref();
     labels.and_then(|labels| labels.get(HOST)).map_or_else(|| owners::name(node), String::as_str)
+}
+
+/// Whether a Node's kubelet creates and checks directories. Other kubelets need `DirectoryOrCreate`.
+pub(super) fn manages_directories(node: &Node) -> bool {
+    let mut features = node.status.iter().flat_map(|status| status.declared_features.iter().flatten());
+    features.any(|feature| feature == LOCAL_VOLUMES)
 }
 
 /// The name of the volume for a claim.
@@ -112,6 +120,12 @@ fn volume(wanted: &PendingClaim, node: &Node, name: String) -> PersistentVolume 
     let root = root.unwrap_or(&wanted.root).trim_end_matches('/').to_owned();
     let mut directory = format!("{name}_{}_{}", owners::namespace(claim), owners::name(claim));
     directory.truncate(NAME_MAX);
+    let path = format!("{root}/{directory}");
+    let (local, host_path) = if manages_directories(node) {
+        (Some(LocalVolumeSource { path, fs_type: None }), None)
+    } else {
+        (None, Some(HostPathVolumeSource { path, type_: Some("DirectoryOrCreate".to_owned()) }))
+    };
     let here = NodeSelectorRequirement {
         key: HOST.to_owned(),
         operator: "In".to_owned(),
@@ -128,10 +142,8 @@ fn volume(wanted: &PendingClaim, node: &Node, name: String) -> PersistentVolume 
             capacity: spec.resources.and_then(|resources| resources.requests),
             access_modes: spec.access_modes,
             claim_ref: Some(reference(claim)),
-            host_path: Some(HostPathVolumeSource {
-                path: format!("{root}/{directory}"),
-                type_: Some("DirectoryOrCreate".to_owned()),
-            }),
+            host_path,
+            local,
             mount_options: class.mount_options.clone(),
             node_affinity: Some(VolumeNodeAffinity {
                 required: Some(NodeSelector { node_selector_terms: vec![term] }),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
 use reconcile::simulation::{Rng, World};
 use reconcile::{Action, Plan};
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{PROVISIONER, PendingClaim, Released, cleanup, provision};
 use crate::fault_simulation::{Trial, delete, merge, put};
 use crate::informers::trimmed_pod::Pod;
+use crate::objects::{owners, pods};
 use crate::testing::{node, now, object, pod};
 
 fn wanted(claim: Value, class: Value) -> PendingClaim {
@@ -27,7 +28,8 @@ fn wanted(claim: Value, class: Value) -> PendingClaim {
         class: Arc::new(object(of_class)),
         node: Some(Arc::new(node(
             "n1",
-            json!({"metadata": {"labels": {"kubernetes.io/hostname": "host-1"}}}),
+            json!({"metadata": {"labels": {"kubernetes.io/hostname": "host-1"}},
+                "status": {"declaredFeatures": ["CortenLocalVolumes"]}}),
         ))),
         root: "/var/lib/volumes".to_owned(),
     }
@@ -44,10 +46,8 @@ fn created(plan: &Plan) -> Value {
 fn a_claim_gets_a_directory_on_its_node() {
     let volume = created(&provision::plan(&wanted(json!({}), json!({}))));
     let spec = &volume["spec"];
-    assert_eq!(
-        spec["hostPath"],
-        json!({"path": "/var/lib/volumes/pvc-u1_ns_data", "type": "DirectoryOrCreate"})
-    );
+    assert_eq!(spec["local"], json!({"path": "/var/lib/volumes/pvc-u1_ns_data"}));
+    assert_eq!(spec["hostPath"], Value::Null);
     assert_eq!((&spec["claimRef"]["uid"], &spec["capacity"]), (&json!("u1"), &json!({"storage": "1Gi"})));
     assert_eq!(spec["persistentVolumeReclaimPolicy"], "Delete");
     let terms = &spec["nodeAffinity"]["required"]["nodeSelectorTerms"];
@@ -57,15 +57,88 @@ fn a_claim_gets_a_directory_on_its_node() {
         json!({}),
         json!({"parameters": {"path": "/data/"}, "reclaimPolicy": "Retain"}),
     )));
-    assert_eq!(chosen["spec"]["hostPath"]["path"], "/data/pvc-u1_ns_data");
+    assert_eq!(chosen["spec"]["local"]["path"], "/data/pvc-u1_ns_data");
     assert_eq!(chosen["spec"]["persistentVolumeReclaimPolicy"], "Retain");
     let mut nowhere = wanted(json!({}), json!({}));
     nowhere.node = None;
     let rescheduled = provision::plan(&nowhere);
     assert_eq!(rescheduled.actions.iter().map(Action::verb).collect::<Vec<_>>(), ["require", "patch"]);
     let long = created(&provision::plan(&wanted(json!({"metadata": {"name": "x".repeat(253)}}), json!({}))));
-    let directory = long["spec"]["hostPath"]["path"].as_str().and_then(|path| path.rsplit('/').next());
+    let directory = long["spec"]["local"]["path"].as_str().and_then(|path| path.rsplit('/').next());
     assert_eq!(directory.map(str::len), Some(255));
+}
+
+/// A volume as it is provisioned for a kubelet that declares no features.
+fn host_path_volume() -> Value {
+    let mut old = wanted(json!({}), json!({}));
+    old.node = Some(Arc::new(node("n1", json!({}))));
+    created(&provision::plan(&old))
+}
+
+#[test]
+fn an_older_kubelet_gets_a_host_path_volume_which_is_cleaned_up_too() {
+    let source = json!({"path": "/var/lib/volumes/pvc-u1_ns_data", "type": "DirectoryOrCreate"});
+    let spec = &host_path_volume()["spec"];
+    assert_eq!((&spec["hostPath"], &spec["local"]), (&source, &Value::Null));
+    let pod = created(&released_with(json!({"spec": {"local": null, "hostPath": source}}), None, true));
+    assert_eq!(pod["metadata"]["annotations"]["corten.dev/delete-local-path"], "pvc-u1_ns_data");
+}
+
+#[test]
+fn host_path_volumes_are_checked_once_their_kubelet_is_upgraded() {
+    let end = Trial {
+        loops: vec![super::host_path_check::start],
+        given: |world| {
+            for name in ["upgraded", "old"] {
+                world.put(&node(name, json!({"metadata": {"labels": {"kubernetes.io/hostname": name}}})));
+            }
+            for (name, host) in [("used", "upgraded"), ("unused", "upgraded"), ("waiting", "old")] {
+                let claim =
+                    json!({"metadata": {"name": name, "namespace": "ns"}, "status": {"phase": "Bound"}});
+                put::<PersistentVolumeClaim>(world, claim);
+                let claims = world.list::<PersistentVolumeClaim>();
+                let claim = claims.iter().find(|one| owners::name(*one) == name).expect("the claim");
+                let mut volume = host_path_volume();
+                volume["metadata"]["name"] = provision::volume_name(claim).into();
+                let spec = &mut volume["spec"];
+                spec["claimRef"] = json!({"namespace": "ns", "name": name, "uid": owners::uid(claim)});
+                spec["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0]["values"] =
+                    json!([host]);
+                put::<PersistentVolume>(world, volume);
+            }
+        },
+        deeds: vec![|world| {
+            merge::<Node>(
+                world,
+                "",
+                "upgraded",
+                json!({"status": {"declaredFeatures": ["CortenLocalVolumes"]}}),
+            )
+        }],
+        others: |world, _| {
+            let claims = world.list::<PersistentVolumeClaim>();
+            let used = claims.iter().find(|one| owners::name(*one) == "used").expect("the claim");
+            let new = world.list::<Pod>().into_iter().find(|pod| !pods::has_ended(pod));
+            new.is_some_and(|pod| {
+                let name = pods::name(&pod);
+                let phase =
+                    if name.ends_with(&provision::volume_name(used)) { "Succeeded" } else { "Failed" };
+                merge::<Pod>(world, "kube-system", name, json!({"status": {"phase": phase}}))
+            })
+        },
+        open: vec!["lastTransitionTime"],
+        ..Trial::default()
+    }
+    .endure();
+    let condition = |name: &str| {
+        let claims = end.world.list::<PersistentVolumeClaim>();
+        let claim = claims.into_iter().find(|one| owners::name(one) == name)?;
+        Some(claim.status?.conditions?.pop()?.status)
+    };
+    assert_eq!(condition("used").as_deref(), Some("True"));
+    assert_eq!(condition("unused").as_deref(), Some("False"));
+    assert_eq!(condition("waiting"), None);
+    assert!(end.world.list::<Pod>().iter().all(pods::is_being_deleted));
 }
 
 #[test]
@@ -143,14 +216,9 @@ fn a_released_volume_goes_after_its_directory() {
 
 /// Runs the pods that take directories away.
 fn kubelet(world: &mut World, _: &mut Rng) -> bool {
-    let new = world.list::<Pod>().into_iter().find(|pod| !crate::objects::pods::has_ended(pod));
+    let new = world.list::<Pod>().into_iter().find(|pod| !pods::has_ended(pod));
     new.is_some_and(|pod| {
-        merge::<Pod>(
-            world,
-            "kube-system",
-            crate::objects::pods::name(&pod),
-            json!({"status": {"phase": "Succeeded"}}),
-        )
+        merge::<Pod>(world, "kube-system", pods::name(&pod), json!({"status": {"phase": "Succeeded"}}))
     })
 }
 
@@ -182,7 +250,7 @@ fn in_any_order_and_with_faults_a_claim_has_one_volume_and_it_goes_after_it() {
                     claim.is_some_and(|claim| claim.name.as_deref() == Some("goes"))
                 };
                 let released = world.list::<PersistentVolume>().into_iter().find(is_its).expect("it was made");
-                let name = crate::objects::owners::name(&released);
+                let name = owners::name(&released);
                 merge::<PersistentVolume>(world, "", name, json!({"status": {"phase": "Released"}}))
             },
         ],
@@ -239,8 +307,7 @@ fn a_claim_whose_volume_is_deleted_before_it_is_bound_gets_another() {
         },
         deeds: vec![|world| {
             let volume = world.list::<PersistentVolume>().pop();
-            volume
-                .is_some_and(|one| delete::<PersistentVolume>(world, "", crate::objects::owners::name(&one)))
+            volume.is_some_and(|one| delete::<PersistentVolume>(world, "", owners::name(&one)))
         }],
         ..Trial::default()
     }
