@@ -190,6 +190,23 @@ async fn a_terminating_pod_names_its_missing_csi_driver() {
 }
 
 #[tokio::test]
+async fn a_missing_volume_directory_is_blamed_until_a_container_starts() {
+    let event = json!({
+        "involvedObject": {"kind": "Pod", "name": "p", "uid": "p"}, "type": "Warning", "reason": "FailedMount",
+        "lastTimestamp": "2026-01-01T11:00:00Z",
+        "message": "MountVolume.SetUp failed for volume \"pvc-1\" : path \"/data/pvc-1_ns_db\" does not exist; mount",
+    });
+    for (started, is_blamed) in [(EARLIER, true), (JUST_NOW, false)] {
+        let mut pod = pod(json!({"state": {"terminated": {"exitCode": 255, "startedAt": started}}}));
+        pod["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "db"}}]);
+        let cluster = Cluster::new("True").with("pods", "p", pod).with("events", "e", event.clone());
+        let report = cluster.explain("Pod", "p").await.to_string();
+        assert_eq!(report.contains("/data/pvc-1_ns_db"), is_blamed, "{report}");
+        assert_eq!(report.contains("data is missing"), is_blamed, "{report}");
+    }
+}
+
+#[tokio::test]
 async fn pull_errors_are_told_apart() {
     for (message, expected) in [
         ("pull access denied", "create secret docker-registry p-registry --docker-server=a.test"),

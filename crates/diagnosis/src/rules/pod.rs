@@ -11,7 +11,7 @@ use super::logs::Log;
 use super::missing::link_if_missing;
 use super::parse::{containers, mentions, quoted};
 use super::template::{PodContainer, Template};
-use super::{crash, generic, image, policy, probes, scheduling, startup};
+use super::{crash, generic, image, policy, probes, scheduling, startup, storage};
 use crate::command::kubectl;
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
@@ -105,6 +105,14 @@ fn scheduled(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
             })
         })
         .collect();
+    let is_stopped =
+        all.is_empty() || all.iter().any(|container| at!(container.status.state.running).is_none());
+    if is_stopped
+        && !matches!(phase, "Succeeded" | "Failed")
+        && let Some(finding) = storage::missing_path(snapshot, pod)
+    {
+        return finding;
+    }
     let faults = all.iter().filter_map(|container| container_fault(snapshot, container));
     if let Some(worst) = faults.min_by_key(|finding| Reverse(finding.health)) {
         return worst;

@@ -8,14 +8,14 @@ use component_rules::typed::{at, items, lookup, text};
 use serde_json::{Value, json};
 
 use super::missing::{if_missing, link_if_missing};
-use super::parse::{claim_names, mentions, parse_selector};
+use super::parse::{claim_names, mentions, parse_selector, quoted};
 use super::{MAX_LINKS, generic};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, ObjectRef};
 use crate::report::abridged;
-use crate::snapshot::{Read, Snapshot};
+use crate::snapshot::{Read, Snapshot, last_seen};
 
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
@@ -48,6 +48,36 @@ pub(super) fn missing_claim(snapshot: &Snapshot, namespace: &str, name: &str) ->
     Some(if_missing::<PersistentVolumeClaim>(snapshot, namespace, name)?.choice(create).about(object))
 }
 
+/// A Pod that waits for the path of a local volume. The Event is outdated once a container has started.
+pub(super) fn missing_path(snapshot: &Snapshot, pod: &Pod) -> Option<Finding> {
+    claim_names(pod).next()?;
+    let (event, path) = snapshot.warnings(&pod.metadata, &["FailedMount"]).into_iter().find_map(|event| {
+        let message = text(at!(event.message));
+        Some((event, quoted(message, ": path").filter(|_| message.contains("does not exist"))?))
+    })?;
+    let statuses =
+        items(at!(pod.status.init_container_statuses)).chain(items(at!(pod.status.container_statuses)));
+    let starts = statuses.flat_map(|status| {
+        [
+            at!(status.state.running.started_at),
+            at!(status.state.terminated.started_at),
+            at!(status.last_state.terminated.started_at),
+        ]
+    });
+    if starts.flatten().max().is_some_and(|start| Some(start) >= last_seen(event).as_ref()) {
+        return None;
+    }
+    let node = text(at!(pod.spec.node_name));
+    let finding = Finding::failing(
+        "VolumePathMissing",
+        format!("cannot start: its volume's data is missing on Node {node}"),
+    );
+    Some(finding.details([text(at!(event.message))]).remedy(format!(
+        "on Node {node}, mount the disk or restore the data at {path}; to start with an empty volume instead, \
+         create that directory"
+    )))
+}
+
 fn users<'a>(snapshot: &'a Snapshot, claim: &PersistentVolumeClaim) -> Read<Vec<&'a Pod>> {
     let pods = snapshot
         .entries::<Pod>(claim.namespace())?
@@ -74,7 +104,8 @@ fn terminating_claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read
 }
 
 fn bound(claim: &PersistentVolumeClaim, volume: &str) -> Finding {
-    let conditions = items(at!(claim.status.conditions)).filter(|condition| condition.status == "True");
+    let conditions = items(at!(claim.status.conditions))
+        .filter(|condition| condition.status == "True" && condition.type_ != "corten.dev/DirectoryCreated");
     let finding = match conditions.clone().find(|condition| condition.type_.ends_with("Error")) {
         Some(error) => Finding::failing(&error.type_, format!("cannot change PersistentVolume {volume}"))
             .remedy("check the log of the CSI driver"),
