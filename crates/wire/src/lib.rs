@@ -18,6 +18,9 @@ pub mod objects {
 /// What a node serves about its pods.
 pub mod node {
     tonic::include_proto!("corten.node.v1");
+
+    /// The metadata key with which `PortForward` connects to an IP of the Pod instead of its loopback.
+    pub const POD_IP_METADATA: &str = "corten-pod-ip";
 }
 
 /// What schedulers say of pods that have no node.

@@ -379,6 +379,7 @@ impl Node for NodeService {
         &self,
         request: tonic::Request<Streaming<pb::PortForwardData>>,
     ) -> Result<tonic::Response<Self::PortForwardStream>, Status> {
+        let pod_ip = request.metadata().get(pb::POD_IP_METADATA).cloned();
         let (start, input) = port_forward::begin(request.into_inner()).await?;
         let reference = start.pod.clone().unwrap_or_default();
         let (_, shown) = self
@@ -387,8 +388,22 @@ impl Node for NodeService {
             .ok_or_else(|| refuse(&ApiStatus::not_found("", "pods", &reference.name)))?;
         let sandbox = shown.observed.sandbox().map(|sandbox| sandbox.id.clone());
         let sandbox = sandbox.ok_or_else(|| bad_request("the pod has no network"))?;
-        let stream = port_forward::forward(&self.pods.tools().runtime, &sandbox, start.port, input).await?;
-        Ok(tonic::Response::new(stream))
+        let port = u16::try_from(start.port)
+            .map_err(|_| bad_request(format!("{} is not a valid port", start.port)))?;
+        let connection = match &pod_ip {
+            Some(ip) => {
+                port_forward::dial_pod_ip(&shown.status, ip.to_str().unwrap_or_default(), port).await?
+            }
+            None => {
+                let dialled = self.pods.tools().runtime.dial(&sandbox, port).await;
+                dialled.map_err(|error| bad_request(error.to_string()))?
+            }
+        };
+        let mut response = tonic::Response::new(port_forward::forward(connection, port, input));
+        if let Some(ip) = pod_ip {
+            response.metadata_mut().insert(pb::POD_IP_METADATA, ip);
+        }
+        Ok(response)
     }
 
     async fn stats(&self, _: tonic::Request<pb::StatsRequest>) -> Result<tonic::Response<pb::Chunk>, Status> {

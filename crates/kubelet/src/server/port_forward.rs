@@ -1,9 +1,11 @@
-//! Port forwarding: one stream is one connection, dialled from inside the pod's
-//! network.
+//! Port forwarding: one stream is one connection, to the Pod's loopback or to its IP.
 
+use std::net::{IpAddr, SocketAddr};
+
+use api::types::core::v1::PodStatus;
 use bytes::Bytes;
-use container_runtime::runtime::Runtime;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,16 +25,26 @@ pub(super) async fn begin(
     }
 }
 
-/// Connects, and passes bytes both ways. Each direction ends by itself: what is
+/// Connects from the node's network, as a probe does. The address must be the Pod's now: the API server's
+/// may be stale, and another Pod's.
+pub(super) async fn dial_pod_ip(status: &PodStatus, ip: &str, port: u16) -> Result<TcpStream, Status> {
+    let own: Vec<IpAddr> = status.pod_ips.iter().flatten().filter_map(|one| one.ip.parse().ok()).collect();
+    let found = ip.parse::<IpAddr>().ok().filter(|ip| own.contains(ip));
+    let address =
+        SocketAddr::new(found.ok_or_else(|| bad_request(format!("{ip} is not an IP of the Pod")))?, port);
+    let connected = TcpStream::connect(address).await;
+    let stream = connected.map_err(|error| bad_request(format!("dial tcp {address}: {error}")))?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// Passes bytes both ways. Each direction ends by itself: what is
 /// under way in the other still arrives.
-pub(super) async fn forward(
-    runtime: &Runtime,
-    sandbox: &str,
-    port: u32,
+pub(super) fn forward(
+    connection: TcpStream,
+    port: u16,
     input: Streaming<pb::PortForwardData>,
-) -> Result<Answers<pb::PortForwardData>, Status> {
-    let port = u16::try_from(port).map_err(|_| bad_request(format!("{port} is not a valid port")))?;
-    let connection = runtime.dial(sandbox, port).await.map_err(|error| bad_request(error.to_string()))?;
+) -> Answers<pb::PortForwardData> {
     let (reader, writer) = connection.into_split();
     let (sender, receiver) = mpsc::channel(64);
     daemon::tasks::spawn_contained("port-forward", async move {
@@ -51,7 +63,7 @@ pub(super) async fn forward(
             () = sender.closed() => {}
         }
     });
-    Ok(Box::pin(ReceiverStream::new(receiver)))
+    Box::pin(ReceiverStream::new(receiver))
 }
 
 /// From the client to the pod.
@@ -88,6 +100,28 @@ async fn outward(
         let sent = sender.send(Ok(pb::PortForwardData { message: Some(message) })).await;
         if length == 0 || sent.is_err() {
             return Ok(());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_pods_own_ips_are_dialled() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.2:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let status = |ip: &str| -> PodStatus {
+            serde_json::from_value(json!({"podIPs": [{"ip": ip}]})).expect("a status")
+        };
+        let stream = dial_pod_ip(&status("127.0.0.2"), "127.0.0.2", address.port()).await.expect("connects");
+        assert_eq!(stream.peer_addr().expect("a peer"), address);
+        for ip in ["127.0.0.2", "localhost", ""] {
+            let refused = dial_pod_ip(&status("127.0.0.3"), ip, address.port()).await.expect_err("refused");
+            assert_eq!(refused.message(), format!("{ip} is not an IP of the Pod"));
         }
     }
 }
