@@ -53,6 +53,7 @@ fn a_cluster_works_on_an_ordinary_host() {
         networking::services_open_from_the_host(&cluster);
         workloads::a_loaded_image_runs_under_the_host_name_of_its_node(&cluster);
         workloads::a_volume_is_writable_private_and_deleted_without_an_image(&cluster);
+        workloads::the_proxy_reaches_pod_ips_and_tries_every_endpoint(&cluster);
         cluster.flags = &[];
         cluster.up().expect("the cluster is isolated again");
         assert_eq!(host::network_state(), before);

@@ -49,6 +49,37 @@ pub(crate) fn a_volume_is_writable_private_and_deleted_without_an_image(cluster:
     assert!(!directory.exists());
 }
 
+pub(crate) fn the_proxy_reaches_pod_ips_and_tries_every_endpoint(cluster: &Cluster) {
+    let kubectl = cluster.kubectl();
+    let serve =
+        "mkdir -p /tmp/www; echo answer > /tmp/www/index.html; exec httpd -f -p $ADDRESS:8080 -h /tmp/www";
+    let pod_ip = json!({"name": "ADDRESS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}});
+    for (name, address) in
+        [("pod-ip", pod_ip), ("loopback", json!({"name": "ADDRESS", "value": "127.0.0.1"}))]
+    {
+        let container = json!({"name": "c", "image": IMAGE, "imagePullPolicy": "Never", "env": [address],
+            "command": ["sh", "-c", serve],
+            "readinessProbe": {"exec": {"command": ["sh", "-c", "nc $ADDRESS 8080 </dev/null"]}, "periodSeconds": 1}});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": "proxied"}},
+            "spec": {"containers": [container], "terminationGracePeriodSeconds": 0}});
+        kubectl.with_file(&["create"], &pod).expect("created");
+    }
+    kubectl.run(&["wait", "pod", "-l", "app=proxied", "--for=condition=Ready", "--timeout=60s"]);
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "proxied"},
+        "spec": {"selector": {"app": "proxied"}, "ports": [{"port": 80, "targetPort": 8080}]}});
+    kubectl.with_file(&["create"], &service).expect("created");
+    let get = |target: &str| {
+        kubectl.try_run(&["get", "--raw", &format!("/api/v1/namespaces/default/{target}/proxy/")])
+    };
+    assert_eq!(get("pods/pod-ip:8080").expect("it listens on its IP"), "answer\n");
+    assert!(get("pods/loopback:8080").is_err());
+    eventually("the Service has endpoints", || get("services/proxied:80"));
+    for _ in 0..10 {
+        assert_eq!(get("services/proxied:80").expect("one endpoint answers"), "answer\n");
+    }
+    kubectl.run(&["delete", "service/proxied", "pod/pod-ip", "pod/loopback"]);
+}
+
 /// Runs a Pod of one container on the loaded image, and returns its log.
 fn run_to_completion(kubectl: &Kubectl, name: &str, mut spec: Value) -> String {
     spec["restartPolicy"] = "Never".into();

@@ -1,9 +1,12 @@
-//! Egress from the API server to webhooks and aggregated APIs. A Service's Pods are reached through their
-//! kubelet, so no route into the pod network is needed; other endpoints are dialled.
+//! Egress from the API server to webhooks and aggregated APIs. [`endpoints`] resolves a Service, and
+//! [`dial`] reaches its Pods.
 //!
 //! Connections are kept, so that a call costs only its own round trip.
 
+pub(crate) mod dial;
+pub(crate) mod endpoints;
 mod kubelet;
+mod route;
 pub(crate) mod tunnel;
 pub(crate) mod webhook_client;
 
@@ -16,7 +19,8 @@ use std::time::Duration;
 use api::text::chain;
 use base64::Engine as _;
 use bytes::Bytes;
-use client::{ClientFiles, Material, Stream};
+use client::{ClientFiles, Material};
+use futures::FutureExt as _;
 use http::{HeaderMap, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -24,11 +28,11 @@ use outbound::{Alpn, Connection, TlsConfig, Url};
 use parking_lot::Mutex;
 use serde_json::Value;
 use sha2::Digest as _;
-use tokio::net::TcpStream;
 
 use crate::storage::stored::Stored;
-use crate::storage::watch_cache::{Selected, WatchCache};
-use tunnel::tunnel;
+use crate::storage::watch_cache::WatchCache;
+use dial::{Attempt, Dialer, first_success};
+use endpoints::{Endpoint, Endpoints};
 
 pub use kubelet::{Kubelets, NodeClient};
 
@@ -38,8 +42,33 @@ const MAX_ANSWER: usize = 8 << 20;
 const MAX_IDLE: usize = 16;
 /// The most requests in a chain of redirects.
 const MAX_REQUESTS: usize = 10;
+/// How long a kept connection may be silent before its endpoint is checked.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
 
 type Sender = outbound::Sender<Full<Bytes>>;
+
+/// A connection to a webhook.
+struct Pooled {
+    endpoint: Endpoint,
+    sender: Sender,
+}
+
+/// A connection, and the response that has begun on it.
+type Exchange = (Pooled, http::Response<Incoming>);
+
+impl Pooled {
+    async fn post(mut self, to: &Destination, body: &Bytes) -> Result<Exchange, String> {
+        let request = Request::post(&to.path)
+            .header(header::HOST, to.authority())
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT, "application/json")
+            .header(header::USER_AGENT, "kube-apiserver-admission")
+            .body(Full::new(body.clone()))
+            .map_err(|error| error.to_string())?;
+        let response = self.sender.send(request).await.map_err(|error| chain(&error))?;
+        Ok((self, response))
+    }
+}
 
 /// A response that is read whole.
 struct Response {
@@ -163,11 +192,11 @@ impl Destination {
 pub struct EgressClient {
     cache: Arc<WatchCache>,
     kubelets: Arc<Kubelets>,
-    idle: Mutex<HashMap<(EgressTarget, [u8; 32]), Vec<Sender>>>,
+    idle: Mutex<HashMap<(EgressTarget, [u8; 32]), Vec<Pooled>>>,
 }
 
 impl EgressClient {
-    /// A client that finds services in the cache and reaches pods through their nodes.
+    /// A client that finds Services and Pods in the cache.
     #[must_use]
     pub fn new(cache: Arc<WatchCache>, kubelets: Arc<Kubelets>) -> Self {
         Self { cache, kubelets, idle: Mutex::default() }
@@ -179,16 +208,20 @@ impl EgressClient {
     /// The server cannot be reached in time, or answers with anything but 200 and JSON.
     pub(crate) async fn post(&self, to: &Destination, body: Bytes, limit: Duration) -> Result<Bytes, String> {
         let failed = |why: String| format!("Post {:?}: {why}", to.url());
-        match tokio::time::timeout(limit, self.try_post(to, body)).await {
+        match tokio::time::timeout(limit, self.try_post(to, body, limit)).await {
             Ok(answer) => answer.map_err(failed),
-            Err(_) => Err(failed("context deadline exceeded".to_owned())),
+            Err(_) => {
+                // If the connection was dead, the others probably are, and each would cost a call.
+                self.idle.lock().remove(&to.key());
+                Err(failed("context deadline exceeded".to_owned()))
+            }
         }
     }
 
-    async fn try_post(&self, to: &Destination, body: Bytes) -> Result<Bytes, String> {
+    async fn try_post(&self, to: &Destination, body: Bytes, limit: Duration) -> Result<Bytes, String> {
         let mut to = to.clone();
         for _ in 0..MAX_REQUESTS {
-            let response = self.post_once(&to, body.clone()).await?;
+            let response = self.post_once(&to, &body, limit).await?;
             if response.status.is_success() {
                 return Ok(response.body);
             }
@@ -201,43 +234,67 @@ impl EgressClient {
         Err(format!("stopped after {MAX_REQUESTS} redirects"))
     }
 
-    async fn post_once(&self, to: &Destination, body: Bytes) -> Result<Response, String> {
-        let request = || {
-            Request::post(&to.path)
-                .header(header::HOST, to.authority())
-                .header(header::CONTENT_TYPE, "application/json")
-                .header(header::ACCEPT, "application/json")
-                .header(header::USER_AGENT, "kube-apiserver-admission")
-                .body(Full::new(body.clone()))
-                .map_err(|error| error.to_string())
-        };
-        let (sender, response) = loop {
-            let Some(mut kept) = self.take(to) else {
-                let mut fresh = self.connect(to, None, Trust::Verified, to.webhook_alpn()).await?;
-                let response = fresh.send(request()?).await.map_err(|error| chain(&error))?;
-                break (fresh, response);
+    async fn post_once(&self, to: &Destination, body: &Bytes, limit: Duration) -> Result<Response, String> {
+        let endpoints = self.resolve(&to.place)?;
+        let (connection, response) = loop {
+            let Some(kept) = self.take(to, &endpoints) else {
+                break self.connect(to, &endpoints.ready).await?.post(to, body).await?;
             };
-            // A kept connection may have been closed by its server.
-            let sent = kept.send(request()?).await;
-            if let Ok(response) = sent {
-                break (kept, response);
+            let endpoint = kept.endpoint.clone();
+            let fail_over = async {
+                tokio::time::sleep(MAX_SILENCE.min(limit / 4)).await;
+                // Boxed, because few calls get here.
+                self.fail_over(to, body, &endpoint, &endpoints).boxed().await
+            };
+            tokio::select! {
+                // A kept connection may have been closed by its server.
+                sent = kept.post(to, body) => if let Ok(exchange) = sent {
+                    break exchange;
+                },
+                Some(exchange) = fail_over => break exchange,
             }
         };
         let response = read_response(response).await?;
-        self.keep(to, sender);
+        self.keep(to, connection);
         Ok(response)
     }
 
-    fn take(&self, to: &Destination) -> Option<Sender> {
-        self.idle.lock().get_mut(&to.key())?.pop()
+    /// Repeats a call at another endpoint if the silent one has also stopped accepting connections, as
+    /// on a Node that lost power. A webhook that is only slow is not called twice.
+    async fn fail_over(
+        &self,
+        to: &Destination,
+        body: &Bytes,
+        silent: &Endpoint,
+        endpoints: &Endpoints,
+    ) -> Option<Exchange> {
+        let mut candidates = vec![silent.clone()];
+        candidates.extend(endpoints.ready.iter().filter(|other| *other != silent).cloned());
+        if candidates.len() == 1 {
+            return None;
+        }
+        let fresh = self.connect(to, &candidates).await.ok()?;
+        if fresh.endpoint == *silent {
+            self.keep(to, fresh);
+            return None;
+        }
+        self.idle.lock().entry(to.key()).or_default().retain(|kept| kept.endpoint != *silent);
+        fresh.post(to, body).await.ok()
     }
 
-    fn keep(&self, to: &Destination, sender: Sender) {
+    fn take(&self, to: &Destination, endpoints: &Endpoints) -> Option<Pooled> {
+        let mut idle = self.idle.lock();
+        let kept = idle.get_mut(&to.key())?;
+        kept.retain(|one| endpoints.allows_reuse(&one.endpoint));
+        kept.pop()
+    }
+
+    fn keep(&self, to: &Destination, connection: Pooled) {
         let mut idle = self.idle.lock();
         let kept = idle.entry(to.key()).or_default();
-        kept.retain(|one| !one.is_closed());
+        kept.retain(|one| !one.sender.is_closed());
         if kept.len() < MAX_IDLE {
-            kept.push(sender);
+            kept.push(connection);
         }
     }
 
@@ -254,7 +311,8 @@ impl EgressClient {
         limit: Duration,
     ) -> Result<Bytes, String> {
         let asking = async {
-            let mut sender = self.connect(to, identity, trust, Alpn::Any).await?;
+            let connection = self.open(to, identity, trust, Alpn::Any).await?;
+            let mut sender = Sender::handshake(connection).await.map_err(|error| chain(&error))?;
             let request = headers
                 .iter()
                 .fold(Request::get(path), |request, (name, value)| request.header(*name, *value));
@@ -275,18 +333,15 @@ impl EgressClient {
 
     /// Whether a service's port has somebody behind it.
     pub(crate) fn has_endpoints(&self, namespace: &str, name: &str, port: u16) -> bool {
-        self.endpoints(namespace, name, port).is_ok()
+        self.resolve_service(namespace, name, port).is_ok_and(|endpoints| !endpoints.ready.is_empty())
     }
 
-    async fn connect(
-        &self,
-        to: &Destination,
-        identity: Option<(Material, Material)>,
-        trust: Trust,
-        alpn: Alpn,
-    ) -> Result<Sender, String> {
-        let connection = self.open(to, identity, trust, alpn).await?;
-        Sender::handshake(connection).await.map_err(|error| chain(&error))
+    /// A new connection to a webhook.
+    async fn connect(&self, to: &Destination, endpoints: &[Endpoint]) -> Result<Pooled, String> {
+        let (endpoint, connection) =
+            self.open_any(to, endpoints, (None, Trust::Verified), to.webhook_alpn()).await?;
+        let sender = Sender::handshake(connection).await.map_err(|error| chain(&error))?;
+        Ok(Pooled { endpoint, sender })
     }
 
     /// A connection to a server, which is shown a certificate if there is one.
@@ -300,7 +355,22 @@ impl EgressClient {
         trust: Trust,
         alpn: Alpn,
     ) -> Result<Connection, String> {
-        let stream = self.dial(to).await?;
+        let endpoints = self.resolve(&to.place)?;
+        Ok(self.open_any(to, &endpoints.ready, (identity, trust), alpn).await?.1)
+    }
+
+    /// The first endpoint that completes the TLS handshake. The kernel accepts connections even for a
+    /// server that hangs.
+    async fn open_any(
+        &self,
+        to: &Destination,
+        endpoints: &[Endpoint],
+        (identity, trust): (Option<(Material, Material)>, Trust),
+        alpn: Alpn,
+    ) -> Result<(Endpoint, Connection), String> {
+        if let (EgressTarget::Service { name, .. }, []) = (&to.place, endpoints) {
+            return Err(format!("no endpoints available for service {name:?}"));
+        }
         let trust = match trust {
             Trust::Anybody => client::Trust::Anybody,
             Trust::Verified if to.ca_bundle.is_empty() => client::Trust::System,
@@ -312,77 +382,42 @@ impl EgressClient {
             }
         };
         let files = ClientFiles { trust, identity, server_name: None };
-        let tls = TlsConfig::load(&files).map_err(|error| format!("caBundle: {error}"))?;
-        tls.connect(stream, &to.server_name(), alpn).await.map_err(|error| chain(&error))
-    }
-
-    async fn dial(&self, to: &Destination) -> Result<Box<dyn Stream>, String> {
-        match &to.place {
-            EgressTarget::Host(host, port) => direct(host, *port).await,
-            EgressTarget::Service { namespace, name, port } => {
-                let endpoints = self.endpoints(namespace, name, *port)?;
-                let picked = rand::random_range(0..endpoints.len());
-                match &endpoints[picked] {
-                    Endpoint::Address(host, port) => direct(host, *port).await,
-                    Endpoint::Pod { name, port } => self.to_pod(namespace, name, *port).await,
-                }
-            }
+        let tls = &TlsConfig::load(&files).map_err(|error| format!("caBundle: {error}"))?;
+        let dialer = Dialer { cache: &self.cache, kubelets: &self.kubelets, is_proxy: false };
+        let mut attempts: Vec<Attempt<'_, (Endpoint, Connection)>> = Vec::new();
+        for endpoint in endpoints {
+            let attempt = async move {
+                let stream = dialer.dial(endpoint).await?;
+                let connected = tls.connect(stream, &to.server_name(), alpn).await;
+                connected.map(|connection| (endpoint.clone(), connection)).map_err(|error| chain(&error))
+            };
+            attempts.push(attempt.boxed());
         }
-    }
-
-    async fn to_pod(&self, namespace: &str, name: &str, port: u16) -> Result<Box<dyn Stream>, String> {
-        let found = self.cache.resource("", "pods").get(namespace, name);
-        let pod = found.ok_or_else(|| format!("pod {namespace}/{name} is gone"))?;
-        let pod = pod.object().map_err(|error| error.to_string())?;
-        let node_name = pod.text(&["spec", "nodeName"]).to_owned();
-        let node = self.kubelets.node(&self.cache, &node_name).map_err(|status| status.message)?;
-        let reference = wire::node::PodRef {
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            uid: pod.uid().to_owned(),
-            container: String::new(),
-            node: node_name,
-        };
-        let stream = tunnel(node, reference, u32::from(port)).await.map_err(|status| status.message)?;
-        Ok(Box::new(stream))
+        first_success(attempts).await
     }
 
     /// The EndpointSlices of a Service.
     pub(crate) fn endpoint_slices(&self, namespace: &str, name: &str) -> Vec<Arc<Stored>> {
-        let selected = Selected {
-            namespace: namespace.to_owned(),
-            labels: api::LabelSelector::from_requirements(vec![api::selector::Requirement {
-                key: "kubernetes.io/service-name".to_owned(),
-                test: api::selector::Test::In(vec![name.to_owned()]),
-            }]),
-            ..Selected::default()
-        };
-        self.cache.resource("discovery.k8s.io", "endpointslices").list(&selected, 0, None).0
+        endpoints::slices(&self.cache, namespace, name)
     }
 
-    /// The ready endpoints of a service's port.
-    fn endpoints(&self, namespace: &str, name: &str, port: u16) -> Result<Vec<Endpoint>, String> {
+    fn resolve(&self, target: &EgressTarget) -> Result<Endpoints, String> {
+        match target {
+            EgressTarget::Host(host, port) => Ok(Endpoints::of_host(host, *port)),
+            EgressTarget::Service { namespace, name, port } => self.resolve_service(namespace, name, *port),
+        }
+    }
+
+    fn resolve_service(&self, namespace: &str, name: &str, port: u16) -> Result<Endpoints, String> {
         let found = self.cache.resource("", "services").get(namespace, name);
         let service = found.ok_or_else(|| format!("service {name:?} not found"))?;
         let service = service.object().map_err(|error| error.to_string())?;
         if service.text(&["spec", "type"]) == "ExternalName" {
-            return Ok(vec![Endpoint::Address(service.text(&["spec", "externalName"]).to_owned(), port)]);
+            return Ok(Endpoints::of_host(service.text(&["spec", "externalName"]), port));
         }
-        let ports = service.at(&["spec", "ports"]).and_then(Value::as_array).cloned().unwrap_or_default();
-        let wanted = ports
-            .iter()
-            .find(|one| one["port"] == port)
+        let port_name = endpoints::port_name(&service, port)
             .ok_or_else(|| format!("service {name:?} has no port {port}"))?;
-        let wanted = wanted["name"].as_str().unwrap_or_default();
-        let mut ready = Vec::new();
-        for slice in self.endpoint_slices(namespace, name) {
-            let slice = slice.object().map_err(|error| error.to_string())?;
-            ready.extend(ready_in(&slice, wanted));
-        }
-        if ready.is_empty() {
-            return Err(format!("no endpoints available for service {name:?}"));
-        }
-        Ok(ready)
+        Ok(Endpoints::of_service(&self.cache, &service, port_name))
     }
 }
 
@@ -409,36 +444,6 @@ fn decompress(headers: &HeaderMap, body: Bytes) -> std::io::Result<Bytes> {
     } else {
         Ok(Bytes::from(plain))
     }
-}
-
-enum Endpoint {
-    Address(String, u16),
-    Pod { name: String, port: u16 },
-}
-
-fn ready_in(slice: &api::Object, port: &str) -> Vec<Endpoint> {
-    let list = |field: &str| slice.get(field).and_then(Value::as_array).cloned().unwrap_or_default();
-    let number = list("ports")
-        .iter()
-        .find(|one| one["name"].as_str().unwrap_or_default() == port)
-        .and_then(|one| u16::try_from(one["port"].as_u64()?).ok());
-    let Some(port) = number else { return Vec::new() };
-    list("endpoints")
-        .iter()
-        .filter(|one| one["conditions"]["ready"].as_bool().unwrap_or(true))
-        .filter_map(|one| match one["targetRef"]["kind"].as_str() {
-            Some("Pod") => Some(Endpoint::Pod { name: one["targetRef"]["name"].as_str()?.to_owned(), port }),
-            _ => Some(Endpoint::Address(one["addresses"][0].as_str()?.to_owned(), port)),
-        })
-        .collect()
-}
-
-async fn direct(host: &str, port: u16) -> Result<Box<dyn Stream>, String> {
-    let stream =
-        TcpStream::connect((host, port)).await.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
-    // A call must not wait for the acknowledgement of its first part.
-    stream.set_nodelay(true).map_err(|error| error.to_string())?;
-    Ok(Box::new(stream))
 }
 
 #[cfg(test)]
@@ -495,27 +500,5 @@ mod tests {
         };
         assert_eq!(length_after_round_trip(1000), Some(1000));
         assert_eq!(length_after_round_trip(MAX_ANSWER + 1), None);
-    }
-
-    #[test]
-    fn ready_endpoints_are_found() {
-        let slice = api::Object::from_value(json!({
-            "ports": [{"name": "https", "port": 8443}, {"name": "http", "port": 80}],
-            "endpoints": [
-                {"addresses": ["10.0.0.1"], "conditions": {"ready": true}, "targetRef": {"kind": "Pod", "name": "p"}},
-                {"addresses": ["10.0.0.2"], "conditions": {"ready": false}},
-                {"addresses": ["10.0.0.3"], "conditions": {}},
-            ],
-        }))
-        .expect("an object");
-        let shown: Vec<String> = ready_in(&slice, "https")
-            .into_iter()
-            .map(|one| match one {
-                Endpoint::Pod { name, port } => format!("{name}:{port}"),
-                Endpoint::Address(host, port) => format!("{host}:{port}"),
-            })
-            .collect();
-        assert_eq!(shown, ["p:8443", "10.0.0.3:8443"]);
-        assert!(ready_in(&slice, "none").is_empty());
     }
 }

@@ -1,5 +1,7 @@
 //! One connection to a port of a pod, through the port-forward stream of its node.
 
+use std::net::SocketAddr;
+
 use api::Status;
 use bytes::Bytes;
 use daemon::tasks;
@@ -7,8 +9,9 @@ use futures::StreamExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc;
 use tonic::Streaming;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use wire::node::port_forward_data::Message;
-use wire::node::{PodRef, PortForwardData, PortForwardStart};
+use wire::node::{POD_IP_METADATA, PodRef, PortForwardData, PortForwardStart};
 
 use super::NodeClient;
 
@@ -23,14 +26,33 @@ pub(crate) struct Connection {
     pub(crate) from_pod: Streaming<PortForwardData>,
 }
 
-/// Opens a connection.
-pub(crate) async fn connect(mut node: NodeClient, pod: PodRef, port: u32) -> Result<Connection, Status> {
+/// A connection to a Pod, as a stream of bytes.
+pub(super) struct Tunnel {
+    pub(super) stream: DuplexStream,
+    /// Kubelets up to 0.2.0 ignore the Pod's IP, and connect to its loopback.
+    pub(super) is_loopback: bool,
+}
+
+/// Opens a connection to the Pod's loopback.
+pub(crate) async fn connect(node: NodeClient, pod: PodRef, port: u32) -> Result<Connection, Status> {
+    Ok(start(node, pod, port, MetadataMap::new()).await?.0)
+}
+
+/// Returns the connection, and the metadata of the kubelet's response.
+async fn start(
+    mut node: NodeClient,
+    pod: PodRef,
+    port: u32,
+    metadata: MetadataMap,
+) -> Result<(Connection, MetadataMap), Status> {
     let (to_pod, queue) = mpsc::channel(QUEUE);
     // The receiver is alive: it is handed to the call below.
     send_frame(&to_pod, Message::Start(PortForwardStart { pod: Some(pod), port })).await;
-    let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
-    let from_pod = node.port_forward(queue).await.map_err(|status| client::of_grpc(&status))?.into_inner();
-    Ok(Connection { to_pod, from_pod })
+    let mut request = tonic::Request::new(tokio_stream::wrappers::ReceiverStream::new(queue));
+    *request.metadata_mut() = metadata;
+    let response = node.port_forward(request).await.map_err(|status| client::of_grpc(&status))?;
+    let (metadata, from_pod, _) = response.into_parts();
+    Ok((Connection { to_pod, from_pod }, metadata))
 }
 
 /// Sends the pod something; whether it could be.
@@ -49,9 +71,13 @@ pub(crate) async fn received(from_pod: &mut Streaming<PortForwardData>) -> Optio
     }
 }
 
-/// One connection to a pod's port, as a stream of bytes.
-pub(crate) async fn tunnel(node: NodeClient, pod: PodRef, port: u32) -> Result<DuplexStream, Status> {
-    let Connection { to_pod, mut from_pod } = connect(node, pod, port).await?;
+/// Opens a connection to one of the Pod's IPs.
+pub(super) async fn tunnel(node: NodeClient, pod: PodRef, address: SocketAddr) -> Result<Tunnel, Status> {
+    let mut metadata = MetadataMap::new();
+    let ip: AsciiMetadataValue = address.ip().to_string().parse().map_err(Status::internal)?;
+    metadata.insert(POD_IP_METADATA, ip);
+    let (Connection { to_pod, mut from_pod }, metadata) =
+        start(node, pod, address.port().into(), metadata).await?;
     let (ours, theirs) = tokio::io::duplex(BUFFER);
     let (mut read, mut write) = tokio::io::split(ours);
     tasks::spawn_contained("tunnel-out", async move {
@@ -71,5 +97,5 @@ pub(crate) async fn tunnel(node: NodeClient, pod: PodRef, port: u32) -> Result<D
         // The reader sees the end, or is gone.
         drop(write.shutdown().await);
     });
-    Ok(theirs)
+    Ok(Tunnel { stream: theirs, is_loopback: !metadata.contains_key(POD_IP_METADATA) })
 }

@@ -1,23 +1,24 @@
 //! `proxy`: an HTTP request passed on to a pod, a service's pod, or a kubelet.
-//!
-//! Pods are reached through their node's port-forward stream, so that the API
-//! server needs no route into the pod network.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::json::Fields as _;
 use api::text::chain;
-use api::{Reason, Status};
-use futures::{StreamExt as _, stream};
+use api::{Object, Reason, Status};
+use client::Stream;
+use futures::{FutureExt as _, StreamExt as _, stream};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use outbound::{Alpn, Connection, TlsConfig, round_trip};
 use serde_json::Value;
 use wire::node::HttpRequest;
 
+use super::Connector;
 use super::links::Links;
-use super::{Connector, Located};
 use crate::egress::NodeClient;
-use crate::egress::tunnel::tunnel;
+use crate::egress::dial::{Attempt, Dialer, first_success, is_allowed, pod_ips};
+use crate::egress::endpoints::{Endpoints, port_name};
 use crate::request::body::{HttpResponse, pieces, read_body};
 use crate::request::{Address, Target};
 use crate::service::ApiService;
@@ -52,8 +53,6 @@ struct ProxyRequest {
     path: String,
     /// The path under which clients see the pod's own.
     prefix: String,
-    /// Whether it speaks TLS.
-    is_tls: bool,
 }
 
 /// Leads to the same address with a slash behind it, from which relative links work.
@@ -88,91 +87,95 @@ pub(super) async fn answer(
     // Before `/proxy` are the API's version, maybe a namespace, the resource and the name.
     let slashes = if address.kind.namespaced { 7 } else { 5 };
     let prefix = seen.match_indices('/').nth(slashes).map_or(seen, |(at, _)| &seen[..at]).to_owned();
-    let onward = ProxyRequest { path, prefix, is_tls: scheme == "https" };
-    match target.resource.as_str() {
-        "nodes" => {
-            let node = connector.kubelets().node(api_service.registry().cache(), name)?;
-            to_kubelet(node, onward.path, request).await
-        }
-        "services" => {
-            let (pod, port) = pick_endpoint(api_service, &address, port)?;
-            to_pod(connector.locate(api_service, &pod).await?, port, onward, request).await
-        }
-        _ => {
-            let located = connector.locate(api_service, &address).await?;
-            let port = pod_port(&located, port)?;
-            to_pod(located, port, onward, request).await
-        }
+    let cache = api_service.registry().cache();
+    if target.resource == "nodes" {
+        return to_kubelet(connector.kubelets().node(cache, name)?, path, request).await;
     }
+    let object = api_service.registry().get(&address, "").await?.object().map_err(Status::internal)?;
+    let dialer = Dialer { cache, kubelets: connector.kubelets(), is_proxy: true };
+    let (host, connection) = if target.resource == "services" {
+        connect_to_service(dialer, &object, port, scheme == "https").await?
+    } else {
+        connect_to_pod(dialer, &object, port, scheme == "https").await?
+    };
+    to_pod(connection, host, ProxyRequest { path, prefix }, request).await
 }
 
-fn pod_port(located: &Located, port: &str) -> Result<u32, Status> {
+/// Returns the value of the `Host` header, and the connection.
+async fn connect_to_pod(
+    dialer: Dialer<'_>,
+    pod: &Object,
+    port: &str,
+    is_tls: bool,
+) -> Result<(String, Connection), Status> {
+    let ip = pod_ips(pod).next().filter(|ip| is_allowed(*ip));
+    let ip = ip.ok_or_else(|| Status::bad_request("address not allowed"))?;
+    let port = pod_port(pod, port, is_tls)?;
+    let stream = dialer.dial_pod(pod, SocketAddr::new(ip, port)).await.map_err(refused)?;
+    Ok((format!("{}:{port}", pod.name()), handshake(stream, is_tls).await.map_err(refused)?))
+}
+
+fn pod_port(pod: &Object, port: &str, is_tls: bool) -> Result<u16, Status> {
     if let Ok(number) = port.parse() {
         return Ok(number);
     }
-    let containers = located.pod.at(&["spec", "containers"]).and_then(Value::as_array);
-    let ports = containers.into_iter().flatten().filter_map(|one| one["ports"].as_array()).flatten();
-    let number = |one: &Value| one["containerPort"].as_u64().and_then(|port| u32::try_from(port).ok());
+    let ports = pod.field("spec").list("containers").iter().flat_map(|container| container.list("ports"));
+    let number = |one: &Value| u16::try_from(one.int("containerPort")?).ok();
     let found = if port.is_empty() {
-        ports.filter_map(number).next().or(Some(80))
+        ports.filter_map(number).next().or(Some(if is_tls { 443 } else { 80 }))
     } else {
-        ports.filter(|one| one["name"] == port).find_map(number)
+        ports.filter(|one| one.text("name") == port).find_map(number)
     };
-    found.ok_or_else(|| Status::bad_request(format!("pod {} has no port named {port:?}", located.pod.name())))
+    found.ok_or_else(|| Status::bad_request(format!("pod {} has no port named {port:?}", pod.name())))
 }
 
-/// A ready endpoint of a service, and the number of the port there.
-fn pick_endpoint(api_service: &ApiService, service: &Address, port: &str) -> Result<(Address, u32), Status> {
-    let unavailable = || {
-        Status::new(
-            Reason::ServiceUnavailable,
-            format!("no endpoints available for service {:?}", service.name),
-        )
-    };
-    let pods = api_service.registry().kinds().find("", "v1", "pods").ok_or_else(Status::no_such_resource)?;
-    let slices = api_service.registry().cache().resource("discovery.k8s.io", "endpointslices");
-    let selected = crate::storage::watch_cache::Selected {
-        namespace: service.namespace.clone(),
-        labels: api::LabelSelector::from_requirements(vec![api::selector::Requirement {
-            key: "kubernetes.io/service-name".to_owned(),
-            test: api::selector::Test::In(vec![service.name.clone()]),
-        }]),
-        ..Default::default()
-    };
-    let found =
-        api_service.registry().cache().resource("", "services").get(&service.namespace, &service.name);
-    let spec = found.ok_or_else(|| service.not_found())?.object().map_err(Status::internal)?;
-    let service_ports = spec.at(&["spec", "ports"]).and_then(Value::as_array).cloned().unwrap_or_default();
-    let wanted = service_ports
-        .iter()
-        .find(|one| port.is_empty() || one["name"] == port || one["port"] == port)
-        .ok_or_else(|| Status::bad_request(format!("service {:?} has no port {port:?}", service.name)))?;
-    let mut candidates = Vec::new();
-    for slice in slices.list(&selected, 0, None).0 {
-        let slice = slice.object().map_err(Status::internal)?;
-        let ports = slice.get("ports").and_then(Value::as_array).cloned().unwrap_or_default();
-        let Some(number) = ports
-            .iter()
-            .find(|one| {
-                one["name"].as_str().unwrap_or_default() == wanted["name"].as_str().unwrap_or_default()
-            })
-            .and_then(|one| one["port"].as_u64())
-        else {
-            continue;
+/// Like [`connect_to_pod`], to the first ready endpoint that answers. As upstream, only Pods count.
+async fn connect_to_service(
+    dialer: Dialer<'_>,
+    service: &Object,
+    port: &str,
+    is_tls: bool,
+) -> Result<(String, Connection), Status> {
+    let endpoints = Endpoints::of_service(dialer.cache, service, service_port(service, port)?);
+    let mut attempts: Vec<Attempt<'_, (String, Connection)>> = Vec::new();
+    for endpoint in &endpoints.ready {
+        let Some(pod) = &endpoint.pod else { continue };
+        let attempt = async move {
+            let stream = dialer.dial(endpoint).await?;
+            let connected = handshake(stream, is_tls).await;
+            connected.map(|connection| (format!("{}:{}", pod.name, endpoint.port), connection))
         };
-        for endpoint in slice.get("endpoints").and_then(Value::as_array).into_iter().flatten() {
-            let ready = endpoint["conditions"]["ready"].as_bool().unwrap_or(true);
-            if let (true, Some(name)) = (ready, endpoint["targetRef"]["name"].as_str()) {
-                candidates.push((name.to_owned(), number));
-            }
-        }
+        attempts.push(attempt.boxed());
     }
-    if candidates.is_empty() {
-        return Err(unavailable());
+    if attempts.is_empty() {
+        let message = format!("no endpoints available for service {:?}", service.name());
+        return Err(Status::new(Reason::ServiceUnavailable, message));
     }
-    let (name, port) = candidates.swap_remove(rand::random_range(0..candidates.len()));
-    let address = Address { kind: pods, namespace: service.namespace.clone(), name };
-    Ok((address, u32::try_from(port).map_err(Status::internal)?))
+    first_success(attempts).await.map_err(refused)
+}
+
+/// The name of the port that a request gives by name, by number, or not at all.
+fn service_port<'a>(service: &'a Object, port: &'a str) -> Result<&'a str, Status> {
+    if port.is_empty() {
+        return Ok(service.field("spec").list("ports").first().map_or("", |first| first.text("name")));
+    }
+    let Ok(number) = port.parse::<u16>() else { return Ok(port) };
+    port_name(service, number).ok_or_else(|| {
+        let message = format!("no service port {number} found for service {:?}", service.name());
+        Status::new(Reason::ServiceUnavailable, message)
+    })
+}
+
+async fn handshake(stream: Box<dyn Stream>, is_tls: bool) -> Result<Connection, String> {
+    if !is_tls {
+        return Ok(Connection::plain(stream));
+    }
+    // Upstream dials the Pod's IP, so it sends no server name either.
+    TlsConfig::insecure().connect(stream, "", Alpn::Any).await.map_err(|error| chain(&error))
+}
+
+fn refused(error: String) -> Status {
+    Status::new(Reason::ServiceUnavailable, format!("error trying to reach service: {error}"))
 }
 
 async fn to_kubelet(
@@ -203,24 +206,12 @@ async fn to_kubelet(
 }
 
 async fn to_pod(
-    located: Located,
-    port: u32,
+    connection: Connection,
+    host: String,
     onward: ProxyRequest,
     request: Request<Incoming>,
 ) -> Result<Response<HttpResponse>, Status> {
-    let refused = |error: String| {
-        Status::new(Reason::ServiceUnavailable, format!("error trying to reach service: {error}"))
-    };
-    let reference = located.reference("");
-    let host = format!("{}:{port}", located.pod.name());
-    let stream = tunnel(located.node, reference, port).await?;
     let failed = |error: outbound::Error| refused(chain(&error));
-    let connection = if onward.is_tls {
-        // Upstream dials the Pod's IP, so it sends no server name either.
-        TlsConfig::insecure().connect(Box::new(stream), "", Alpn::Any).await.map_err(failed)?
-    } else {
-        Connection::plain(stream)
-    };
     let (mut parts, body) = request.into_parts();
     let body = read_body(body).await?;
     HOP.iter().for_each(|name| drop(parts.headers.remove(name)));
@@ -274,7 +265,28 @@ async fn to_pod(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn a_service_port_is_found_by_name_or_number() {
+        let ports = json!([
+            {"name": "dns", "port": 53, "protocol": "UDP"},
+            {"name": "dns-tcp", "port": 53, "protocol": "TCP"},
+            {"name": "web", "port": 80, "protocol": "TCP"},
+        ]);
+        let service = Object::from_value(json!({"spec": {"ports": ports}})).expect("an object");
+        for (port, expected) in [
+            ("", Some("dns")),
+            ("web", Some("web")),
+            ("80", Some("web")),
+            ("53", Some("dns-tcp")),
+            ("81", None),
+        ] {
+            assert_eq!(service_port(&service, port).ok(), expected, "{port}");
+        }
+    }
 
     #[test]
     fn names() {
