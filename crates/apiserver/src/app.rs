@@ -56,6 +56,7 @@ pub struct Running {
 /// What cannot be read, opened or listened on.
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     let choice = Choice::new(&flags.enable_admission_plugins, &flags.disable_admission_plugins)?;
+    check_kubelet_authority(flags)?;
     let tls = server_tls(flags, shell)?;
     let startup = StartupListener::new(shell.shutdown.clone());
     let listeners = Listeners::bind(flags.listen(), tls, &startup, &shell.shutdown)?;
@@ -297,6 +298,18 @@ fn keys_url(flags: &Flags) -> String {
 fn proxy_identity(flags: &Flags) -> Option<(Material, Material)> {
     let file = |path: &Option<std::path::PathBuf>| path.clone().map(Material::File);
     Some((file(&flags.proxy_client_cert_file)?, file(&flags.proxy_client_key_file)?))
+}
+
+/// The file is read again for each connection, where its absence would only break logs and exec.
+fn check_kubelet_authority(flags: &Flags) -> anyhow::Result<()> {
+    let Some(path) = given(&flags.kubelet_certificate_authority) else { return Ok(()) };
+    let pem = Material::File(path.to_owned()).read().context("--kubelet-certificate-authority")?;
+    anyhow::ensure!(
+        String::from_utf8_lossy(&pem).contains("-----BEGIN CERTIFICATE-----"),
+        "--kubelet-certificate-authority: {} holds no PEM certificate",
+        path.display()
+    );
+    Ok(())
 }
 
 /// Unlike upstream, kubelets are always verified: without any CA, none is trusted.

@@ -210,6 +210,17 @@ fn half_a_key_pair_is_refused() {
     assert_eq!(fs::read_to_string(server.path("certs/apiserver.key")).expect("kept"), "mine");
 }
 
+#[test]
+fn an_unusable_kubelet_ca_stops_the_start() {
+    let server = Server::new();
+    for (file, expected) in [("absent.crt", "read absent.crt"), ("sa-signer.key", "holds no PEM certificate")]
+    {
+        let flag = format!("--kubelet-certificate-authority={file}");
+        let error = error_of(&server.command().arg(flag).output().expect("runs"));
+        assert!(error.contains("--kubelet-certificate-authority") && error.contains(expected), "{error}");
+    }
+}
+
 /// envtest passes `--insecure-port` if the help mentions it, and gives up if `--help` fails.
 #[test]
 fn the_help_offers_no_insecure_port() {
