@@ -13,6 +13,11 @@ use tokio::time::Instant;
 
 use crate::verbs::Client;
 
+const DEFAULT_RENEW_DEADLINE: Duration = Duration::from_secs(10);
+const DEFAULT_RETRY: Duration = Duration::from_secs(2);
+/// The most by which a candidate's pause exceeds the retry period.
+const JITTER_FACTOR: f64 = 1.2;
+
 /// Leader election settings.
 #[derive(Clone, Debug)]
 pub struct LeaderElection {
@@ -39,8 +44,24 @@ impl LeaderElection {
             name: name.to_owned(),
             identity: identity.to_owned(),
             lease: Duration::from_secs(15),
-            renew_deadline: Duration::from_secs(10),
-            retry: Duration::from_secs(2),
+            renew_deadline: DEFAULT_RENEW_DEADLINE,
+            retry: DEFAULT_RETRY,
+        }
+    }
+
+    /// Checks the times by client-go's rules.
+    ///
+    /// # Errors
+    /// A holder could outlast its Lease, or would have no time to renew it.
+    pub fn validate(&self) -> Result<(), &'static str> {
+        if self.lease <= self.renew_deadline {
+            Err("leaseDuration must be greater than renewDeadline")
+        } else if self.renew_deadline.as_secs_f64() <= self.retry.as_secs_f64() * JITTER_FACTOR {
+            Err("renewDeadline must be greater than retryPeriod*JitterFactor (1.2)")
+        } else if self.retry.is_zero() {
+            Err("retryPeriod must be greater than zero")
+        } else {
+            Ok(())
         }
     }
 
@@ -60,7 +81,7 @@ impl LeaderElection {
                     tracing::warn!(lease = %self.name, error = %status, "cannot acquire the leader lease")
                 }
             }
-            tokio::time::sleep(self.retry.mul_f64(rand::random_range(1.0..1.2))).await;
+            tokio::time::sleep(self.retry.mul_f64(rand::random_range(1.0..JITTER_FACTOR))).await;
         };
         tracing::info!(lease = %self.name, identity = %self.identity, "acquired the leader lease");
         let (stop, stopped) = oneshot::channel();
@@ -84,10 +105,11 @@ impl LeaderElection {
         })
     }
 
-    /// Time between successful renewals. They are most of an idle cluster's disk writes, so every
-    /// other one is skipped if that leaves over half of the deadline for retries.
+    /// Time between successful renewals. They are most of an idle cluster's disk writes, so with the
+    /// default times every other one is skipped. Times that an operator chose are followed exactly.
     fn renew_interval(&self) -> Duration {
-        if self.retry < self.renew_deadline / 4 { self.retry * 2 } else { self.retry }
+        let is_default = (self.renew_deadline, self.retry) == (DEFAULT_RENEW_DEADLINE, DEFAULT_RETRY);
+        if is_default { self.retry * 2 } else { self.retry }
     }
 
     async fn try_take(
@@ -245,5 +267,35 @@ impl Leadership {
         if self.done.await.is_err() {
             tracing::warn!("the lease renewal task panicked");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn election(times: [u64; 3]) -> LeaderElection {
+        let [lease, renew_deadline, retry] = times.map(Duration::from_secs);
+        LeaderElection { lease, renew_deadline, retry, ..LeaderElection::new("test", "a") }
+    }
+
+    #[test]
+    fn times_are_validated_as_in_client_go() {
+        for (times, is_valid) in [
+            ([15, 10, 2], true),
+            ([137, 107, 26], true),
+            ([10, 10, 2], false),
+            ([15, 10, 9], false),
+            ([15, 0, 0], false),
+            ([15, 10, 0], false),
+        ] {
+            assert_eq!(election(times).validate().is_ok(), is_valid, "{times:?}");
+        }
+    }
+
+    #[test]
+    fn a_chosen_retry_period_is_the_renewal_interval() {
+        assert_eq!(election([60, 40, 5]).renew_interval(), Duration::from_secs(5));
+        assert_eq!(election([15, 10, 2]).renew_interval(), Duration::from_secs(4));
     }
 }

@@ -8,6 +8,7 @@ use client::{Client, Kubeconfig, Recorder, Session};
 use daemon::{Clock, Shell};
 use reconcile::{Controller, Metrics, Runtime};
 
+use crate::command_line::CommandLine;
 use crate::context::Context;
 use crate::controllers;
 use crate::flags::Flags;
@@ -18,6 +19,17 @@ use crate::informers::shared::SharedInformers;
 /// # Errors
 /// Flags that name unreadable files or unknown controllers.
 pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
+    run_command_line(flags.into(), shell).await
+}
+
+/// [`run`], with the leader election times of a command line.
+///
+/// # Errors
+/// As [`run`], or the times are invalid.
+pub async fn run_command_line(command_line: CommandLine, shell: Shell) -> anyhow::Result<()> {
+    let identity = format!("{}_{:x}", host_name(), shell.clock.now().as_nanosecond());
+    let election = command_line.election(&identity)?;
+    let flags = command_line.flags;
     let session: Session = Kubeconfig::load(&flags.kubeconfig)?.session(None)?;
     let client = Client::new(&session, "kube-controller-manager")?;
     let reviewer = client.clone();
@@ -33,13 +45,11 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
     let metrics = Metrics::default();
     shell.health.metrics(|registry| metrics.register(registry));
     shell.ready();
-    if !flags.leader_elect {
+    let Some(election) = election else {
         let stop = shell.shutdown.clone();
         control(flags, root_ca.into(), client, &shell, metrics, async move { stop.begun().await }).await;
         return Ok(());
-    }
-    let identity = format!("{}_{:x}", host_name(), shell.clock.now().as_nanosecond());
-    let election = LeaderElection::new("kube-controller-manager", &identity);
+    };
     let (runtime, context) = prepare(flags, root_ca.into(), client.clone(), &shell, metrics);
     campaign(&election, &client, &runtime, &context, &shell).await;
     Ok(())

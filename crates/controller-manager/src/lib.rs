@@ -7,6 +7,7 @@ mod app;
 pub mod auth;
 #[cfg(test)]
 mod cluster_simulation;
+mod command_line;
 pub mod context;
 pub mod controllers;
 #[cfg(test)]
@@ -23,7 +24,8 @@ pub mod storage;
 mod testing;
 pub mod workloads;
 
-pub use app::{build, control, run};
+pub use app::{build, control, run, run_command_line};
+pub use command_line::CommandLine;
 
 mod released;
 

@@ -1,6 +1,6 @@
 //! `kube-controller-manager`.
 
-use controller_manager::flags::Flags;
+use controller_manager::CommandLine;
 
 /// See docs/decisions/0013.
 #[cfg(feature = "jemalloc")]
@@ -12,8 +12,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 static ALLOCATOR_OPTIONS: &[u8; 48] = b"background_thread:true,max_background_threads:1\0";
 
 fn main() -> anyhow::Result<()> {
-    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
+    let command_line: CommandLine = daemon::config::parse_from(upstream_config::arguments::<CommandLine>()?)?;
     client::observe_requests(daemon::metrics::api_request);
-    let common = flags.serving.shell_flags(&flags.common);
-    daemon::run(&common, |shell| controller_manager::run(flags, shell))
+    let common = command_line.flags.serving.shell_flags(&command_line.flags.common);
+    daemon::run(&common, |shell| controller_manager::run_command_line(command_line, shell))
 }

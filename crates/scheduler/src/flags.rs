@@ -1,7 +1,9 @@
 //! Command-line flags of the scheduler.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use api::duration::parse_flag;
 use clap::Parser;
 use daemon::secure_serving::SecureServingFlags;
 use daemon::shell::CommonFlags;
@@ -32,6 +34,23 @@ pub struct Flags {
     /// Holder identity in the leader election Lease. Defaults to the hostname and a random suffix.
     #[arg(long, value_name = "NAME")]
     pub leader_elect_identity: Option<String>,
+}
+
+/// Assign pending Pods to Nodes.
+#[derive(Debug, Parser)]
+#[command(name = "kube-scheduler", version)]
+pub(crate) struct CommandLine {
+    #[command(flatten)]
+    pub(crate) flags: Flags,
+    /// Time without a renewal after which another instance takes the Lease. Defaults to the configuration file's value, or 15s.
+    #[arg(long, value_parser = parse_flag, value_name = "DURATION", help_heading = "Leader election")]
+    pub(crate) leader_elect_lease_duration: Option<Duration>,
+    /// Time after which a leader that cannot renew the Lease stops; less than the lease duration. Defaults to the configuration file's value, or 10s.
+    #[arg(long, value_parser = parse_flag, value_name = "DURATION", help_heading = "Leader election")]
+    pub(crate) leader_elect_renew_deadline: Option<Duration>,
+    /// Time between attempts to acquire or renew the Lease. Defaults to the configuration file's value, or 2s.
+    #[arg(long, value_parser = parse_flag, value_name = "DURATION", help_heading = "Leader election")]
+    pub(crate) leader_elect_retry_period: Option<Duration>,
 }
 
 impl Flags {

@@ -13,6 +13,7 @@ use client::leader_election::LeaderElection;
 
 pub use self::file::Configuration;
 pub use self::profiles::profiles;
+use crate::flags::CommandLine;
 pub use crate::flags::Flags;
 
 /// The scheduler of pods that name none.
@@ -37,12 +38,55 @@ impl Settings {
         let arguments: Vec<String> = std::env::args().collect();
         let path = config_path(&arguments);
         let file = path.map(|path| Configuration::read(Path::new(path))).transpose()?.flatten();
-        let translated = upstream_config::arguments::<Flags>()?;
-        let flags = match file {
-            Some(_) => Flags::parse_from(translated),
+        let translated = upstream_config::arguments::<CommandLine>()?;
+        let command_line = match file {
+            Some(_) => CommandLine::parse_from(translated),
             None => daemon::config::parse_from(translated)?,
         };
-        Ok(Self { flags, file: file.unwrap_or_default() })
+        Self::merge(command_line, file.unwrap_or_default())
+    }
+
+    /// Applies the leader election flags to the file.
+    ///
+    /// Up to 0.2.0, these flags were accepted only with their defaults and had no effect, and the file was
+    /// not validated. Such a scheduler must start with the same times, so only other values override the
+    /// file and make invalid times an error.
+    #[expect(clippy::print_stderr, reason = "logging starts after the flags are parsed")]
+    fn merge(command_line: CommandLine, mut file: Configuration) -> anyhow::Result<Self> {
+        let (times, default) = (&mut file.leader_election, LeaderElection::new("", ""));
+        let mut is_overridden = false;
+        for (name, flag, time, default) in [
+            (
+                "lease-duration",
+                command_line.leader_elect_lease_duration,
+                &mut times.lease_duration,
+                default.lease,
+            ),
+            (
+                "renew-deadline",
+                command_line.leader_elect_renew_deadline,
+                &mut times.renew_deadline,
+                default.renew_deadline,
+            ),
+            ("retry-period", command_line.leader_elect_retry_period, &mut times.retry_period, default.retry),
+        ] {
+            // As upstream, zero in the file stands for the default.
+            *time = time.filter(|time| !time.is_zero());
+            if flag.is_some_and(|flag| flag != default) {
+                *time = flag;
+                is_overridden = true;
+            } else if flag.is_some() && time.is_some_and(|time| time != default) {
+                eprintln!(
+                    "notice: --leader-elect-{name} has its default value, so the configuration file's applies"
+                );
+            }
+        }
+        let settings = Self { flags: command_line.flags, file };
+        if let Some(Err(why)) = settings.election().map(|election| election.validate()) {
+            anyhow::ensure!(!is_overridden, "invalid --leader-elect-* flags: {why}");
+            eprintln!("warning: invalid leaderElection in the configuration file: {why}");
+        }
+        Ok(settings)
     }
 
     /// How to reach the API server.

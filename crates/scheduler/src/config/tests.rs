@@ -45,6 +45,26 @@ fn leader_election_is_on_unless_switched_off() {
 }
 
 #[test]
+fn leader_election_flags_override_the_file_and_released_settings_keep_their_times() {
+    let slow = "leaderElection: {leaseDuration: 90s, renewDeadline: 60s, retryPeriod: 0s}";
+    for (flag, file, expected) in [
+        ("--leader-elect-retry-period=5s", "", Some([15, 10, 5])),
+        ("--leader-elect-lease-duration=2m", slow, Some([120, 60, 2])),
+        ("--leader-elect-lease-duration=30s", slow, None),
+        ("--leader-elect-retry-period=0s", "", None),
+        ("--leader-elect-lease-duration=15s", slow, Some([90, 60, 2])),
+        ("--leader-elect", "leaderElection: {leaseDuration: 10s}", Some([10, 10, 2])),
+    ] {
+        let command_line = CommandLine::try_parse_from(["kube-scheduler", flag]).expect("parses");
+        let settings = Settings::merge(command_line, read(file).expect("it is read")).ok();
+        let election = settings.and_then(|settings| settings.election());
+        let seconds =
+            election.map(|one| [one.lease, one.renew_deadline, one.retry].map(|time| time.as_secs()));
+        assert_eq!(seconds, expected, "{flag} {file}");
+    }
+}
+
+#[test]
 fn the_kubeconfig_comes_from_either_side() {
     let settings = |more: &[&str], file: &str| {
         let flags = Flags::try_parse_from(["kube-scheduler"].iter().chain(more)).expect("parses");
