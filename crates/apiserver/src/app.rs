@@ -22,12 +22,13 @@ use crate::extensions::resource_metrics::ResourceMetrics;
 use crate::filters::audit::Audit;
 use crate::filters::authn::legacy_token_tracking;
 use crate::filters::authn::token_file::TokenFile;
-use crate::filters::authn::{Authenticator, BootstrapTokens, Issuing, Tokens};
+use crate::filters::authn::{Authenticator, BootstrapTokens, Issuing, TokenLifetimes, Tokens};
 use crate::filters::flow_control::{self, FlowControl, InFlight};
 use crate::filters::limits::{Limit, RequestFilters};
 use crate::filters::timeout::Deadline;
 use crate::flags::{Flags, given};
 use crate::history::{History, Retention};
+use crate::options::ServerOptions;
 use crate::registry::kinds::Kinds;
 use crate::registry::service_allocator::ServiceAllocator;
 use crate::registry::{Planner, Registry};
@@ -55,6 +56,14 @@ pub struct Running {
 /// # Errors
 /// What cannot be read, opened or listened on.
 pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
+    assemble_with(flags, &ServerOptions::default(), shell).await
+}
+
+/// [`assemble`], with other options than the defaults. The shutdown delay is the shell's to apply.
+///
+/// # Errors
+/// As [`assemble`].
+pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell) -> anyhow::Result<Running> {
     let choice = Choice::new(&flags.enable_admission_plugins, &flags.disable_admission_plugins)?;
     check_kubelet_authority(flags)?;
     let tls = server_tls(flags, shell)?;
@@ -85,7 +94,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         outward: Arc::clone(&outward),
         converter: Arc::clone(&converter),
         registrar: Registrar::default(),
-        configuration: admission_configuration(flags, &choice, shell)?,
+        configuration: admission_configuration(flags, &choice, shell)?.with_default_tolerations(options),
     };
     let admission = Chain::new(&choice, &parts);
     let clock = Arc::clone(&shell.clock);
@@ -98,7 +107,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         .with_maker(Box::new(resource_metrics_api))
         .with_maker(Box::new(statuses));
 
-    let authenticator = authenticator(flags, &cache, shell)?;
+    let authenticator = authenticator(flags, options, &cache, shell)?;
     let flow = flow_control(flags, &cache, shell)?;
     let audit = flags.audit.open(&shell.clock, |register| shell.health.metrics(register))?;
     let filters = RequestFilters {
@@ -119,7 +128,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
         SocketAddr::new(flags.advertise_address, address.port()),
     );
     let services = Services::new(&api_service, &connector, &aggregation, backend.member(), &shell.shutdown);
-    let router = Arc::new(Router::new(Arc::clone(&api_service), Arc::new(rest), services));
+    let router = Router::new(Arc::clone(&api_service), Arc::new(rest), services);
 
     start_controllers(&api_service, &aggregation, own_service, (flags, address.port(), &backend), shell)
         .await?;
@@ -129,7 +138,7 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
     backend.maintain(&cache, flags, shell, &startup);
     history.start_expiry(shell.shutdown.clone());
     crate::health_checks::register(shell);
-    startup.open(router);
+    startup.open(Arc::new(router.with_goaway_chance(options.goaway_chance)));
     Ok(Running { address, serving: listeners.serving().await?, store: backend.store(), audit })
 }
 
@@ -325,10 +334,11 @@ fn kubelet_files(flags: &Flags) -> ClientFiles {
 
 fn authenticator(
     flags: &Flags,
+    options: &ServerOptions,
     cache: &Arc<watch_cache::WatchCache>,
     shell: &Shell,
 ) -> anyhow::Result<Authenticator> {
-    let tokens = Arc::new(tokens(flags, cache, shell)?);
+    let tokens = Arc::new(tokens(flags, cache, shell)?.with_lifetimes(TokenLifetimes::new(options)));
     let external = flags.authentication.open(&flags.service_account_issuer, &shell.clock)?;
     let bootstrap = flags.enable_bootstrap_token_auth.then(|| BootstrapTokens::new(Arc::clone(cache)));
     let authenticator = Authenticator::new(tokens, bootstrap, external, Arc::clone(&shell.clock));

@@ -16,6 +16,7 @@ pub mod flags;
 mod health_checks;
 mod history;
 mod json_strings;
+mod options;
 pub mod registry;
 pub mod request;
 pub mod server;
@@ -24,8 +25,9 @@ pub mod storage;
 pub mod subresources;
 mod ttl_cache;
 
-pub use app::{Running, assemble};
+pub use app::{Running, assemble, assemble_with};
 pub use command_line::CommandLine;
+pub use options::ServerOptions;
 
 mod released;
 

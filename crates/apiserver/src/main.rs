@@ -17,10 +17,10 @@ fn main() -> anyhow::Result<()> {
         return restore.run();
     }
     let command_line: CommandLine = daemon::config::parse_from(upstream_config::arguments::<CommandLine>()?)?;
-    let common = command_line.flags.common.clone();
-    daemon::run(&common, |shell| async move {
+    let (common, options) = (command_line.flags.common.clone(), command_line.options.clone());
+    daemon::shell::run_with_shutdown_delay(&common, options.shutdown_delay_duration, |shell| async move {
         let flags = command_line.complete(shell.clock.now())?;
-        let running = apiserver::assemble(&flags, &shell).await?;
+        let running = apiserver::assemble_with(&flags, &options, &shell).await?;
         tracing::info!(address = %running.address, "serving");
         shell.ready();
         shell.shutdown.begun().await;

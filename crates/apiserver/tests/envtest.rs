@@ -6,13 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use client::kubeconfig::Impersonation;
 use client::{Material, Route, Session, Trust};
 use daemon::{Clock as _, SystemClock};
+use http_body_util::{BodyExt as _, Empty};
 use kubeadm::pki::{Authority, Folder, Pair, Subject};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::json;
+use serde_json::{Value, json};
 use testkit::Rest;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_kube-apiserver");
@@ -227,4 +231,139 @@ fn the_help_offers_no_insecure_port() {
     let output = Command::new(PROGRAM).arg("--help").output().expect("runs");
     let help = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && help.contains("--cert-dir") && !help.contains("--insecure-port"));
+}
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+
+/// Starts a server with these flags, and returns an administrator's client.
+async fn start_tuned(server: &mut Server, flags: &[&str]) -> Rest {
+    fs::write(server.path("tokens"), "secret,admin,1,system:masters\n").expect("written");
+    let own = ["--token-auth-file=tokens", "--disable-admission-plugins=ServiceAccount"];
+    server.start(&[&own[..], flags].concat()).await;
+    server.client(Trust::Anybody, None, Some("secret"))
+}
+
+async fn create_pod(admin: &Rest) -> Value {
+    let spec = json!({"serviceAccountName": "robot", "containers": [{"name": "c", "image": "i"}]});
+    let created = admin.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.expect("answers");
+    assert_eq!(created.code, 201, "{}", created.json());
+    created.json()
+}
+
+#[tokio::test]
+async fn default_tolerations_follow_their_flags() {
+    let mut server = Server::new();
+    let flags = ["--default-not-ready-toleration-seconds=30", "--default-unreachable-toleration-seconds=0"];
+    let pod = create_pod(&start_tuned(&mut server, &flags).await).await;
+    let tolerations = pod["spec"]["tolerations"].as_array().expect("tolerations");
+    let seconds: Vec<_> =
+        tolerations.iter().map(|one| (one["key"].as_str(), one["tolerationSeconds"].as_i64())).collect();
+    assert_eq!(
+        seconds,
+        [(Some("node.kubernetes.io/not-ready"), Some(30)), (Some("node.kubernetes.io/unreachable"), Some(0))]
+    );
+}
+
+#[tokio::test]
+async fn a_server_is_unready_but_serves_during_its_shutdown_delay() {
+    let mut server = Server::new();
+    let admin = start_tuned(&mut server, &["--shutdown-delay-duration=10m"]).await;
+    let pid = Pid::from_raw(server.child.as_ref().expect("started").id().cast_signed());
+    kill(pid, Signal::SIGTERM).expect("signalled");
+    let is_unready = || async { admin.get("/readyz").await.is_ok_and(|answer| answer.code >= 500) };
+    testkit::eventually("/readyz fails", is_unready).await.expect("it fails");
+    let newcomer = server.client(Trust::Anybody, None, Some("secret"));
+    assert_eq!(newcomer.get("/livez").await.expect("answers").code, 200);
+    create_pod(&newcomer).await;
+}
+
+#[tokio::test]
+async fn goaway_ends_the_connection_but_not_its_watch() {
+    let mut server = Server::new();
+    let admin = start_tuned(&mut server, &["--goaway-chance=0.02"]).await;
+    let tls = outbound::TlsConfig::insecure();
+    let tcp = tokio::net::TcpStream::connect(("127.0.0.1", server.port)).await.expect("connects");
+    let connection = tls.connect(Box::new(tcp), "", outbound::Alpn::Any).await.expect("a handshake");
+    let mut sender = outbound::Sender::<Empty<Bytes>>::handshake(connection).await.expect("HTTP/2");
+    let get = |path: &str| {
+        let request =
+            http::Request::get(path).header("host", "server").header("authorization", "Bearer secret");
+        request.body(Empty::<Bytes>::new()).expect("a request")
+    };
+    let mut watch = sender.send(get(&format!("{PODS}?watch=true"))).await.expect("a watch").into_body();
+    let mut answered = 0;
+    while sender.send(get("/livez")).await.is_ok() {
+        answered += 1;
+        assert!(answered < 2000, "no GOAWAY");
+    }
+    create_pod(&admin).await;
+    let event = tokio::time::timeout(START_TIMEOUT, watch.frame()).await.expect("in time");
+    assert!(event.expect("the watch goes on").expect("a frame").is_data());
+}
+
+fn claims_of(token: &str) -> Value {
+    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).expect("a payload")).expect("base64");
+    serde_json::from_slice(&payload).expect("JSON")
+}
+
+#[tokio::test]
+async fn only_default_pod_tokens_are_extended_and_their_late_use_is_audited() {
+    let mut server = Server::new();
+    let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [{"level": "Metadata"}]});
+    fs::write(server.path("policy"), policy.to_string()).expect("written");
+    let flags = [
+        "--service-account-extend-token-expiration",
+        "--service-account-max-token-expiration=2h",
+        "--audit-policy-file=policy",
+        "--audit-log-path=audit.log",
+    ];
+    let admin = start_tuned(&mut server, &flags).await;
+    let accounts = "/api/v1/namespaces/default/serviceaccounts";
+    admin.post(accounts, &json!({"metadata": {"name": "robot"}})).await.expect("answers");
+    create_pod(&admin).await;
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "name": "p"});
+    let mut claims = Value::Null;
+    for (spec, reported, lifetime) in [
+        (json!({"expirationSeconds": 86_400}), 7200, 7200),
+        (json!({"expirationSeconds": 3607}), 3607, 3607),
+        (json!({"expirationSeconds": 3600, "boundObjectRef": pod}), 3600, 3600),
+        (json!({"expirationSeconds": 3607, "boundObjectRef": pod, "audiences": ["vault"]}), 3607, 3607),
+        (json!({"expirationSeconds": 3607, "boundObjectRef": pod}), 3607, 365 * 86_400),
+    ] {
+        let answer =
+            admin.post(&format!("{accounts}/robot/token"), &json!({"spec": spec})).await.expect("answers");
+        assert_eq!(answer.headers.contains_key("warning"), reported == 7200, "{spec}");
+        let status = answer.json()["status"].take();
+        claims = claims_of(status["token"].as_str().expect("a token"));
+        let issued = claims["iat"].as_i64().expect("iat");
+        let expires =
+            api::time::parse(status["expirationTimestamp"].as_str().expect("a time")).expect("a time");
+        assert_eq!(expires.as_second(), issued + reported, "{spec}");
+        assert_eq!(claims["exp"].as_i64(), Some(issued + lifetime), "{spec}");
+        let warn_after = (lifetime > reported).then_some(issued + reported);
+        assert_eq!(claims["kubernetes.io"]["warnafter"].as_i64(), warn_after, "{spec}");
+    }
+
+    // The last token, as it looks an hour later.
+    claims["kubernetes.io"]["warnafter"] = claims["iat"].clone();
+    let pem = fs::read_to_string(server.path("sa-signer.key")).expect("the key");
+    let key = jsonwebtoken::EncodingKey::from_ec_der(
+        &rcgen::KeyPair::from_pem(&pem).expect("a key").serialize_der(),
+    );
+    let header = jsonwebtoken::Header::new(jsonwebtoken::Algorithm::ES256);
+    let stale = jsonwebtoken::encode(&header, &claims, &key).expect("signed");
+    assert_eq!(
+        server.client(Trust::Anybody, None, Some(&stale)).get("/api").await.expect("answers").code,
+        200
+    );
+    let metrics = admin.get("/metrics").await.expect("answers").body;
+    let is_counted =
+        |line: &str| line.starts_with("serviceaccount_stale_tokens_total") && line.ends_with(" 1");
+    assert!(String::from_utf8_lossy(&metrics).lines().any(is_counted));
+    drop(admin);
+    server.stop().await;
+    let log = fs::read_to_string(server.path("audit.log")).expect("the audit log");
+    assert!(log.contains(
+        r#""authentication.k8s.io/stale-token":"subject: system:serviceaccount:default:robot, seconds"#
+    ));
 }

@@ -18,7 +18,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
 use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
 use crate::coalesce::Coalesced;
@@ -38,6 +38,7 @@ pub struct Peer {
     pub front_proxy: Option<Arc<[CertificateDer<'static>]>>,
     remembered: OnceLock<Box<dyn Any + Send + Sync>>,
     draining: Shutdown,
+    going_away: Notify,
 }
 
 /// A burst of new connections waits in the kernel's backlog, so that its TLS handshakes do not queue
@@ -58,12 +59,25 @@ impl Peer {
             front_proxy: None,
             remembered: OnceLock::new(),
             draining: Shutdown::new(),
+            going_away: Notify::new(),
         }
     }
 
     /// Makes the client reconnect: sends GOAWAY now, and closes the connection shortly after.
     pub fn drain(&self) {
         self.draining.begin();
+    }
+
+    /// Makes the client use a new connection for further requests. Open ones, such as watches, go on.
+    pub fn go_away(&self) {
+        self.going_away.notify_one();
+    }
+
+    async fn asked_to_reconnect(&self) {
+        tokio::select! {
+            () = self.draining.begun() => {}
+            () = self.going_away.notified() => {}
+        }
     }
 
     /// A peer whose chain is not valid.
@@ -210,7 +224,7 @@ impl<S: Service> Connection<S> {
                 Peer { front_proxy, ..peer }
             }
         });
-        let draining = peer.draining.clone();
+        let signals = Arc::clone(&peer);
         let service = self.service;
         let answer = service_fn(move |request| {
             let (service, peer) = (Arc::clone(&service), Arc::clone(&peer));
@@ -232,9 +246,16 @@ impl<S: Service> Connection<S> {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
-            () = draining.begun() => {
+            () = signals.asked_to_reconnect() => {
                 connection.as_mut().graceful_shutdown();
-                tokio::time::timeout(DRAIN_GRACE, connection).await.unwrap_or(Ok(()))
+                let grace_over = async {
+                    signals.draining.begun().await;
+                    tokio::time::sleep(DRAIN_GRACE).await;
+                };
+                tokio::select! {
+                    ended = connection => ended,
+                    () = grace_over => Ok(()),
+                }
             }
         };
         drop(self.watcher);

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
@@ -72,6 +73,22 @@ where
     Main: FnOnce(Shell) -> Running,
     Running: Future<Output = anyhow::Result<()>>,
 {
+    run_with_shutdown_delay(flags, Duration::ZERO, main)
+}
+
+/// Like [`run`], but the shutdown begins `delay` after the signal. Meanwhile only `/readyz` fails.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with_shutdown_delay<Main, Running>(
+    flags: &CommonFlags,
+    delay: Duration,
+    main: Main,
+) -> anyhow::Result<()>
+where
+    Main: FnOnce(Shell) -> Running,
+    Running: Future<Output = anyhow::Result<()>>,
+{
     logging::start(&flags.logging)?;
     crate::panics::abort_unless_contained();
     tls::install_crypto();
@@ -80,11 +97,10 @@ where
         .build()
         .context("cannot start the runtime")?;
     let outcome = runtime.block_on(async {
-        let shell = Shell {
-            shutdown: Shutdown::on_signals().context("cannot install signal handlers")?,
-            health: Health::default(),
-            clock: SystemClock::shared(),
-        };
+        let signal = Shutdown::on_signals().context("cannot install signal handlers")?;
+        let health = Health::default();
+        let shutdown = if delay.is_zero() { signal } else { delay_shutdown(signal, delay, health.clone()) };
+        let shell = Shell { shutdown, health, clock: SystemClock::shared() };
         shell.begins();
         crate::metrics::record_start(shell.clock.now());
         tasks::spawn("start-job", systemd::limit_start_job());
@@ -102,8 +118,22 @@ where
         outcome
     });
     // Blocking threads (a disk that hangs) must not keep the process from ending.
-    runtime.shutdown_timeout(std::time::Duration::from_secs(2));
+    runtime.shutdown_timeout(Duration::from_secs(2));
     outcome
+}
+
+fn delay_shutdown(signal: Shutdown, delay: Duration, health: Health) -> Shutdown {
+    let shutdown = Shutdown::new();
+    let delayed = shutdown.clone();
+    tasks::spawn("shutdown-delay", async move {
+        signal.begun().await;
+        health.ready("shutdown", || Err("the server is stopping".to_owned()));
+        tracing::info!(?delay, "serving until the shutdown delay is over");
+        systemd::extend_stop_timeout(delay);
+        tokio::time::sleep(delay).await;
+        delayed.begin();
+    });
+    shutdown
 }
 
 /// Serves `/livez`, `/readyz`, `/healthz` and `/metrics` in plain HTTP until shutdown.
@@ -115,7 +145,7 @@ pub fn serve_health(listener: TcpListener, health: Health, shutdown: Shutdown) {
                 accepted = listener.accept() => accepted,
             };
             let Ok((stream, _)) = accepted else {
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+                tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
             let health = health.clone();

@@ -32,6 +32,13 @@ pub fn notify_stopping() {
     notify(&[NotifyState::Stopping]);
 }
 
+/// Gives the daemon its usual time to stop (`TimeoutStopSec=`) after a delay.
+pub(crate) fn extend_stop_timeout(delay: Duration) {
+    const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+    let microseconds = u32::try_from(delay.saturating_add(STOP_TIMEOUT).as_micros()).unwrap_or(u32::MAX);
+    notify(&[NotifyState::ExtendTimeoutUsec(microseconds)]);
+}
+
 /// The silence after which the service manager takes the daemon for dead (`WatchdogSec=`).
 #[must_use]
 pub fn longest_silence() -> Option<Duration> {

@@ -13,12 +13,14 @@ use daemon::Clock;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::default_tolerations::DefaultTolerationSeconds;
 use super::event_rate_limit::Limits;
 use super::image_policy::ImagePolicy;
 use super::plugin_config::from_value;
 use super::pod_node_selector::NodeSelectors;
 use super::pod_security::Settings as PodSecurity;
 use super::pod_tolerations::Tolerations;
+use crate::options::ServerOptions;
 
 /// What plugins are told.
 #[derive(Default)]
@@ -28,6 +30,7 @@ pub struct Configuration {
     pub(super) image_policy: Option<ImagePolicy>,
     pub(super) node_selectors: NodeSelectors,
     pub(super) tolerations: Tolerations,
+    pub(super) default_tolerations: DefaultTolerationSeconds,
 }
 
 #[derive(Deserialize)]
@@ -50,6 +53,11 @@ struct Entry {
 }
 
 impl Configuration {
+    /// Sets the one plugin that flags configure.
+    pub(crate) fn with_default_tolerations(self, options: &ServerOptions) -> Self {
+        Self { default_tolerations: DefaultTolerationSeconds::new(options), ..self }
+    }
+
     /// Reads the file, and those that it names.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Pods stay for five minutes on a node that is not ready or not reachable,
+//! By default, Pods stay for five minutes on a node that is not ready or not reachable,
 //! unless they say otherwise; who updates a pod need not repeat it.
 
 use api::Status;
@@ -6,11 +6,25 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::{Operation, Plugin, Request};
+use crate::options::{DEFAULT_TOLERATION_SECONDS, ServerOptions};
 
-const SECONDS: i64 = 300;
 const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
-pub(super) struct DefaultTolerationSeconds;
+/// The seconds for each of [`TAINTS`].
+#[derive(Clone, Copy)]
+pub(super) struct DefaultTolerationSeconds([i64; 2]);
+
+impl DefaultTolerationSeconds {
+    pub(super) const fn new(options: &ServerOptions) -> Self {
+        Self([options.default_not_ready_toleration_seconds, options.default_unreachable_toleration_seconds])
+    }
+}
+
+impl Default for DefaultTolerationSeconds {
+    fn default() -> Self {
+        Self([DEFAULT_TOLERATION_SECONDS; 2])
+    }
+}
 
 impl Plugin for DefaultTolerationSeconds {
     fn resource(&self) -> Option<&str> {
@@ -23,18 +37,18 @@ impl Plugin for DefaultTolerationSeconds {
                 && matches!(request.operation, Operation::Create | Operation::Update)
                 && let Some(pod) = &mut request.object
             {
-                add(pod);
+                add(pod, self.0);
             }
             Ok(())
         })
     }
 }
 
-fn add(pod: &mut api::Object) {
+fn add(pod: &mut api::Object, seconds: [i64; 2]) {
     let mut tolerations: Vec<Value> =
         pod.at(&["spec", "tolerations"]).and_then(Value::as_array).cloned().unwrap_or_default();
     let before = tolerations.len();
-    for taint in TAINTS {
+    for (taint, seconds) in TAINTS.into_iter().zip(seconds) {
         let tolerated = tolerations.iter().any(|one| {
             let key = one["key"].as_str().unwrap_or_default();
             let effect = one["effect"].as_str().unwrap_or_default();
@@ -42,7 +56,7 @@ fn add(pod: &mut api::Object) {
         });
         if !tolerated {
             tolerations.push(json!({
-                "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": SECONDS,
+                "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds,
             }));
         }
     }
@@ -59,7 +73,7 @@ mod tests {
     fn only_what_is_missing_is_added() {
         let mut pod = api::Object::default();
         pod.set_at(&["spec", "tolerations"], json!([{"key": TAINTS[0], "operator": "Exists"}]));
-        add(&mut pod);
+        add(&mut pod, [300; 2]);
         let keys: Vec<_> = pod
             .at(&["spec", "tolerations"])
             .and_then(Value::as_array)
@@ -71,7 +85,7 @@ mod tests {
         let mut all = api::Object::default();
         all.set_at(&["spec", "tolerations"], json!([{"operator": "Exists"}]));
         let before = all.clone();
-        add(&mut all);
+        add(&mut all, [300; 2]);
         assert_eq!(all, before);
     }
 }

@@ -16,7 +16,6 @@ use super::claim_resize::PersistentVolumeClaimResize;
 use super::configuration::Configuration;
 use super::declared_features::NodeDeclaredFeatureValidator;
 use super::default_classes::DefaultClass;
-use super::default_tolerations::DefaultTolerationSeconds;
 use super::deny_external_ips::DenyServiceExternalIps;
 use super::device_admin_access::DeviceAdminAccess;
 use super::event_rate_limit::EventRateLimit;
@@ -101,7 +100,11 @@ const ALL: [(&str, bool, Behind); 41] = [
         }),
     ),
     ("Priority", true, Behind::Plugin(|parts| Box::new(Priority::new(parts.cache())))),
-    ("DefaultTolerationSeconds", true, Behind::Plugin(|_| Box::new(DefaultTolerationSeconds))),
+    (
+        "DefaultTolerationSeconds",
+        true,
+        Behind::Plugin(|parts| Box::new(parts.configuration.default_tolerations)),
+    ),
     (
         "PodTolerationRestriction",
         false,

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::Parser;
 
 use crate::flags::{ABOUT, Flags, given};
+use crate::options::ServerOptions;
 
 /// The API server's flags, and those that only supply their defaults.
 #[derive(Clone, Debug, Parser)]
@@ -16,6 +17,9 @@ pub struct CommandLine {
     /// The flags as given.
     #[command(flatten)]
     pub flags: Flags,
+    /// The tuning flags.
+    #[command(flatten)]
+    pub options: ServerOptions,
     /// Directory of apiserver.crt and apiserver.key, which are served unless --tls-cert-file is set.
     /// If both are absent, a self-signed pair is written there.
     #[arg(long, default_value = "/var/run/kubernetes", value_name = "DIR", help_heading = "Serving")]

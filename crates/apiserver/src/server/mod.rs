@@ -41,13 +41,18 @@ pub struct Router {
     api_service: Arc<ApiService>,
     rest: Arc<Rest>,
     services: Services,
+    goaway_chance: f64,
 }
 
 impl Router {
     /// Fronts before one gate.
     #[must_use]
     pub const fn new(api_service: Arc<ApiService>, rest: Arc<Rest>, services: Services) -> Self {
-        Self { api_service, rest, services }
+        Self { api_service, rest, services, goaway_chance: 0.0 }
+    }
+
+    pub(crate) fn with_goaway_chance(self, goaway_chance: f64) -> Self {
+        Self { goaway_chance, ..self }
     }
 
     async fn grpc(&self, mut request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
@@ -138,6 +143,10 @@ impl Router {
     async fn route(&self, request: Request<Incoming>, peer: &Peer, is_grpc: bool) -> Response<HttpResponse> {
         if is_grpc {
             return Box::pin(self.grpc(request, peer)).await;
+        }
+        // Not for gRPC, whose clients do not repeat the call that finds its connection going away.
+        if request.version() == http::Version::HTTP_2 && rand::random::<f64>() < self.goaway_chance {
+            peer.go_away();
         }
         Arc::clone(&self.rest).answer(request, peer).await
     }

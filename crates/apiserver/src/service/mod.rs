@@ -371,9 +371,9 @@ impl ApiService {
         let address = &allowed.address;
         match (address.kind.resource.as_str(), subresource) {
             ("serviceaccounts", "token") => {
-                let (object, warnings) =
+                let (object, mut warnings) =
                     self.registry.admit_part(caller, address, subresource, object, dry_run).await?;
-                let issued = self.issue_token(address, object).await?;
+                let issued = self.issue_token(address, object, &mut warnings).await?;
                 Ok(Written { warnings, ..made(issued) })
             }
             ("pods", "binding") => self.bind(caller, address, object, dry_run).await,

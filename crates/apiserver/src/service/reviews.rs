@@ -82,11 +82,16 @@ impl ApiService {
         Ok(review)
     }
 
-    /// Answers a `TokenRequest` on a service account.
+    /// Answers a `TokenRequest` on a service account, and adds to `warnings`.
     ///
     /// # Errors
     /// The account or what the token shall be bound to does not exist.
-    pub(crate) async fn issue_token(&self, address: &Address, mut request: Object) -> Result<Object, Status> {
+    pub(crate) async fn issue_token(
+        &self,
+        address: &Address,
+        mut request: Object,
+        warnings: &mut Vec<String>,
+    ) -> Result<Object, Status> {
         let account = self.registry().get(address, "").await?;
         let seconds = request.integer(&["spec", "expirationSeconds"]).unwrap_or(3600);
         let spec = Path::new("spec");
@@ -102,6 +107,11 @@ impl ApiService {
         let bound = bound_object(self, address, &request).await?;
         let audiences = texts(request.at(&["spec", "audiences"]));
         let tokens = self.authenticator().tokens();
+        let (requested, seconds) = (seconds, tokens.lifetimes().limit(seconds));
+        if seconds < requested {
+            warnings
+                .push(format!("requested expiration of {requested} seconds shortened to {seconds} seconds"));
+        }
         let audiences = if audiences.is_empty() { tokens.audiences().to_vec() } else { audiences };
         let of = Bound { name: address.name.clone(), uid: account.uid().to_owned() };
         let issued = tokens

@@ -97,6 +97,8 @@ struct Visit {
     audit: Arc<Audit>,
     arrival: Arrival,
     record: OnceLock<Record>,
+    /// Annotations from authentication, which precedes the record.
+    early_annotations: Mutex<Vec<(String, String)>>,
     /// Whether the connection went on as something else, with which the request ends.
     is_in_session: AtomicBool,
 }
@@ -145,6 +147,7 @@ impl Audit {
             audit: Arc::clone(self),
             arrival,
             record: OnceLock::new(),
+            early_annotations: Mutex::default(),
             is_in_session: AtomicBool::new(false),
         });
         let trail = Trail { visit: Arc::clone(&visit), is_over: false };
@@ -195,7 +198,8 @@ impl Visit {
         if level == Level::None {
             return None;
         }
-        let event = Event::new(level, &self.arrival, user, ask);
+        let mut event = Event::new(level, &self.arrival, user, ask);
+        event.annotations.extend(self.early_annotations.lock().drain(..));
         let record =
             Record { decision, is_long: is_long(ask), is_unknown: user.is_none(), event: Mutex::new(event) };
         Some(self.record.get_or_init(|| record))
@@ -384,6 +388,15 @@ pub(crate) fn annotate(key: impl Into<String>, value: impl FnOnce() -> String) {
     with(|record| {
         let mut event = record.event.lock();
         event.annotations.entry(key.into()).or_insert_with(value);
+    });
+}
+
+/// Like [`annotate`], even before the record has begun.
+pub(crate) fn annotate_authentication(key: &str, value: String) {
+    // Without an audit log there is no visit.
+    let _ = HERE.try_with(|visit| match visit.record.get() {
+        Some(_) => annotate(key, || value),
+        None => visit.early_annotations.lock().push((key.to_owned(), value)),
     });
 }
 

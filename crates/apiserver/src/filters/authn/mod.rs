@@ -9,6 +9,7 @@ pub(crate) mod legacy_token_tracking;
 mod service_account;
 pub(crate) mod token_file;
 mod token_keys;
+mod token_lifetimes;
 mod webhook;
 mod x509;
 
@@ -28,6 +29,7 @@ pub use jwt::{Anonymous, Issuer, JwtError};
 pub use service_account::{Bindings, Bound, IssuedToken, Issuing, TokenError, Tokens};
 pub(crate) use service_account::{LAST_USED, Used};
 pub use token_keys::VerifyingKey;
+pub(crate) use token_lifetimes::TokenLifetimes;
 pub use webhook::{TokenWebhook, WebhookTokenError};
 pub(crate) use x509::is_certified_for;
 

@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::token_keys::{TokenKeys, VerifyingKey};
+use super::token_lifetimes::{self, TokenLifetimes};
 use super::{AUTHENTICATED, User};
 use crate::storage::stored::Stored;
 use crate::storage::watch_cache::WatchCache;
@@ -88,6 +89,9 @@ struct Kubernetes {
     secret: Option<Bound>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
     node: Option<Bound>,
+    /// The requested expiration of an extended token, in Unix time.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    warnafter: Option<i64>,
 }
 
 /// What a token is worth nothing without, besides its service account.
@@ -106,7 +110,7 @@ pub struct Bindings {
 pub struct IssuedToken {
     /// The token itself.
     pub token: String,
-    /// Until when it is good.
+    /// The requested expiration, by which a kubelet renews it. An extended token is valid for longer.
     pub expires: jiff::Timestamp,
 }
 
@@ -125,6 +129,7 @@ pub struct Issuing {
 pub struct Tokens {
     issuing: Issuing,
     keys: TokenKeys,
+    lifetimes: TokenLifetimes,
     cache: Arc<WatchCache>,
     clock: Arc<dyn Clock>,
     verified: Mutex<HashMap<[u8; 32], Arc<Claims>>>,
@@ -145,7 +150,16 @@ impl Tokens {
     ) -> anyhow::Result<Self> {
         let keys = TokenKeys::load(private, public)?;
         anyhow::ensure!(!issuing.issuers.is_empty(), "service account tokens have no issuer");
-        Ok(Self { issuing, keys, cache, clock, verified: Mutex::default(), uses: OnceLock::new() })
+        let lifetimes = TokenLifetimes::default();
+        Ok(Self { issuing, keys, lifetimes, cache, clock, verified: Mutex::default(), uses: OnceLock::new() })
+    }
+
+    pub(crate) fn with_lifetimes(self, lifetimes: TokenLifetimes) -> Self {
+        Self { lifetimes, ..self }
+    }
+
+    pub(crate) const fn lifetimes(&self) -> TokenLifetimes {
+        self.lifetimes
     }
 
     /// The audiences that this server is.
@@ -191,9 +205,11 @@ impl Tokens {
         seconds: i64,
     ) -> Result<IssuedToken, TokenError> {
         let now = self.clock.now().as_second();
+        let is_for_api_server = audiences.iter().all(|one| self.issuing.audiences.contains(one));
+        let extended = self.lifetimes.extension(seconds).filter(|_| bound.pod.is_some() && is_for_api_server);
         let claims = Claims {
             aud: if audiences.is_empty() { self.issuing.audiences.clone() } else { audiences },
-            exp: now + seconds,
+            exp: now + extended.unwrap_or(seconds),
             iat: now,
             iss: self.issuer().to_owned(),
             jti: uuid::Uuid::new_v4().to_string(),
@@ -205,10 +221,11 @@ impl Tokens {
                 pod: bound.pod,
                 secret: bound.secret,
                 node: bound.node,
+                warnafter: extended.is_some().then_some(now + seconds),
             },
         };
         let token = self.keys.sign(&claims)?;
-        let expires = jiff::Timestamp::from_second(claims.exp).unwrap_or(jiff::Timestamp::MAX);
+        let expires = jiff::Timestamp::from_second(now + seconds).unwrap_or(jiff::Timestamp::MAX);
         Ok(IssuedToken { token, expires })
     }
 
@@ -236,6 +253,9 @@ impl Tokens {
         }
         if let Some(secret) = &claims.kubernetes.secret {
             self.kept(&claims.kubernetes.namespace, &secret.name)?;
+        }
+        if let Some(warn_after) = claims.kubernetes.warnafter.filter(|time| *time != 0) {
+            token_lifetimes::record_use(&claims.sub, warn_after, now);
         }
         Ok(Arc::new(user(&claims)))
     }
