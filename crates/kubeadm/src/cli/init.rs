@@ -119,7 +119,7 @@ impl Flags {
 }
 
 pub(crate) fn run(mut flags: Flags) -> anyhow::Result<()> {
-    let extra_args = flags.extra_args.collect();
+    let extra_args = flags.extra_args.collect().over_new_cluster_defaults();
     let node_ips = extra_args.node_ips();
     flags.apiserver_advertise_address = flags.apiserver_advertise_address.or(node_ips.first().copied());
     let address = flags.apiserver_advertise_address.or_else(|| host::own_address().ok());

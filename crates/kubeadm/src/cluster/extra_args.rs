@@ -17,6 +17,8 @@ pub(crate) const FILE: &str = "extra-args.json";
 pub(crate) const CONFIG_MAP_KEY: &str = "CortenExtraArgs";
 /// Stands for the daemon's name in kubelet flags that other nodes do not get.
 pub const THIS_KUBELET: &str = "node-kubelet";
+/// On by default upstream, and off in kube-apiserver for the sake of older clusters.
+pub(crate) const EXTEND_TOKENS: &str = "service-account-extend-token-expiration";
 /// Flags that certificates and other daemons depend on, with the kubeadm flag that sets each.
 const MANAGED: [(&str, &str, &str); 10] = [
     ("kube-apiserver", "advertise-address", "--apiserver-advertise-address"),
@@ -62,6 +64,14 @@ impl FromStr for ExtraArg {
 pub struct ExtraArgs(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
 impl ExtraArgs {
+    /// `self`, over the upstream defaults that only new clusters get. They are stored like the operator's
+    /// flags, so joining hosts and restores get them, and an upgrade does not.
+    #[must_use]
+    pub fn over_new_cluster_defaults(&self) -> Self {
+        let extend_tokens = ExtraArg { name: EXTEND_TOKENS.to_owned(), value: Some("true".to_owned()) };
+        Self::default().with("kube-apiserver", &[extend_tokens]).merged(self)
+    }
+
     /// Adds flags of a daemon.
     #[must_use]
     pub fn with(mut self, daemon: &str, flags: &[ExtraArg]) -> Self {
@@ -183,6 +193,17 @@ mod tests {
         all.configure(&mut kubelet);
         assert_eq!(Vec::from_iter(kubelet.arguments()), ["--a=2", "--a=3", "--c=true"]);
         assert_eq!(all.to_config_map_value().unwrap(), r#"{"kubelet":{"a":["1"]}}"#);
+    }
+
+    #[test]
+    fn a_new_cluster_extends_tokens_unless_told_otherwise() {
+        let value = |given: &str| {
+            let mut server = Daemon { name: "kube-apiserver", flags: Vec::new() };
+            flags("kube-apiserver", given).over_new_cluster_defaults().configure(&mut server);
+            server.flag(EXTEND_TOKENS).map(str::to_owned)
+        };
+        assert_eq!(value("a=1").as_deref(), Some("true"));
+        assert_eq!(value(&format!("{EXTEND_TOKENS}=false")).as_deref(), Some("false"));
     }
 
     #[test]

@@ -93,7 +93,8 @@ pub async fn up_with(
     say("control plane");
     let mut launches = Vec::new();
     for number in 1..=layout.control_planes {
-        let server = launch::api_server(layout, number)?;
+        let mut server = launch::api_server(layout, number)?;
+        server.command.extend(enabled.api_server_flags.iter().cloned());
         // Existing members need each other for a quorum. New ones join a running cluster.
         if number == 1 || layout.control_plane_of(number).data.exists() {
             processes.start(&server)?;

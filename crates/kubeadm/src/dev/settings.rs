@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Layout;
+use crate::cluster::extra_args::EXTEND_TOKENS;
 use crate::cluster::network::NetworkConfig;
 
 pub(super) const ADDONS_FILE: &str = "addons.json";
@@ -29,6 +30,8 @@ pub struct Options {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Addons {
     pub(super) controller_flags: Vec<String>,
+    #[serde(default)]
+    pub(super) api_server_flags: Vec<String>,
     /// Cleared once the StorageClass is created, so that a user can delete it for good.
     pub(super) needs_storage_class: bool,
     /// Absent in older clusters, which keep direct routes and one DNS server.
@@ -48,6 +51,7 @@ impl Addons {
             .extend(options.service_load_balancer.then(|| "--service-load-balancer=nodes".to_owned()));
         let addons = Self {
             controller_flags,
+            api_server_flags: vec![format!("--{EXTEND_TOKENS}=true")],
             needs_storage_class: options.local_storage,
             network: Some(NetworkConfig::default()),
         };
