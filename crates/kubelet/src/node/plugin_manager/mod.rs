@@ -3,6 +3,8 @@
 //!
 //! What a kind of plugin is good for is its registrar's business ([`Registrar`]).
 
+mod authority;
+
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -66,7 +68,7 @@ pub async fn connect(socket: &Path) -> Result<Channel, String> {
         .map_err(|error| format!("connect to {}: {}", socket.display(), api::text::chain(&error)))
 }
 
-/// Serves something to programs on this node, for ever, at a socket that is made anew.
+/// Serves gRPC on a new Unix socket, for ever. Requests may have any `:authority`.
 ///
 /// # Errors
 /// When the socket cannot be made.
@@ -86,12 +88,19 @@ where
     let listener = tokio::net::UnixListener::bind(socket)?;
     std::fs::set_permissions(socket, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
     loop {
-        let (stream, _) = listener.accept().await?;
+        let stream = match listener.accept().await {
+            Ok((stream, _)) => authority::without_authority(stream),
+            Err(error) => {
+                tracing::warn!(socket = %socket.display(), %error, "cannot accept a connection");
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+        };
         let service = service.clone();
         let answering = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
             service.clone().call(request.map(Body::new))
         });
-        daemon::tasks::spawn("local-client", async move {
+        daemon::tasks::spawn_contained("local-client", async move {
             let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
             if let Err(error) = connection.serve_connection(TokioIo::new(stream), answering).await {
                 tracing::debug!(%error, "local gRPC connection closed");
