@@ -31,6 +31,7 @@ pub struct CriConfig {
     pub(crate) ignore_image_defined_volumes: bool,
     pub(crate) device_ownership_from_security_context: bool,
     enable_selinux: bool,
+    pub(crate) cdi_spec_dirs: Vec<PathBuf>,
     snapshotter: Option<String>,
     registry: RegistrySection,
     /// Settings in the files that have no effect on this runtime.

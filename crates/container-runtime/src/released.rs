@@ -3,6 +3,8 @@
 
 #![allow(missing_docs, reason = "adapters of documented functions")]
 
+use std::path::{Path, PathBuf};
+
 use ::oci_spec::runtime::{LinuxResources, Spec};
 use api::types::core::v1::{Container, Pod, SecurityContext};
 use serde_json::{Value, json};
@@ -10,7 +12,7 @@ use serde_json::{Value, json};
 use crate::cgroups::limits::{self, CpuLimit, Memory};
 use crate::containerd::RuntimeError;
 use crate::oci::security_modules::{self, SecurityModules};
-use crate::oci::{self, SpecInputs, SpecOptions};
+use crate::oci::{self, ContainerEdits, Device, SpecInputs, SpecOptions, cdi};
 use crate::pod;
 
 pub fn oci_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError> {
@@ -21,6 +23,29 @@ pub fn oci_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError> {
     };
     let spec = oci::build(inputs, &SpecOptions { hostname, ..SpecOptions::default() })?;
     Ok(api::json::to_value(&spec).unwrap_or_default())
+}
+
+/// Adds those edits of CDI devices that [`ContainerEdits`] can hold.
+pub fn inject_cdi_devices(
+    directories: &[&Path],
+    names: &[String],
+    extras: &mut ContainerEdits,
+) -> Result<(), String> {
+    let directories: Vec<PathBuf> = directories.iter().map(|directory| directory.to_path_buf()).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let edits = cdi::resolve(&directories, &names).map_err(|error| error.to_string())?;
+    let variables = edits.env.iter().filter_map(|entry| entry.split_once('='));
+    extras.environment.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    extras.mounts.extend(edits.mounts.iter().filter_map(|mount| mount.as_bind()));
+    extras.devices.extend(edits.device_nodes.iter().map(|node| Device {
+        source: node.source().into(),
+        target: node.path.clone(),
+        permissions: node.permissions.clone(),
+    }));
+    for (stage, hooks) in edits.oci_hooks() {
+        extras.hooks.entry(stage).or_default().extend(hooks);
+    }
+    Ok(())
 }
 
 pub fn runtime_default(capabilities: &[&str]) -> Value {

@@ -13,6 +13,7 @@ const SHIM_GROUP: &str = "io.containerd.runc.v2.group";
 
 pub(super) fn of_container(inputs: &SpecInputs<'_>, runtime: &RuntimeConfig) -> HashMap<String, String> {
     let mut annotations = allowed(&inputs.extras.annotations, &runtime.container_annotations);
+    annotations.remove(super::cdi::REQUESTED);
     annotations.extend(of_pod(inputs.pod, inputs.sandbox_id, inputs.shim, runtime));
     annotations.extend([
         cri("container-type", "container"),

@@ -1,6 +1,8 @@
 //! Bind mounts from the host into a container.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use nix::sys::statvfs::{FsFlags, statvfs};
 
 /// A mount from the host into a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,4 +51,12 @@ pub(crate) fn container_path(path: &str) -> PathBuf {
         }
     }
     clean
+}
+
+/// The options of a source's mount that are locked in a user namespace: a remount without them fails.
+pub(crate) fn locked_options(source: &Path) -> Vec<&'static str> {
+    let flags = statvfs(source).map_or(FsFlags::empty(), |source| source.flags());
+    let locked =
+        [(FsFlags::ST_NOSUID, "nosuid"), (FsFlags::ST_NODEV, "nodev"), (FsFlags::ST_NOEXEC, "noexec")];
+    locked.into_iter().filter(|(flag, _)| flags.contains(*flag)).map(|(_, name)| name).collect()
 }

@@ -3,6 +3,7 @@
 
 mod annotations;
 mod capability_sets;
+pub mod cdi;
 mod devices;
 pub mod host_mount;
 mod linux;
@@ -165,6 +166,8 @@ pub(crate) struct SpecOptions {
     pub(crate) chowns_devices: bool,
     /// The cgroup v1 memory controller accounts for swap.
     pub(crate) limits_v1_swap: bool,
+    /// The edits of the container's CDI devices.
+    pub(crate) cdi: cdi::Edits,
 }
 
 /// Builds a container's spec. Fails if there is no command, or a profile or device is missing.
@@ -183,8 +186,11 @@ pub(crate) fn build(inputs: &SpecInputs<'_>, options: &SpecOptions) -> Result<Sp
     spec.annotations_mut()
         .get_or_insert_default()
         .extend(annotations::of_container(inputs, &options.runtime));
-    add_hooks(&mut spec, &inputs.extras.hooks)
-        .map_err(|error| RuntimeError::Unfit(format!("invalid OCI hook: {error}")))?;
+    for hooks in [&inputs.extras.hooks, &options.cdi.oci_hooks()] {
+        add_hooks(&mut spec, hooks)
+            .map_err(|error| RuntimeError::Unfit(format!("invalid OCI hook: {error}")))?;
+    }
+    cdi::apply(&mut spec, &options.cdi)?;
     security_modules::configure(&mut spec, inputs.pod, &security, inputs.machine.confinement)?;
     Ok(spec)
 }
@@ -230,4 +236,4 @@ fn read_json<T: serde::de::DeserializeOwned>(what: &str, path: &std::path::Path)
 }
 
 #[doc(hidden)]
-pub use crate::released::oci_spec;
+pub use crate::released::{inject_cdi_devices, oci_spec};

@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use api::types::core::v1::SecurityContext;
-use nix::sys::statvfs::{FsFlags, statvfs};
 use oci_spec::runtime::Mount;
 
-use super::host_mount::{HostMount, container_path};
+use super::host_mount::{HostMount, container_path, locked_options};
 use super::{SpecInputs, SpecOptions};
 
 pub(super) fn defaults() -> Vec<Mount> {
@@ -73,13 +72,8 @@ fn kernel_mount(destination: &str, kind: &str, options: &str) -> Mount {
 
 fn bind_mount(volume: &HostMount, has_user_namespace: bool) -> Mount {
     let mut options = vec!["rbind", volume.propagation, volume.access.option()];
-    if has_user_namespace && let Ok(source) = statvfs(&volume.source) {
-        // These flags are locked in a user namespace: a remount without them fails.
-        let locked =
-            [(FsFlags::ST_NOSUID, "nosuid"), (FsFlags::ST_NODEV, "nodev"), (FsFlags::ST_NOEXEC, "noexec")];
-        options.extend(
-            locked.into_iter().filter(|(flag, _)| source.flags().contains(*flag)).map(|(_, name)| name),
-        );
+    if has_user_namespace {
+        options.extend(locked_options(&volume.source));
     }
     let mut mount = Mount::default();
     mount

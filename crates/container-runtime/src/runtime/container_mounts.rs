@@ -8,10 +8,11 @@ use super::new_container::NewContainer;
 use super::relabel::relabel;
 use super::rootfs::ImageFiles;
 use super::sandbox::blocking;
+use super::user_namespaces::IdMappedMounts;
 use crate::containerd::RuntimeError;
 use crate::fs::mounts::ensure_shared;
-use crate::oci::host_mount::{Access, HostMount, container_path};
-use crate::oci::security_modules;
+use crate::oci::host_mount::{Access, HostMount, container_path, locked_options};
+use crate::oci::{ContainerEdits, cdi, security_modules};
 use crate::pod;
 
 impl Runtime {
@@ -115,6 +116,29 @@ pub(super) fn add_image_defined_volumes(
         }
     }
     Ok(())
+}
+
+/// Resolves a container's CDI devices. In a user namespace their bind mounts are ID-mapped through
+/// `views`, like volumes, because runc can do that itself only since version 1.2.
+pub(super) fn cdi_edits(
+    container: &ContainerEdits,
+    configured_directories: &[PathBuf],
+    views: Option<&mut IdMappedMounts>,
+) -> Result<cdi::Edits, RuntimeError> {
+    let defaults = cdi::DIRECTORIES.map(PathBuf::from);
+    let directories = if configured_directories.is_empty() { &defaults[..] } else { configured_directories };
+    let mut edits = cdi::resolve(directories, &cdi::requested(container))?;
+    let Some(views) = views else { return Ok(edits) };
+    for mount in &mut edits.mounts {
+        let is_mapped = mount.options.iter().any(|option| option == "idmap" || option == "ridmap");
+        if let Some(bind) = mount.as_bind().filter(|_| !is_mapped) {
+            let what = format!("create an ID-mapped mount of {}", mount.host_path);
+            let view = views.mount(&bind).map_err(RuntimeError::io(what))?;
+            mount.options.extend(locked_options(&view).into_iter().map(str::to_owned));
+            mount.host_path = view.display().to_string();
+        }
+    }
+    Ok(edits)
 }
 
 fn add_unless_taken(mounts: &mut Vec<HostMount>, target: &str, source: PathBuf, access: Access) -> bool {

@@ -11,7 +11,7 @@ use containerd_client::types::Mount;
 use containerd_client::types::v1::Status as TaskStatus;
 use nix::sys::signal::Signal;
 
-use super::container_mounts::add_image_defined_volumes;
+use super::container_mounts::{add_image_defined_volumes, cdi_edits};
 use super::handlers::ConfiguredHandler;
 pub use super::new_container::NewContainer;
 use super::rootfs::ImageFiles;
@@ -190,7 +190,9 @@ impl Runtime {
             extras: &extras,
             machine: &self.machine,
         };
-        let mut spec = oci::build(&inputs, &self.spec_options(new.pod, configured)?)?;
+        let mut options = self.spec_options(new.pod, configured)?;
+        options.cdi = cdi_edits(new.extras, &configured.cri.cdi_spec_dirs, views.as_mut())?;
+        let mut spec = oci::build(&inputs, &options)?;
         self.set_stop_timeout(&mut spec, pod::grace_seconds(new.pod));
         let mut labels = self.labels_of(shim, new, &termination, &user);
         let logger = self.logger_plan(id, new, &handler);

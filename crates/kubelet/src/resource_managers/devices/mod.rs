@@ -250,13 +250,7 @@ impl DeviceManager {
         let refused = |status: tonic::Status| format!("device plugin of {name}: {}", status.message());
         let answer = client.allocate(request).await.map_err(refused)?.into_inner();
         for one in answer.container_responses {
-            let annotated = one.annotations.iter().filter(|(key, _)| key.starts_with("cdi.k8s.io/"));
-            let names = annotated
-                .flat_map(|(_, names)| names.split(','))
-                .chain(one.cdi_devices.iter().map(|device| device.name.as_str()));
-            let names: Vec<String> = BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect();
             add(extras, one);
-            cdi::inject(&cdi::DIRECTORIES.map(Path::new), &names, extras)?;
         }
         if options.pre_start_required {
             let mut request = tonic::Request::new(pb::PreStartContainerRequest { devices_ids: ids });
@@ -268,6 +262,7 @@ impl DeviceManager {
 }
 
 fn add(extras: &mut ContainerEdits, answer: pb::ContainerAllocateResponse) {
+    answer.cdi_devices.iter().for_each(|device| container_runtime::oci::cdi::request(extras, &device.name));
     extras.environment.extend(answer.envs);
     extras.annotations.extend(answer.annotations);
     extras.devices.extend(answer.devices.into_iter().map(|device| Device {

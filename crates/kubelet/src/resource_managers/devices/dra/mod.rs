@@ -17,7 +17,7 @@ use std::time::Duration;
 use api::types::core::v1::{Container, Pod, ResourceClaim as ClaimReference, ResourceHealth, ResourceStatus};
 use api::types::resource::v1::{ResourceClaim, ResourceSlice};
 use client::verbs::target;
-use container_runtime::oci::ContainerEdits;
+use container_runtime::oci::{ContainerEdits, cdi};
 use container_runtime::pod;
 use container_runtime::time::monotonic;
 use futures::FutureExt as _;
@@ -32,7 +32,6 @@ use wire::plugins::claims::dra_plugin_client::DraPluginClient;
 
 use self::driver::{Driver, VERSIONS};
 use self::requests::{EXTENDED, drivers_of, names, object_of, used_by};
-use super::cdi;
 use super::health::Health;
 use crate::cluster::{self, Cluster, ClusterError};
 use crate::node::plugin_manager::{Plugin, Registrar, connect};
@@ -286,7 +285,7 @@ impl DraManager {
     /// Adds what a container needs to use the devices of its claims.
     ///
     /// # Errors
-    /// When a claim was not prepared, or a device is not described on this node.
+    /// When a claim was not prepared.
     pub fn give(&self, pod: &Pod, container: &Container, extras: &mut ContainerEdits) -> Result<(), String> {
         let wanted = used_by(pod, container);
         if wanted.is_empty() {
@@ -303,8 +302,8 @@ impl DraManager {
             };
             names.extend(devices_for(prepared, one.request.as_deref().unwrap_or_default()));
         }
-        let names: Vec<String> = names.into_iter().collect();
-        cdi::inject(&cdi::DIRECTORIES.map(Path::new), &names, extras)
+        names.iter().for_each(|name| cdi::request(extras, name));
+        Ok(())
     }
 
     /// What a container has of each claim that it names.
