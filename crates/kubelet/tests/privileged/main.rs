@@ -12,6 +12,7 @@
 )]
 
 mod churn;
+mod devices;
 mod eviction;
 mod exec_cleanup;
 mod fake;

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::dependencies::{Dependencies, Desired, Shown};
 use super::plan::ProbeResults;
-use super::stage::Stage;
+use super::stage::{Stage, Verdict};
 use crate::cluster::EventMessage;
 use crate::pods::probes::{Prober, Tell};
 use crate::pods::status::conditions::{is_resizing, report_unresized_cgroup};
@@ -58,7 +58,10 @@ pub(super) struct PodState {
     pub(super) resize_error: Option<String>,
     /// Mounted volumes, by name.
     pub(super) volumes: HashMap<String, Ready>,
+    /// Its devices are allocated and its ResourceClaims are prepared.
     pub(super) are_claims_prepared: bool,
+    /// A device plugin has failed the Pod's admission.
+    pub(super) rejection: Option<Verdict>,
     /// Waiting reasons, by container name.
     pub(super) waiting: HashMap<String, Waiting>,
     /// Names of the containers that a start operation has yet to finish.
@@ -147,6 +150,7 @@ impl PodContext {
                 resize_error: None,
                 volumes: HashMap::new(),
                 are_claims_prepared: false,
+                rejection: None,
                 waiting: HashMap::new(),
                 starting: HashSet::new(),
                 retry_at: HashMap::new(),
@@ -180,6 +184,11 @@ impl PodContext {
     /// Waits until the state meets a condition.
     pub(super) async fn wait_for(&self, condition: impl FnMut(&PodState) -> bool) {
         self.state.subscribe().wait_for(condition).await.map(drop).expect("the context owns the sender");
+    }
+
+    /// Waits until the Pod begins to terminate.
+    pub(super) async fn terminating(&self) {
+        self.wait_for(|state| state.stage != Stage::Syncing).await;
     }
 
     /// The status loop. It returns when the Pod manager is gone.

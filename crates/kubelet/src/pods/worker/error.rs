@@ -9,6 +9,7 @@ use daemon::panics::Panicked;
 
 use crate::cluster::ClusterError;
 use crate::pods::status::Waiting;
+use crate::resource_managers::devices::DeviceError;
 use crate::volumes::VolumeError;
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
@@ -23,6 +24,8 @@ pub(super) enum SyncError {
     Volume(#[from] VolumeError),
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Device(#[from] DeviceError),
     #[error("update the Pod's cgroup")]
     Cgroup(#[source] io::Error),
     #[error("unprepare ResourceClaims: {0}")]

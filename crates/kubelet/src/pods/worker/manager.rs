@@ -152,13 +152,16 @@ impl PodManager {
     async fn restore_allocations(&self) {
         let runtime = &self.tools.runtime;
         let mut backoff = Backoff::new();
-        let (pods, active) = loop {
+        let (pods, mut active) = loop {
             match tokio::try_join!(runtime.pods(), runtime.placements()) {
                 Ok(found) => break found,
                 Err(error) => tracing::error!(%error, "cannot restore the allocations of running Pods"),
             }
             tokio::time::sleep(backoff.next_delay()).await;
         };
+        for (uid, assignments) in self.tools.devices.checkpointed_assignments() {
+            active.entry(uid).or_insert(assignments);
+        }
         for pod in pods.into_iter().filter(|(id, _)| active.contains_key(&id.uid)).filter_map(|(_, pod)| pod)
         {
             self.tools.allocations.adopt(pod);
@@ -229,10 +232,15 @@ impl PodManager {
         if let Err(verdict) = placement.admit(pod, &self.tools.devices.inventory()) {
             return Some(verdict);
         }
+        let uid = pod::id(pod).uid;
+        if self.tools.allocations.grant(&uid).is_none() && self.tools.devices.is_checkpointed(&uid) {
+            // It was admitted, but got no sandbox. Until its plugin returns, the Node has no such devices.
+            self.tools.allocations.adopt(Arc::clone(pod));
+        }
         match self.tools.allocations.admit(pod) {
             Admission::Admitted => None,
             Admission::Refused(verdict) => {
-                placement.release(&pod::id(pod).uid);
+                placement.release(&uid);
                 Some(verdict)
             }
             Admission::Preempting(victims) => {

@@ -14,6 +14,7 @@
 mod cleanup;
 mod context;
 mod dependencies;
+mod devices;
 mod error;
 #[cfg(test)]
 mod extremes;

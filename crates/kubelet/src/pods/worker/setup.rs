@@ -25,6 +25,9 @@ impl PodContext {
     }
 
     async fn prepare_claims(&self) {
+        if !self.allocate_devices().await {
+            return;
+        }
         let mut backoff = Backoff::new();
         while self.state.borrow().stage == Stage::Syncing {
             match self.contain(self.tools.claims.prepare(&self.pod()).boxed()).await {
@@ -148,9 +151,5 @@ impl PodContext {
         if self.state.borrow().is_prepared() {
             self.resync.notify_one();
         }
-    }
-
-    async fn terminating(&self) {
-        self.wait_for(|state| state.stage != Stage::Syncing).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The start operation: for each of its containers in turn, it pulls the image, builds the
 //! configuration, creates the container and runs the `postStart` hook.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,6 @@ use super::pull::ImageReference;
 use crate::pods::environment::{self, Surroundings};
 use crate::pods::images::Obtained;
 use crate::pods::probes::target::Target;
-use crate::resource_managers::topology_manager::Choices;
 use crate::resource_managers::topology_manager::topology::format;
 
 const CONFIG_RETRY: Duration = Duration::from_secs(5);
@@ -167,19 +167,15 @@ impl PodContext {
     ) -> Result<(), String> {
         let (tools, Attempt { pod, container, start, .. }) = (&self.tools, *attempt);
         let inventory = tools.devices.inventory();
-        // A restarted container keeps its devices, whichever the plugin prefers.
-        let choices = if start.attempt == 0 {
-            tools.placement.choices(pod, container, &inventory)
-        } else {
-            Choices::new()
-        };
-        let preferred = tools.devices.preferred(choices).await;
         let (own, has_changed) =
-            tools.placement.begin((pod, start.role, container), &inventory, &preferred)?;
+            tools.placement.begin((pod, start.role, container), &inventory, &BTreeMap::new())?;
         if has_changed {
             self.state.send_modify(|state| state.is_placement_dirty = true);
         }
-        tools.devices.prepare(&own.devices, edits).await?;
+        let assignments = tools.placement.of_pod(&self.id.uid);
+        let allocated = tools.devices.allocate(&self.id.uid, &assignments, &container.name, edits).await;
+        allocated.map_err(|error| api::text::chain(&error))?;
+        tools.devices.pre_start(&own.devices).await.map_err(|error| api::text::chain(&error))?;
         tools.claims.give(pod, container, edits)?;
         let shared = || tools.placement.shared().borrow().clone();
         edits.cpu_limit = self.cpu_limit(Some(&container.name));

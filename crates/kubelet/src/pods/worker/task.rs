@@ -215,16 +215,16 @@ impl Worker {
     fn decide(&mut self, desired: &Desired, pod: &Arc<Pod>, observed: &Observed) -> (Stage, Vec<Action>) {
         let context = &self.context;
         let probes = context.sync_probes(pod, observed);
-        let (stage, is_prepared) = {
+        let (stage, is_prepared, rejection) = {
             let state = context.state.borrow();
-            (state.stage.clone(), state.is_prepared())
+            (state.stage.clone(), state.is_prepared(), state.rejection.clone())
         };
         self.is_status_final =
             matches!(stage, Stage::Terminated(_)) && context.tools.writer.is_written(&context.id);
         let inputs = Inputs {
             pod: &context.with_latest_status(pod),
             is_gone: desired.is_gone,
-            eviction: desired.eviction.as_ref(),
+            eviction: desired.eviction.as_ref().or(rejection.as_ref()),
             observed,
             probes: &probes,
             is_prepared,
@@ -259,6 +259,7 @@ impl Worker {
         if matches!(stage, Stage::Terminated(_)) && *stage != previous {
             // Before the final status, after which the next Pod may get these resources and devices.
             context.tools.claims.release(&context.id.uid).await.map_err(SyncError::ResourceClaims)?;
+            context.tools.devices.release(&context.id.uid)?;
             context.tools.allocations.release(&context.id.uid);
             context.tools.placement.release(&context.id.uid);
         }

@@ -4,7 +4,9 @@
 //! A plugin registers by the kubelet's own socket for device plugins, or by the registry
 //! of all plugins.
 
+mod allocate;
 pub mod cdi;
+mod checkpoint;
 pub mod dra;
 mod health;
 pub mod pod_resources;
@@ -14,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use allocate::DeviceError;
 use api::types::core::v1::{ResourceHealth, ResourceStatus};
-use container_runtime::oci::host_mount::{Access, HostMount};
-use container_runtime::oci::{ContainerEdits, Device};
+use checkpoint::Checkpoints;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -35,6 +37,11 @@ use crate::resource_managers::topology_manager::devices::{
 
 /// How long a plugin may take for one request.
 const LIMIT: Duration = Duration::from_secs(30);
+/// How long a disconnected plugin's devices stay in the Node's capacity, as upstream.
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(300);
+/// A plugin may register before it listens. Upstream too waits 10 s for it.
+const DIAL_INTERVAL: Duration = Duration::from_millis(100);
+const DIAL_ATTEMPTS: usize = 100;
 
 struct Resource {
     channel: Channel,
@@ -57,6 +64,8 @@ pub struct DeviceManager {
     /// nothing of these; who asks for them must not run without.
     known: Arc<BTreeSet<String>>,
     counts: watch::Sender<Vec<(String, Count)>>,
+    checkpoints: Checkpoints,
+    admission: tokio::sync::Mutex<()>,
 }
 
 fn count(resources: &Resources, known: &BTreeSet<String>) -> Vec<(String, Count)> {
@@ -75,9 +84,19 @@ impl DeviceManager {
     pub fn new(root: &Path) -> Arc<Self> {
         let directory = root.join("device-plugins");
         let known = std::fs::read(directory.join(KNOWN)).unwrap_or_default();
-        let known: BTreeSet<String> = serde_json::from_slice(&known).unwrap_or_default();
+        let mut known: BTreeSet<String> = serde_json::from_slice(&known).unwrap_or_default();
+        let checkpoints = Checkpoints::new(root);
+        let allocations = checkpoints.all().into_iter().flat_map(|(_, checkpoint)| checkpoint.allocations);
+        known.extend(allocations.map(|allocation| allocation.resource));
         let counts = watch::Sender::new(count(&Resources::new(), &known));
-        Arc::new(Self { directory, resources: Arc::default(), known: Arc::new(known), counts })
+        Arc::new(Self {
+            directory,
+            resources: Arc::default(),
+            known: Arc::new(known),
+            counts,
+            checkpoints,
+            admission: tokio::sync::Mutex::default(),
+        })
     }
 
     /// Writes down that there is such a resource, for the next kubelet.
@@ -89,7 +108,7 @@ impl DeviceManager {
             return Ok(());
         }
         std::fs::create_dir_all(&self.directory)?;
-        std::fs::write(file, serde_json::to_vec(&all)?)
+        container_runtime::fs::durable::write(&file, &serde_json::to_vec(&all)?)
     }
 
     /// How many devices there are, by resource.
@@ -116,14 +135,7 @@ impl DeviceManager {
     }
 
     async fn take(&self, name: &str, endpoint: &Path, versions: &[String]) -> Result<(), String> {
-        if !versions.iter().any(|version| version == "v1beta1") {
-            return Err(format!(
-                "requested API version {versions:?} is not supported by kubelet. Supported version is \"v1beta1\""
-            ));
-        }
-        if !name.contains('/') || name.starts_with("kubernetes.io/") {
-            return Err(format!("the ResourceName {name:?} is invalid"));
-        }
+        validate(name, versions)?;
         let channel = connect(endpoint).await?;
         let mut client = DevicePluginClient::new(channel.clone());
         let mut ask = tonic::Request::new(pb::Empty {});
@@ -131,18 +143,16 @@ impl DeviceManager {
         let options = client.get_device_plugin_options(ask).await;
         let options = options.map_err(|status| status.message().to_owned())?.into_inner();
         let list = client.list_and_watch(pb::Empty {}).await.map_err(|status| status.message().to_owned())?;
-        let following = daemon::tasks::spawn(
-            "devices",
-            follow(
-                name.to_owned(),
-                list.into_inner(),
-                (Arc::clone(&self.resources), Arc::clone(&self.known)),
-                self.counts.clone(),
-            ),
-        );
-        let resource = Resource { channel, options, devices: All::new(), task: following.abort_handle() };
-        if let Some(old) = self.resources.lock().insert(name.to_owned(), resource) {
-            old.task.abort();
+        {
+            // The task's first update must wait until the resource exists.
+            let mut resources = self.resources.lock();
+            let shared = (Arc::clone(&self.resources), Arc::clone(&self.known));
+            let following = follow(name.to_owned(), list.into_inner(), shared, self.counts.clone());
+            let task = daemon::tasks::spawn("devices", following).abort_handle();
+            let resource = Resource { channel, options, devices: All::new(), task };
+            if let Some(old) = resources.insert(name.to_owned(), resource) {
+                old.task.abort();
+            }
         }
         if let Err(error) = self.remember(name) {
             tracing::warn!(resource = name, %error, "cannot checkpoint a device plugin's resource");
@@ -216,67 +226,18 @@ impl DeviceManager {
         }
         preferred
     }
-
-    /// Has plugins prepare the devices that a container was given, and collects what it
-    /// needs for them.
-    ///
-    /// # Errors
-    /// When a plugin refuses, or has left.
-    pub async fn prepare(&self, given: &Given, extras: &mut ContainerEdits) -> Result<(), String> {
-        for (name, ids) in given {
-            self.prepare_one(name, ids, extras).await?;
-        }
-        Ok(())
-    }
-
-    async fn prepare_one(
-        &self,
-        name: &str,
-        ids: &BTreeSet<String>,
-        extras: &mut ContainerEdits,
-    ) -> Result<(), String> {
-        let (channel, options) = {
-            let resources = self.resources.lock();
-            let resource = resources
-                .get(name)
-                .ok_or_else(|| format!("the device plugin of {name} is no longer registered"))?;
-            (resource.channel.clone(), resource.options)
-        };
-        let mut client = DevicePluginClient::new(channel);
-        let ids: Vec<String> = ids.iter().cloned().collect();
-        let one = pb::ContainerAllocateRequest { devices_ids: ids.clone() };
-        let mut request = tonic::Request::new(pb::AllocateRequest { container_requests: vec![one] });
-        request.set_timeout(LIMIT);
-        let refused = |status: tonic::Status| format!("device plugin of {name}: {}", status.message());
-        let answer = client.allocate(request).await.map_err(refused)?.into_inner();
-        for one in answer.container_responses {
-            add(extras, one);
-        }
-        if options.pre_start_required {
-            let mut request = tonic::Request::new(pb::PreStartContainerRequest { devices_ids: ids });
-            request.set_timeout(LIMIT);
-            client.pre_start_container(request).await.map_err(refused)?;
-        }
-        Ok(())
-    }
 }
 
-fn add(extras: &mut ContainerEdits, answer: pb::ContainerAllocateResponse) {
-    answer.cdi_devices.iter().for_each(|device| container_runtime::oci::cdi::request(extras, &device.name));
-    extras.environment.extend(answer.envs);
-    extras.annotations.extend(answer.annotations);
-    extras.devices.extend(answer.devices.into_iter().map(|device| Device {
-        source: device.host_path.into(),
-        target: device.container_path,
-        permissions: device.permissions,
-    }));
-    extras.mounts.extend(answer.mounts.into_iter().map(|mount| HostMount {
-        target: mount.container_path,
-        source: mount.host_path.into(),
-        access: if mount.read_only { Access::ReadOnly } else { Access::ReadWrite },
-        propagation: "rprivate",
-        takes_label: false,
-    }));
+fn validate(name: &str, versions: &[String]) -> Result<(), String> {
+    if !versions.iter().any(|version| version == "v1beta1") {
+        return Err(format!(
+            "requested API version {versions:?} is not supported by kubelet. Supported version is \"v1beta1\""
+        ));
+    }
+    if !name.contains('/') || name.starts_with("kubernetes.io/") {
+        return Err(format!("the ResourceName {name:?} is invalid"));
+    }
+    Ok(())
 }
 
 /// Takes over a plugin's list of devices until it leaves; then none of them works.
@@ -304,9 +265,16 @@ async fn follow(
         counts.send_replace(count(&resources, &known));
         if !matches!(next, Ok(Some(_))) {
             tracing::warn!(resource = name, "device plugin disconnected");
-            return;
+            break;
         }
     }
+    // A new registration aborts this task.
+    tokio::time::sleep(STOP_GRACE_PERIOD).await;
+    let mut resources = resources.lock();
+    if let Some(resource) = resources.get_mut(&name) {
+        resource.devices.clear();
+    }
+    counts.send_replace(count(&resources, &known));
 }
 
 impl Registrar for DeviceManager {
@@ -336,11 +304,19 @@ impl Registration for Front {
                 "the endpoint must be a file name in the device plugin directory",
             ));
         }
+        let versions = [request.version];
+        validate(&request.resource_name, &versions).map_err(tonic::Status::unknown)?;
         let devices = Arc::clone(&self.0);
         // The plugin answers our questions only once its own was answered.
         daemon::tasks::spawn("register-devices", async move {
             let endpoint = devices.directory.join(&request.endpoint);
-            if let Err(why) = devices.take(&request.resource_name, &endpoint, &[request.version]).await {
+            for _ in 0..DIAL_ATTEMPTS {
+                if connect(&endpoint).await.is_ok() {
+                    break;
+                }
+                tokio::time::sleep(DIAL_INTERVAL).await;
+            }
+            if let Err(why) = devices.take(&request.resource_name, &endpoint, &versions).await {
                 tracing::warn!(
                     resource = request.resource_name,
                     error = why,
@@ -378,6 +354,52 @@ mod tests {
                 {"resourceID": "0", "health": "Healthy"}, {"resourceID": "1", "health": "Unhealthy"}]}])
         );
         assert_eq!(told(&given("a.com/gone", &["7"]))[0]["resources"][0]["health"], "Healthy");
+    }
+
+    #[tokio::test]
+    async fn a_checkpoint_needs_the_plugin_only_after_a_reboot() {
+        use container_runtime::oci::ContainerEdits;
+        use container_runtime::pod::allocation::Assignment;
+        let root = tempfile::tempdir().expect("temp dir");
+        let ids = BTreeSet::from(["0".to_owned()]);
+        let assignments = [Assignment {
+            container: "c".to_owned(),
+            devices: [("a.com/x".to_owned(), ids.clone())].into(),
+            ..Assignment::default()
+        }];
+        let store = |boot_id: String| {
+            let (container, resource) = ("c".to_owned(), "a.com/x".to_owned());
+            // The variable A=b.
+            let response = "CgYKAUESAWI=".to_owned();
+            let allocation =
+                checkpoint::Allocation { container, resource, devices: ids.clone(), boot_id, response };
+            Checkpoints::new(root.path()).insert("u", &assignments, allocation).expect("written");
+        };
+        store(container_runtime::runtime::sandbox::boot_id());
+        let (devices, mut edits) = (DeviceManager::new(root.path()), ContainerEdits::default());
+        assert_eq!(devices.checkpointed_assignments(), [("u".to_owned(), assignments.to_vec())]);
+        devices.allocate("u", &assignments, "c", &mut edits).await.expect("no plugin is needed");
+        assert_eq!(edits.environment, [("A".to_owned(), "b".to_owned())]);
+
+        store("earlier".to_owned());
+        let absent = devices.allocate("u", &assignments, "c", &mut edits).await;
+        assert!(matches!(absent, Err(DeviceError::PluginAbsent(_))), "{absent:?}");
+        let resource = Resource {
+            channel: tonic::transport::Endpoint::from_static("http://x").connect_lazy(),
+            options: pb::DevicePluginOptions::default(),
+            devices: [("1".to_owned(), Known { works: true, ..Known::default() })].into(),
+            task: daemon::tasks::spawn("nothing", async {}).abort_handle(),
+        };
+        devices.resources.lock().insert("a.com/x".to_owned(), resource);
+        let replaced = devices.allocate("u", &assignments, "c", &mut edits).await;
+        assert!(matches!(replaced, Err(DeviceError::Unhealthy(_))), "{replaced:?}");
+
+        std::fs::write(root.path().join("pods/u/device-allocations.json"), r#"{"version": 2}"#)
+            .expect("write");
+        let newer = devices.allocate("u", &assignments, "c", &mut edits).await.expect_err("refused");
+        assert!(api::text::chain(&newer).contains("has version 2"));
+        devices.release("u").expect("removed");
+        assert!(!devices.is_checkpointed("u"));
     }
 
     #[test]

@@ -216,7 +216,12 @@ impl Scene<'_> {
             let (mut free, reusable) = self.devices(resource, siblings);
             let preferred = preferred.get(resource).map(Vec::as_slice).unwrap_or_default();
             let old = had.devices.get(resource).cloned().unwrap_or_default();
-            let first = if !old.is_empty() && preferred.is_empty() { old } else { reusable.clone() };
+            // A restarted container keeps its devices, whatever their health.
+            if old.len() == *count && preferred.is_empty() {
+                given.devices.insert(resource.clone(), old);
+                continue;
+            }
+            let first = reusable.clone();
             free.extend(reusable);
             let all = &self.inventory[resource];
             let chosen = devices::choose((resource, *count), all, &free, &first, preferred, had.near)?;

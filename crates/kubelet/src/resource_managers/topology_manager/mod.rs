@@ -18,8 +18,8 @@ pub mod topology;
 use std::collections::{BTreeMap, HashMap};
 
 use api::types::core::v1::{Container, Pod};
-use assign::{Machine, Scene, siblings};
-use container_runtime::pod::allocation::Assignment;
+use assign::{Machine, Scene, Siblings, siblings};
+use container_runtime::pod::allocation::{Assignment, MemoryBlock};
 use container_runtime::pod::{self, Role};
 use devices::Inventory;
 use hints::Policy;
@@ -156,8 +156,39 @@ impl TopologyManager {
             .collect()
     }
 
-    /// A container is about to start: what init containers before it had is free again, and
-    /// devices that broke are replaced. Gives what it has, and whether anything of the pod's
+    /// Gives a container of a new Pod the devices that their plugins prefer. The containers after it get
+    /// theirs anew. Nothing changes if there are too few healthy devices for that.
+    pub(crate) fn prefer(
+        &self,
+        pod: &Pod,
+        name: &str,
+        inventory: &Inventory,
+        preferred: &BTreeMap<String, Vec<String>>,
+    ) {
+        let uid = pod::id(pod).uid;
+        let mut pods = self.pods.lock();
+        let Some(before) = pods.get(&uid).filter(|_| !preferred.is_empty()) else { return };
+        let (scene, no_preference) = (self.scene(&pods, &uid, inventory), BTreeMap::new());
+        let mut placed: Vec<Assignment> =
+            before.iter().take_while(|one| one.container != name).cloned().collect();
+        for had in &before[placed.len()..] {
+            let Some((_, container)) = pod::containers(pod).find(|(_, one)| one.name == had.container) else {
+                return;
+            };
+            let mut had = had.clone();
+            had.devices.retain(|resource, _| !preferred.contains_key(resource));
+            let earlier: Siblings<'_> = placed.iter().map(|one| (one, one.is_passing)).collect();
+            let wish = if had.container == name { preferred } else { &no_preference };
+            let Ok(given) = scene.give(&scene.wanted(pod, container), &had, false, &earlier, wish) else {
+                return;
+            };
+            placed.push(given);
+        }
+        pods.insert(uid, placed);
+    }
+
+    /// A container is about to start: init containers before it free their CPUs and memory, and
+    /// keep their devices for a new sandbox. Gives what it has, and whether anything of the pod's
     /// changed. `preferred` are devices that a plugin would rather give it.
     ///
     /// # Errors
@@ -181,7 +212,16 @@ impl TopologyManager {
         let scene = self.scene(&pods, &uid, inventory);
         let given = scene.give(&scene.wanted(pod, container), &had, false, &siblings, preferred)?;
         let mut now: Vec<Assignment> = siblings.into_iter().map(|(one, _)| one.clone()).collect();
-        now.extend(Some(given.clone()).filter(|given| !given.is_empty()));
+        let is_done = |one: &&Assignment| {
+            one.container != container.name && now.iter().all(|kept| kept.container != one.container)
+        };
+        let devices_only = |one: &Assignment| Assignment {
+            cpus: Cpus::new(),
+            memory: MemoryBlock::default(),
+            ..one.clone()
+        };
+        let done: Vec<Assignment> = before.iter().filter(is_done).map(devices_only).collect();
+        now.extend(done.into_iter().chain([given.clone()]).filter(|one| !one.is_empty()));
         let place =
             |one: &Assignment| pod::containers(pod).position(|(_, other)| other.name == one.container);
         now.sort_by_key(place);

@@ -164,7 +164,8 @@ fn init_containers_leave_what_they_had() {
     assert_eq!(absent.expect_err("no plugin"), "cannot allocate unregistered device a.com/card");
     let mut broken = cards();
     broken.get_mut("a.com/card").expect("cards").get_mut("y").expect("a card").works = false;
-    assert_eq!(begin("c", &broken), same("4-5", "x", true), "its card is broken");
+    assert_eq!(begin("c", &broken), same("4-5", "y", false), "it keeps a broken card");
+    assert_eq!(shown(&all, "p"), ["i:  @ y", "c: 4-5 @1 y"]);
     assert!(begin("i", &cards()).2, "a new sandbox begins with init containers");
 }
 
@@ -203,4 +204,15 @@ fn plugins_choose_among_near_devices() {
     let preferred = [("a.com/card".to_owned(), vec!["z".to_owned()])].into();
     let (own, has_changed) = all.begin((&pod, Role::Main, main), &inventory, &preferred).expect("enough");
     assert_eq!((own.devices["a.com/card"].first().map(String::as_str), has_changed), (Some("z"), true));
+}
+
+#[test]
+fn a_preference_moves_the_devices_of_later_containers() {
+    let all = TopologyManager::new(Machine::default()).expect("a machine");
+    let [init, first, second] = ["i", "a", "b"].map(|name| container(name, "1", "1Gi", 1));
+    let pod = a_pod("p", vec![init], vec![first, second]);
+    assert_eq!(all.admit(&pod, &cards()), Ok(()));
+    assert_eq!(shown(&all, "p"), ["i:  @ x", "a:  @ x", "b:  @ y"]);
+    all.prefer(&pod, "i", &cards(), &[("a.com/card".to_owned(), vec!["y".to_owned()])].into());
+    assert_eq!(shown(&all, "p"), ["i:  @ y", "a:  @ y", "b:  @ x"]);
 }
