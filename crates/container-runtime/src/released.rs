@@ -73,7 +73,7 @@ pub fn apply(
 
 pub fn of_container(container: (&Pod, &Container), cpu_limit: CpuLimit, page_sizes: &[u64]) -> Value {
     let mut resources = LinuxResources::default();
-    limits::set_container_limits(&mut resources, container, cpu_limit, page_sizes);
+    limits::set_container_limits(&mut resources, container, cpu_limit, page_sizes, limits::Cfs::default());
     api::json::to_value(&resources).unwrap_or_default()
 }
 

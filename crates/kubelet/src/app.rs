@@ -183,6 +183,7 @@ async fn serve_until_shutdown(
 fn cgroups(flags: &Flags) -> anyhow::Result<Cgroups> {
     let cgroups = Cgroups::detect("/sys/fs/cgroup".as_ref(), &flags.cgroup_root)
         .with_pod_pids(Some(flags.pod_max_pids).filter(|most| *most > 0))
+        .with_cfs_quota(flags.cpu_cfs_quota, flags.cpu_cfs_quota_period)
         .with_driver(flags.cgroup_driver, is_systemd_running())?;
     tracing::info!(driver = cgroups.driver_name(), version = ?cgroups.version(), "using cgroups");
     cgroups.ensure_tree().context("create the cgroups of pods")?;

@@ -59,7 +59,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Document>> {
 impl Document {
     /// The fields that are set, by dotted path, with their values in the syntax of flags.
     pub(crate) fn settings(&self, table: &Table) -> anyhow::Result<Vec<(String, String)>> {
-        let mut settings = Vec::new();
+        let mut settings = Vec::<(String, String)>::new();
         for (name, value) in self
             .body
             .as_object()
@@ -68,6 +68,14 @@ impl Document {
             .filter(|(name, _)| *name != "kind" && *name != "apiVersion")
         {
             flatten(table, name, value, &mut settings)?;
+        }
+        let value_of =
+            |field: &str| settings.iter().find(|(name, _)| name == field).map(|(_, value)| value.clone());
+        // Upstream applies this default to the file only, and not to the flag.
+        if let (Some(update), None) =
+            (value_of("nodeStatusUpdateFrequency"), value_of("nodeStatusReportFrequency"))
+        {
+            settings.push(("nodeStatusReportFrequency".to_owned(), update));
         }
         // Its presence is the setting.
         if self.body["controlPlane"].is_object() {

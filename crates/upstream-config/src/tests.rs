@@ -34,6 +34,20 @@ registerWithTaints: [{key: gpu, effect: NoSchedule}]";
 }
 
 #[test]
+fn the_status_report_frequency_defaults_to_the_files_update_frequency() {
+    let of = |fields: &str| translated("kubelet", "--config=FILE", &format!("{KUBELET}{fields}")).unwrap();
+    assert_eq!(
+        of("cpuCFSQuota: false\nnodeStatusUpdateFrequency: 4s"),
+        "--cpu-cfs-quota=false --node-status-update-frequency=4s --node-status-report-frequency=4s"
+    );
+    assert_eq!(
+        of("nodeStatusReportFrequency: 1m\nnodeStatusUpdateFrequency: 4s"),
+        "--node-status-report-frequency=1m --node-status-update-frequency=4s"
+    );
+    assert_eq!(of("nodeStatusReportFrequency: 0s\nnodeStatusUpdateFrequency: 0s"), "");
+}
+
+#[test]
 fn a_security_setting_that_does_not_hold_is_refused() {
     for (program, flags, fields, message) in [
         ("kube-apiserver", "--allow-privileged=false", "", "Pod Security"),

@@ -10,7 +10,7 @@ use super::Version;
 use crate::pod::resources::{self, ContainerResources, amounts, at_once, requests, whole_limit};
 use crate::pod::{self, QosClass, Role};
 
-/// Length of the period that CPU time is measured out in, in microseconds.
+/// The default CFS period, in microseconds.
 pub const PERIOD: i64 = 100_000;
 /// The smallest quota that the kernel takes.
 const SMALLEST_QUOTA: i64 = 1_000;
@@ -43,7 +43,57 @@ pub fn weight(shares: i64) -> i64 {
 /// Quota per [`PERIOD`] for a limit in thousandths of a core.
 #[must_use]
 pub fn quota(millis: i64) -> i64 {
-    millis.saturating_mul(PERIOD / 1000).clamp(SMALLEST_QUOTA, LARGEST_QUOTA)
+    Cfs::default().quota_for(millis)
+}
+
+/// How the node enforces CPU limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cfs {
+    pub(crate) is_enforced: bool,
+    /// In microseconds.
+    pub(crate) period: i64,
+}
+
+impl Default for Cfs {
+    fn default() -> Self {
+        Self { is_enforced: true, period: PERIOD }
+    }
+}
+
+impl Cfs {
+    /// The quota per period; `None` if CPU time is unlimited.
+    pub(crate) fn quota(self, limit: Option<Quantity>) -> Option<i64> {
+        limit.filter(|limit| self.is_enforced && !limit.is_zero()).map(|limit| self.quota_for(limit.millis()))
+    }
+
+    fn quota_for(self, millis: i64) -> i64 {
+        (millis.saturating_mul(self.period) / 1000).clamp(SMALLEST_QUOTA, LARGEST_QUOTA)
+    }
+
+    pub(super) fn of_pod(self, pod: &Pod, cpu_limit: CpuLimit, version: Version) -> Vec<Setting> {
+        let request = requests(pod).get("cpu").map_or(0, |request| request.millis());
+        let shares = if pod::qos_class(pod) == QosClass::BestEffort { 2 } else { shares(request) };
+        let mut settings = vec![cpu_share(shares, version)];
+        settings.extend(bounds(
+            self,
+            cpu_limit.of(whole_limit(pod, "cpu")),
+            whole_limit(pod, "memory"),
+            version,
+        ));
+        settings
+    }
+
+    pub(super) fn of_share(
+        self,
+        share: &ContainerResources,
+        cpu_limit: CpuLimit,
+        version: Version,
+    ) -> Vec<Setting> {
+        let request = share.cpu_request.or(share.cpu_limit).map_or(0, Quantity::millis);
+        let mut settings = vec![cpu_share(shares(request), version)];
+        settings.extend(bounds(self, cpu_limit.of(share.cpu_limit), share.memory_limit, version));
+        settings
+    }
 }
 
 fn cpu_share(shares: i64, version: Version) -> Setting {
@@ -54,13 +104,12 @@ fn cpu_share(shares: i64, version: Version) -> Setting {
 }
 
 /// Limits of CPU time and memory; without one, it is taken away.
-fn bounds(cpu: Option<Quantity>, memory: Option<Quantity>, version: Version) -> Vec<Setting> {
-    let positive = |limit: Option<Quantity>| limit.filter(|limit| !limit.is_zero());
-    let quota = positive(cpu).map(|limit| quota(limit.millis()));
-    let memory = positive(memory).map(|limit| limit.units().to_string());
+fn bounds(cfs: Cfs, cpu: Option<Quantity>, memory: Option<Quantity>, version: Version) -> Vec<Setting> {
+    let (quota, period) = (cfs.quota(cpu), cfs.period);
+    let memory = memory.filter(|limit| !limit.is_zero()).map(|limit| limit.units().to_string());
     match version {
         Version::V1 => vec![
-            Setting { controller: "cpu", file: "cpu.cfs_period_us", value: PERIOD.to_string() },
+            Setting { controller: "cpu", file: "cpu.cfs_period_us", value: period.to_string() },
             Setting { controller: "cpu", file: "cpu.cfs_quota_us", value: quota.unwrap_or(-1).to_string() },
             Setting {
                 controller: "memory",
@@ -72,7 +121,7 @@ fn bounds(cpu: Option<Quantity>, memory: Option<Quantity>, version: Version) -> 
             Setting {
                 controller: "cpu",
                 file: "cpu.max",
-                value: quota.map_or_else(|| format!("max {PERIOD}"), |quota| format!("{quota} {PERIOD}")),
+                value: quota.map_or_else(|| format!("max {PERIOD}"), |quota| format!("{quota} {period}")),
             },
             Setting {
                 controller: "memory",
@@ -100,14 +149,10 @@ impl CpuLimit {
     }
 }
 
-/// Settings of a pod's group.
+/// Settings of a pod's group, with the default CFS period.
 #[must_use]
 pub fn of_pod(pod: &Pod, cpu_limit: CpuLimit, version: Version) -> Vec<Setting> {
-    let request = requests(pod).get("cpu").map_or(0, |request| request.millis());
-    let shares = if pod::qos_class(pod) == QosClass::BestEffort { 2 } else { shares(request) };
-    let mut settings = vec![cpu_share(shares, version)];
-    settings.extend(bounds(cpu_limit.of(whole_limit(pod, "cpu")), whole_limit(pod, "memory"), version));
-    settings
+    Cfs::default().of_pod(pod, cpu_limit, version)
 }
 
 /// Settings of the group of a quality-of-service class, for the sum of what its
@@ -122,18 +167,19 @@ pub fn of_class(millis: i64, version: Version) -> Vec<Setting> {
 pub fn of_all_pods(cpu: Quantity, memory: Option<Quantity>, version: Version) -> Vec<Setting> {
     let mut settings = vec![cpu_share(shares(cpu.millis()), version)];
     if memory.is_some() {
-        settings.extend(bounds(None, memory, version).into_iter().filter(|one| one.controller == "memory"));
+        settings.extend(
+            bounds(Cfs::default(), None, memory, version)
+                .into_iter()
+                .filter(|one| one.controller == "memory"),
+        );
     }
     settings
 }
 
-/// Settings of a container that runs already, for its new share.
+/// Settings of a container that runs already, for its new share, with the default CFS period.
 #[must_use]
 pub fn of_share(share: &ContainerResources, cpu_limit: CpuLimit, version: Version) -> Vec<Setting> {
-    let request = share.cpu_request.or(share.cpu_limit).map_or(0, Quantity::millis);
-    let mut settings = vec![cpu_share(shares(request), version)];
-    settings.extend(bounds(cpu_limit.of(share.cpu_limit), share.memory_limit, version));
-    settings
+    Cfs::default().of_share(share, cpu_limit, version)
 }
 
 /// Whether the new content of a file gives more than the old, or as much. Numbers
@@ -154,6 +200,7 @@ pub(crate) fn set_container_limits(
     (pod, container): (&Pod, &Container),
     cpu_limit: CpuLimit,
     page_sizes: &[u64],
+    cfs: Cfs,
 ) {
     let resources = container.resources.as_ref();
     // A limit of the whole pod bounds each of its containers that has none.
@@ -163,9 +210,9 @@ pub(crate) fn set_container_limits(
     };
     let request = pod::request(resources, "cpu").or_else(|| limit("cpu")).map_or(0, Quantity::millis);
     let cpu = target.cpu_mut().get_or_insert_default().set_shares(Some(shares(request).unsigned_abs()));
-    cpu.set_period(Some(PERIOD.unsigned_abs()));
-    if let Some(limit) = cpu_limit.of(limit("cpu")) {
-        cpu.set_quota(Some(quota(limit.millis())));
+    cpu.set_period(Some(cfs.period.unsigned_abs()));
+    if let Some(quota) = cfs.quota(cpu_limit.of(limit("cpu"))) {
+        cpu.set_quota(Some(quota));
     }
     if let Some(limit) = limit("memory") {
         target.memory_mut().get_or_insert_default().set_limit(Some(limit.units()));

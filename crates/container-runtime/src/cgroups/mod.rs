@@ -13,11 +13,12 @@ pub mod usage;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use api::Quantity;
 use api::types::core::v1::Pod;
 use daemon::metrics::Histograms;
-use limits::{CpuLimit, Setting};
+use limits::{Cfs, CpuLimit, Setting};
 
 use crate::pod::resources::ContainerResources;
 use crate::pod::{self, QosClass};
@@ -42,6 +43,7 @@ pub struct Cgroups {
     /// Processes that a pod may have; `None`: as many as the machine.
     pod_pids: Option<u64>,
     uses_systemd: bool,
+    pub(crate) cfs: Cfs,
 }
 
 impl Cgroups {
@@ -51,13 +53,27 @@ impl Cgroups {
     pub fn detect(mount: &Path, root: &str) -> Self {
         let version = if mount.join("cgroup.controllers").exists() { Version::V2 } else { Version::V1 };
         let root = root.trim_matches('/');
-        Self { mount: mount.to_owned(), version, root: root.to_owned(), pod_pids: None, uses_systemd: false }
+        Self {
+            mount: mount.to_owned(),
+            version,
+            root: root.to_owned(),
+            pod_pids: None,
+            uses_systemd: false,
+            cfs: Cfs::default(),
+        }
     }
 
     /// The same groups, where a pod may have this many processes.
     #[must_use]
     pub fn with_pod_pids(self, pod_pids: Option<u64>) -> Self {
         Self { pod_pids, ..self }
+    }
+
+    /// Sets whether CPU limits are enforced, and the CFS period. The kernel takes 1 ms to 1 s.
+    #[must_use]
+    pub fn with_cfs_quota(self, is_enforced: bool, period: Duration) -> Self {
+        let period = i64::try_from(period.as_micros()).unwrap_or(i64::MAX);
+        Self { cfs: Cfs { is_enforced, period }, ..self }
     }
 
     /// The interface in use.
@@ -149,7 +165,7 @@ impl Cgroups {
             let most = Setting { controller: "pids", file: "pids.max", value: most.to_string() };
             self.set(&group, &[most])?;
         }
-        timed("update", || self.set(&group, &limits::of_pod(pod, cpu_limit, self.version)))
+        timed("update", || self.set(&group, &self.cfs.of_pod(pod, cpu_limit, self.version)))
     }
 
     /// The group of a pod.
@@ -165,7 +181,9 @@ impl Cgroups {
     /// When a limit cannot be set.
     pub fn loosen_pod(&self, pod: &Pod, cpu_limit: CpuLimit) -> io::Result<()> {
         let group = self.group_of(pod);
-        let looser: Vec<Setting> = limits::of_pod(pod, cpu_limit, self.version)
+        let looser: Vec<Setting> = self
+            .cfs
+            .of_pod(pod, cpu_limit, self.version)
             .into_iter()
             .filter(|setting| {
                 let old = std::fs::read_to_string(self.file(&group, setting)).unwrap_or_default();
@@ -180,7 +198,7 @@ impl Cgroups {
     /// # Errors
     /// When the kernel refuses: the container uses more memory than it is to have.
     pub fn resize(&self, group: &str, share: &ContainerResources, cpu_limit: CpuLimit) -> io::Result<()> {
-        let mut settings = limits::of_share(share, cpu_limit, self.version);
+        let mut settings = self.cfs.of_share(share, cpu_limit, self.version);
         if self.limits_v1_swap()
             && let Some(memory) = settings.iter().find(|setting| setting.controller == "memory")
         {
@@ -282,6 +300,12 @@ impl Cgroups {
         }
         for setting in settings {
             let file = self.file(group, setting);
+            if setting.file == "cpu.cfs_period_us"
+                && std::fs::read_to_string(&file).is_ok_and(|old| old.trim() != setting.value)
+            {
+                // The old quota in a new period could be less than a child's, which cgroup v1 refuses.
+                std::fs::write(file.with_file_name("cpu.cfs_quota_us"), "-1")?;
+            }
             if file.exists() {
                 std::fs::write(&file, &setting.value).map_err(|error| {
                     io::Error::new(

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::limits::{PERIOD, Setting};
+use super::limits::Setting;
 
 /// runc names a container's scope `PREFIX-ID.scope`.
 pub(super) const SCOPE_PREFIX: &str = "cri-containerd";
@@ -68,21 +68,25 @@ pub(super) fn set<'a>(group: &str, settings: impl Iterator<Item = &'a Setting>) 
         return Ok(());
     }
     let mut arguments = vec!["set-property", "--runtime", unit(group)];
-    arguments.extend(properties.iter().map(String::as_str));
+    arguments.extend(properties.iter().flat_map(|some| some.split(' ')));
     systemctl(&arguments)
 }
 
+/// One setting's properties, separated by spaces.
 fn property(setting: &Setting) -> io::Result<String> {
     let value = if setting.value == "max" { "infinity" } else { &setting.value };
     Ok(match setting.file {
         "cpu.weight" => format!("CPUWeight={value}"),
-        "cpu.max" => match value.split(' ').next().and_then(|quota| quota.parse::<u64>().ok()) {
-            // Rounded up, as runc does: systemd keeps only whole percents across a reload.
-            Some(quota) => {
-                format!("CPUQuota={}%", quota.div_ceil(PERIOD.unsigned_abs() / 100).min(MAX_QUOTA_PERCENT))
+        "cpu.max" => {
+            match value.split_once(' ').map(|(quota, period)| (quota.parse::<u64>(), period.parse::<u64>())) {
+                // Rounded up, as runc does: systemd keeps only whole percents across a reload.
+                Some((Ok(quota), Ok(period))) => {
+                    let percent = quota.saturating_mul(100).div_ceil(period.max(1)).min(MAX_QUOTA_PERCENT);
+                    format!("CPUQuota={percent}% CPUQuotaPeriodSec={period}us")
+                }
+                _ => "CPUQuota=".to_owned(),
             }
-            None => "CPUQuota=".to_owned(),
-        },
+        }
         "cpuset.cpus" => format!("AllowedCPUs={value}"),
         "memory.max" => format!("MemoryMax={value}"),
         "pids.max" => format!("TasksMax={value}"),
@@ -128,7 +132,8 @@ mod tests {
     #[test]
     fn limits_become_properties() {
         for (file, value, expected) in [
-            ("cpu.max", "25500 100000", "CPUQuota=26%"),
+            ("cpu.max", "25500 100000", "CPUQuota=26% CPUQuotaPeriodSec=100000us"),
+            ("cpu.max", "5000 10000", "CPUQuota=50% CPUQuotaPeriodSec=10000us"),
             ("cpu.max", "max 100000", "CPUQuota="),
             ("memory.max", "max", "MemoryMax=infinity"),
             ("memory.max", "4096", "MemoryMax=4096"),

@@ -101,6 +101,34 @@ fn first_version() {
 }
 
 #[test]
+fn the_cfs_settings_shape_every_quota() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    v2_tree(dir.path());
+    let group = dir.path().join("kubepods/podu-1");
+    std::fs::create_dir_all(&group).expect("mkdir");
+    fill_v2(&group);
+    fill_v2(&dir.path().join("kubepods"));
+    let pod = pod(&serde_json::json!({"limits": {"cpu": "500m", "memory": "1Gi"}}));
+    for (is_enforced, cpu_max, quota) in [(true, "5000 10000", Some(5000)), (false, "max 100000", None)] {
+        let period = std::time::Duration::from_millis(10);
+        let groups = Cgroups::detect(dir.path(), "").with_cfs_quota(is_enforced, period);
+        groups.ensure_pod(&pod, CpuLimit::Held).expect("ensure");
+        assert_eq!(std::fs::read_to_string(group.join("cpu.max")).expect("read"), cpu_max);
+        let mut resources = oci_spec::runtime::LinuxResources::default();
+        let container = &crate::pod::spec(&pod).containers[0];
+        super::limits::set_container_limits(
+            &mut resources,
+            (&pod, container),
+            CpuLimit::Held,
+            &[],
+            groups.cfs,
+        );
+        let cpu = resources.cpu().as_ref().expect("CPU settings");
+        assert_eq!((cpu.quota(), cpu.period()), (quota, Some(10_000)));
+    }
+}
+
+#[test]
 fn numbers() {
     assert_eq!((shares(0), shares(1000), shares(1)), (2, 1024, 2));
     assert_eq!((weight(2), weight(1024), weight(262_144)), (1, 39, 10_000));

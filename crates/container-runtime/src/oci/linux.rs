@@ -107,7 +107,13 @@ fn namespace(kind: Kind, path: Option<&PathBuf>) -> LinuxNamespace {
 
 fn set_resources(resources: &mut LinuxResources, inputs: &SpecInputs<'_>, options: &SpecOptions) {
     let SpecInputs { pod, container, extras, machine, .. } = inputs;
-    limits::set_container_limits(resources, (pod, container), extras.cpu_limit, &machine.page_sizes);
+    limits::set_container_limits(
+        resources,
+        (pod, container),
+        extras.cpu_limit,
+        &machine.page_sizes,
+        options.cfs,
+    );
     let [cpus, mems] = [&extras.cpus, &extras.memory_nodes].map(|set| (!set.is_empty()).then(|| set.clone()));
     resources.cpu_mut().get_or_insert_default().set_cpus(cpus).set_mems(mems);
     if machine.cgroups == Version::V2 {

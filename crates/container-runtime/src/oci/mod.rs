@@ -166,6 +166,7 @@ pub(crate) struct SpecOptions {
     pub(crate) chowns_devices: bool,
     /// The cgroup v1 memory controller accounts for swap.
     pub(crate) limits_v1_swap: bool,
+    pub(crate) cfs: limits::Cfs,
     /// The edits of the container's CDI devices.
     pub(crate) cdi: cdi::Edits,
 }

@@ -37,8 +37,8 @@ pub(crate) fn build(inputs: SandboxInputs<'_>, options: &SpecOptions) -> Spec {
     let mut annotations = annotations::of_pod(pod, id, id, &options.runtime);
     annotations.extend([
         cri("container-type", "sandbox"),
-        cri("sandbox-cpu-period", limits::PERIOD),
-        cri("sandbox-cpu-quota", whole_limit(pod, "cpu").map_or(0, |limit| limits::quota(limit.millis()))),
+        cri("sandbox-cpu-period", options.cfs.period),
+        cri("sandbox-cpu-quota", options.cfs.quota(whole_limit(pod, "cpu")).unwrap_or(0)),
         cri("sandbox-cpu-shares", limits::shares(requests(pod).get("cpu").map_or(0, |cpu| cpu.millis()))),
         cri("sandbox-memory", whole_limit(pod, "memory").map_or(0, api::Quantity::units)),
     ]);

@@ -235,6 +235,7 @@ impl Runtime {
             chowns_devices: configured.cri.device_ownership_from_security_context,
             seccomp_default: self.seccomp_default,
             limits_v1_swap: self.cgroups.limits_v1_swap(),
+            cfs: self.cgroups.cfs,
             ..SpecOptions::default()
         })
     }

@@ -4,6 +4,7 @@
 pub mod capacity;
 mod cloud_provider;
 pub mod eviction;
+mod heartbeat;
 pub(crate) mod kernel;
 pub mod machine_info;
 pub mod oom;
@@ -37,10 +38,6 @@ use crate::pods::worker::manager::PodManager;
 use crate::stats::disk::file_system;
 
 const LEASES: &str = "kube-node-lease";
-const LEASE_EVERY: Duration = Duration::from_secs(10);
-const LEASE_LASTS: i32 = 40;
-const STATUS_EVERY: Duration = Duration::from_secs(10);
-const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(300);
 /// The annotation by which a controller attaches the node's volumes.
 const ATTACHED_FOR: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 /// A runtime that does not answer for this long is down (upstream's).
@@ -77,6 +74,7 @@ pub struct Identity {
     containerd: String,
     reserved: [Reserved; 2],
     thresholds: Vec<Threshold>,
+    heartbeat: heartbeat::Heartbeat,
 }
 
 impl Identity {
@@ -119,6 +117,7 @@ impl Identity {
             containerd,
             reserved: [flags.kube_reserved.clone(), flags.system_reserved.clone()],
             thresholds,
+            heartbeat: heartbeat::Heartbeat::of(flags),
         })
     }
 
@@ -307,7 +306,7 @@ impl Reporter {
     /// Renews the node's lease for ever.
     pub async fn renew_lease(self: Arc<Self>) {
         let mut held: Option<Lease> = None;
-        let mut ticks = tokio::time::interval(LEASE_EVERY);
+        let mut ticks = tokio::time::interval(self.identity.heartbeat.lease_renewal());
         loop {
             ticks.tick().await;
             if held.is_none() {
@@ -322,7 +321,7 @@ impl Reporter {
             }
             lease.spec = Some(LeaseSpec {
                 holder_identity: Some(self.identity.name.clone()),
-                lease_duration_seconds: Some(LEASE_LASTS),
+                lease_duration_seconds: Some(self.identity.heartbeat.lease_seconds),
                 renew_time: Some(MicroTime(container_runtime::time::now())),
                 ..lease.spec.unwrap_or_default()
             });
@@ -347,7 +346,7 @@ impl Reporter {
         let mut last: Option<(Value, Instant)> = None;
         let mut was_closed = false;
         let mut known_uid = None;
-        let mut ticks = tokio::time::interval(STATUS_EVERY);
+        let mut ticks = tokio::time::interval(self.identity.heartbeat.update);
         loop {
             tokio::select! {
                 _tick = ticks.tick() => {}
@@ -385,7 +384,7 @@ impl Reporter {
             let is_overwritten = !status::news(&node, &status).is_empty();
             let is_due = is_overwritten
                 || last.as_ref().is_none_or(|(old, at)| {
-                    essence(old) != essence(&status) || at.elapsed() >= STATUS_AT_LEAST_EVERY
+                    essence(old) != essence(&status) || self.identity.heartbeat.is_report_due(at.elapsed())
                 });
             if is_due {
                 match write(self.cluster.as_ref(), &node, &status).await {
