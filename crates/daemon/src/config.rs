@@ -31,7 +31,7 @@ pub fn parse<F: Parser>() -> anyhow::Result<F> {
 /// As [`parse`].
 pub fn parse_from<F: Parser>(mut arguments: Vec<OsString>) -> anyhow::Result<F> {
     if let Some(path) = config_path(&arguments) {
-        let file = read_file(Path::new(&path))?;
+        let file = read_file(Path::new(&path), &F::command())?;
         let rest = arguments.split_off(1.min(arguments.len()));
         arguments.extend(file.into_iter().map(OsString::from));
         arguments.extend(rest);
@@ -58,10 +58,20 @@ fn config_path(arguments: &[OsString]) -> Option<OsString> {
     found
 }
 
-fn read_file(path: &Path) -> anyhow::Result<Vec<String>> {
+fn read_file(path: &Path, command: &clap::Command) -> anyhow::Result<Vec<String>> {
     let shown = path.display();
     let text = yaml::read_text(path).with_context(|| format!("cannot read configuration {shown}"))?;
-    let value: Value = yaml::parse(&text).with_context(|| format!("cannot parse configuration {shown}"))?;
+    let mut value: Value =
+        yaml::parse(&text).with_context(|| format!("cannot parse configuration {shown}"))?;
+    // `false` leaves a switch out, which would leave these flags on.
+    let on_by_default = command
+        .get_arguments()
+        .filter(|flag| flag.get_default_values().iter().any(|default| default == "true"));
+    for name in on_by_default.filter_map(clap::Arg::get_long) {
+        if let Some(entry) = value.get_mut(name).filter(|entry| entry.as_bool() == Some(false)) {
+            *entry = "false".into();
+        }
+    }
     flags_of(&value).with_context(|| format!("configuration {shown}"))
 }
 
@@ -106,6 +116,8 @@ mod tests {
         b: Vec<String>,
         #[arg(long)]
         fast: bool,
+        #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
+        safe: bool,
     }
 
     fn with_file(text: &str, more: &[&str]) -> Flags {
@@ -123,6 +135,12 @@ mod tests {
         assert_eq!(with_file("a: file", &["--a=flag"]).a, "flag");
         assert_eq!(with_file("", &[]).a, "default");
         assert!(flags.config.is_some());
+    }
+
+    #[test]
+    fn false_turns_off_a_flag_that_is_on_by_default() {
+        let flags = with_file("safe: false\nfast: false", &[]);
+        assert_eq!((flags.safe, flags.fast, with_file("", &[]).safe), (false, false, true));
     }
 
     #[test]
