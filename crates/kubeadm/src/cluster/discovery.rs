@@ -21,6 +21,9 @@ use tokio_rustls::TlsConnector;
 use crate::pki::certificate::Digest;
 
 const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a virtual IP or a load balancer may take to come up after `kubeadm init`, as upstream.
+const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(300);
+const ENDPOINT_RETRY: Duration = Duration::from_secs(1);
 
 /// A cluster that was found.
 #[derive(Clone, Debug)]
@@ -133,4 +136,42 @@ fn to_pem(der: &[u8]) -> String {
     let lines: Vec<&str> =
         text.as_bytes().chunks(64).map(|line| std::str::from_utf8(line).unwrap_or_default()).collect();
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+}
+
+/// Waits until an endpoint accepts connections. If it never does, [`find`] reports why.
+pub(crate) async fn wait_for_endpoint(endpoint: &str, say: &dyn Fn(&str)) {
+    let Err(error) = connect(endpoint).await else { return };
+    let minutes = ENDPOINT_TIMEOUT.as_secs() / 60;
+    say(&format!("[discovery] Cannot connect to {endpoint}: {error}; retrying for {minutes} minutes"));
+    let retries = async {
+        while connect(endpoint).await.is_err() {
+            tokio::time::sleep(ENDPOINT_RETRY).await;
+        }
+    };
+    let _timed_out = tokio::time::timeout(ENDPOINT_TIMEOUT, retries).await;
+}
+
+async fn connect(endpoint: &str) -> std::io::Result<TcpStream> {
+    tokio::time::timeout(PATIENCE, TcpStream::connect(endpoint)).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_endpoint_may_come_up_after_the_first_attempt() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoint = socket.local_addr().unwrap().to_string();
+        let (socket, listener) = (RefCell::new(Some(socket)), RefCell::new(None));
+        wait_for_endpoint(&endpoint, &|_| {
+            listener.replace(socket.take().map(|socket| socket.listen(1).unwrap()));
+        })
+        .await;
+        let listener = listener.into_inner().expect("the refusal is reported");
+        tokio::time::timeout(PATIENCE, listener.accept()).await.expect("a second attempt").unwrap();
+    }
 }

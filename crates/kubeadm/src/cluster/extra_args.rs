@@ -19,6 +19,8 @@ pub(crate) const CONFIG_MAP_KEY: &str = "CortenExtraArgs";
 pub const THIS_KUBELET: &str = "node-kubelet";
 /// On by default upstream, and off in kube-apiserver for the sake of older clusters.
 pub(crate) const EXTEND_TOKENS: &str = "service-account-extend-token-expiration";
+/// The scope of defaults that kubeadm chose for this node. It sorts first, so the other scopes override it.
+const KUBELET_DEFAULTS: &str = "default-kubelet";
 /// Flags that certificates and other daemons depend on, with the kubeadm flag that sets each.
 const MANAGED: [(&str, &str, &str); 10] = [
     ("kube-apiserver", "advertise-address", "--apiserver-advertise-address"),
@@ -81,6 +83,10 @@ impl ExtraArgs {
         self
     }
 
+    pub(crate) fn with_kubelet_default(self, name: &str, value: String) -> Self {
+        self.with(KUBELET_DEFAULTS, &[ExtraArg { name: name.to_owned(), value: Some(value) }])
+    }
+
     /// The addresses of `node-ip`, with which upstream's configuration files choose a node's address.
     #[must_use]
     pub fn node_ips(&self) -> Vec<std::net::IpAddr> {
@@ -96,7 +102,7 @@ impl ExtraArgs {
 
     pub(crate) fn to_config_map_value(&self) -> serde_json::Result<String> {
         serde_json::to_string(&BTreeMap::from_iter(
-            self.0.iter().filter(|(daemon, _)| *daemon != THIS_KUBELET),
+            self.0.iter().filter(|(daemon, _)| *daemon != THIS_KUBELET && *daemon != KUBELET_DEFAULTS),
         ))
     }
 
@@ -120,7 +126,9 @@ impl ExtraArgs {
     }
 
     fn of<'a>(&'a self, daemon: &'a str) -> impl Iterator<Item = (&'a String, &'a Vec<String>)> {
-        let scopes = self.0.iter().filter(move |(scope, _)| scope.trim_start_matches("node-") == daemon);
+        let scopes = self.0.iter().filter(move |(scope, _)| {
+            scope.trim_start_matches("node-").trim_start_matches("default-") == daemon
+        });
         scopes.flat_map(|(_, flags)| flags).filter(|(_, values)| !values.is_empty())
     }
 

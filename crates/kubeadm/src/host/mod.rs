@@ -8,6 +8,7 @@ pub mod node;
 pub mod preflight;
 pub(crate) mod program;
 pub(crate) mod proxy_identity;
+pub(crate) mod static_pods;
 pub mod systemd;
 pub mod units;
 

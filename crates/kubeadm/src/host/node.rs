@@ -11,7 +11,7 @@ use crate::cluster::daemons::Daemon;
 use crate::cluster::features::Feature;
 use crate::host::Host;
 use crate::host::installation::Installation;
-use crate::host::{files, installation, systemd, units};
+use crate::host::{files, installation, static_pods, systemd, units};
 use crate::pki::kubeconfigs::{self, Server};
 use crate::pki::{Folder, Pair, write_secret};
 
@@ -130,6 +130,7 @@ pub(crate) async fn start_and_wait(
 ) -> anyhow::Result<()> {
     let mut daemons = installation.daemons();
     daemons.retain(|daemon| ["kube-dns", "kubelet", "kube-proxy"].contains(&daemon.name));
+    static_pods::warn_if_ignored(&installation.host, &daemons, say);
     start_installed(&daemons, say).await?;
     if installation.network.has(Feature::PodNetwork) {
         wait_until_ready(client, &installation.node.name, say).await

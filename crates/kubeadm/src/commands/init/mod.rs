@@ -116,7 +116,7 @@ impl Options {
             control_plane: Some(plane),
             features: setup.features.clone(),
             network: setup.network.clone(),
-            extra_args: setup.extra_args.clone(),
+            extra_args: host::static_pods::enable(host, setup.extra_args.clone()),
             detects_address: !setup.pins_address
                 && setup.network.secondary_node_ip.is_none()
                 && host::default_route_address() == Some(self.address),

@@ -106,7 +106,7 @@ pub async fn join_with(
             && network.secondary_node_ip.is_none()
             && host::default_route_address() == Some(joined.address),
         network,
-        extra_args: ExtraArgs::from_config_map(&map)?.merged(own_args),
+        extra_args: host::static_pods::enable(host, ExtraArgs::from_config_map(&map)?.merged(own_args)),
     };
     installation.check(&installation.extra_args)?;
     say("[tls-bootstrap] Requesting kube-proxy's client certificate");
@@ -156,6 +156,7 @@ fn session(endpoint: &str, authority: &str, token: Option<String>, pair: Option<
 async fn meet(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Met> {
     let endpoint = &options.endpoint;
     say(&format!("[discovery] Fetching the cluster's CA from {endpoint}"));
+    discovery::wait_for_endpoint(endpoint, say).await;
     let found = discovery::find(endpoint, &options.digests).await?;
     let address = options.address.unwrap_or(found.own_address);
     let client =

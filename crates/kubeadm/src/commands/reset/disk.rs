@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use crate::cluster::features::{AUDIT_LOG_DIRECTORY, AUDIT_POLICY_FILE, ENCRYPTION_FILE};
 use crate::cluster::ingress::ADDONS_DIRECTORY;
 use crate::host::cleanup::unmount_below;
-use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS};
+use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, static_pods};
 use crate::pki::STORE_CLIENT;
 
 const REPLACED_STORE: &str = "a store that a restore replaced";
@@ -35,6 +35,12 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
     if !entries(&addons).is_empty() {
         kept.push((addons, "add-on manifests, which a new cluster on this host applies"));
     }
+    if static_pods::has_manifests(host) {
+        kept.push((
+            static_pods::directory(host),
+            "static Pod manifests, which a new cluster on this host runs",
+        ));
+    }
     kept.sort();
     kept
 }
@@ -57,7 +63,10 @@ pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMu
     for file in files(host).into_iter().filter(|file| file.exists()) {
         step(&format!("Deleting {}", file.display()), remove(&file));
     }
-    for directory in [host.pki.as_path(), &host.configuration].into_iter().chain(host.data.parent()) {
+    let manifests = static_pods::directory(host);
+    for directory in
+        [host.pki.as_path(), &manifests, &host.configuration].into_iter().chain(host.data.parent())
+    {
         if fs::remove_dir(directory).is_ok() {
             step(&format!("Deleting the empty {}", directory.display()), Ok(()));
         }

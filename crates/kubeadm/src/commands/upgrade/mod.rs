@@ -79,6 +79,7 @@ pub async fn plan(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<Plan> {
         say(&format!("[upgrade] {} gets the program and the unit of release {OWN}", daemon.name));
     }
     plan.installation.warn_about_root(say);
+    host::static_pods::warn_if_ignored(host, &plan.installation.daemons(), say);
     Ok(plan)
 }
 

@@ -17,9 +17,8 @@ use crate::cluster::daemons::{ControlPlane, Daemon, Node};
 use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::Features;
 use crate::cluster::network::{self, NetworkConfig};
-use crate::host::systemd;
 use crate::host::units::{self, Unit};
-use crate::host::{CNI_PLUGINS, Host, WORKER_DNS_KUBECONFIG, files};
+use crate::host::{CNI_PLUGINS, Host, WORKER_DNS_KUBECONFIG, files, static_pods, systemd};
 
 pub use read::installed_host;
 pub(crate) use read::manages_encryption;
@@ -115,6 +114,11 @@ impl Installation {
         self.features.iter().try_for_each(|feature| feature.ensure_file(&self.host))?;
         self.write_json(network::FILE, &self.network)?;
         self.write_json(extra_args::FILE, &self.extra_args)?;
+        if self.daemons().iter().any(|daemon| static_pods::is_read_by(&self.host, daemon)) {
+            let directory = static_pods::directory(&self.host);
+            fs::create_dir_all(&directory)
+                .with_context(|| format!("cannot create {}", directory.display()))?;
+        }
         systemd::write(&self.host.units, &self.units())
     }
 

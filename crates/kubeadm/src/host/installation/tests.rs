@@ -26,6 +26,7 @@ fn every_option_is_recovered_from_the_units() {
         installed.features.retain(|_| has_features);
         install(&given, &installed.units());
         installed.write_json(crate::cluster::network::FILE, &installed.network).unwrap();
+        installed.write_json(extra_args::FILE, &installed.extra_args).unwrap();
 
         let read = Installation::require(&defaults).unwrap();
         assert_eq!((&read.host.pki, &read.host.containerd), (&given.pki, &given.containerd));

@@ -191,6 +191,15 @@ fn check_state(host: &Host, findings: &mut Findings) {
             findings.error(&name, format!("{} already exists; kubeadm reset removes it", file.display()));
         }
     }
+    for file in super::static_pods::upstream_manifests(host) {
+        let file = file.display().to_string();
+        findings.error(
+            &format!("FileAvailable-{}", file.trim_start_matches('/').replace('/', "-")),
+            format!(
+                "{file} is left from upstream's control plane, and would run as a static Pod; move it away"
+            ),
+        );
+    }
     for folder in [&host.data, &host.kubelet.join("pki")] {
         let is_filled = std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
         if is_filled {
