@@ -11,6 +11,7 @@ mod blocking;
 pub mod claims;
 mod container_mounts;
 pub mod csi;
+mod device_links;
 mod disks;
 mod empty_dir;
 pub mod fs_group;
@@ -282,6 +283,10 @@ impl VolumeManager {
             let name = claim.0.clone();
             let claimed = claims::resolve(pod, volume, claim, self.cluster.as_ref(), &node).await?;
             let ready = self.persistent(pod, volume, &claimed).await?;
+            if claimed.is_block() {
+                device_links::link(&self.pod_directory(&uid), &claimed, &ready.path)
+                    .map_err(|source| VolumeError::Io { volume: claimed.name(), source })?;
+            }
             // As upstream, hostPath volumes have no statistics. Local-path ones report like `local` volumes.
             let has_stats = claimed.spec().host_path.is_none() || local_path::is_provisioned(&claimed.volume);
             if has_stats && !claimed.is_block() {
@@ -378,6 +383,7 @@ impl VolumeManager {
         let subpaths = directory.join("volume-subpaths");
         unmount(&subpaths, subpath::detach_all).await.map_err(io)?;
         discard(subpaths).await.map_err(io)?;
+        discard(directory.join(device_links::DIRECTORY)).await.map_err(io)?;
         let volumes = directory.join("volumes");
         let of_drivers = std::fs::read_dir(volumes.join("kubernetes.io~csi")).into_iter().flatten().flatten();
         // One failing driver must not keep the other volumes attached to this Node.

@@ -84,7 +84,13 @@ impl Csi {
         self.root.join("plugins").join(staging(driver, handle))
     }
 
-    /// Publishes a volume to a pod, in `directory`; gives the path that it is at.
+    /// Upstream's `staging` or `publish` directory of a block volume. Drivers and their agents derive it
+    /// from the PersistentVolume's name.
+    fn block_directory(&self, step: &str, volume: &str) -> PathBuf {
+        self.root.join("plugins/kubernetes.io/csi/volumeDevices").join(step).join(volume)
+    }
+
+    /// Publishes a volume to a pod, with its record in `directory`; gives the path that it is at.
     /// Doing it again changes nothing, unless the driver wants to be asked again.
     ///
     /// # Errors
@@ -109,8 +115,10 @@ impl Csi {
         wanted.check(settings.as_ref()).map_err(unfit)?;
         let wanted = &wanted.labelled(settings.as_ref());
         let name = if wanted.is_block { "device" } else { "mount" };
-        let mut mount =
-            TrackedMount::open(directory, name, VolumeRecord::of(wanted, &self.node)).map_err(io)?;
+        let external =
+            wanted.is_block.then(|| self.block_directory("publish", &wanted.name).join(pod::id(pod).uid));
+        let mut mount = TrackedMount::open(directory, name, external, VolumeRecord::of(wanted, &self.node))
+            .map_err(io)?;
         let (target, is_there) = (mount.target.clone(), mount.is_mounted());
         let asks_again = settings.as_ref().is_some_and(|one| one.spec.requires_republish == Some(true));
         if is_there && !asks_again {
@@ -135,6 +143,7 @@ impl Csi {
             // A failed republish leaves the volume mounted.
             return publish.await.map(|_| target).map_err(|status| unfit(rpc_error(&status)));
         }
+        target.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(io)?;
         mount.begin().map_err(io)?;
         if let Err(status) = publish.await {
             mount.fail(&status).map_err(io)?;
@@ -211,8 +220,10 @@ impl Csi {
         let _alone = self.staging.take(&wanted.unique_name()).await;
         let directory = self.staging_directory(&wanted.driver, &wanted.handle);
         let io = |source| VolumeError::Io { volume: wanted.name.clone(), source };
-        let mut mount = TrackedMount::open(&directory, "globalmount", VolumeRecord::of(wanted, &self.node))
-            .map_err(io)?;
+        let external = wanted.is_block.then(|| self.block_directory("staging", &wanted.name));
+        let mut mount =
+            TrackedMount::open(&directory, "globalmount", external, VolumeRecord::of(wanted, &self.node))
+                .map_err(io)?;
         let path = mount.target.clone();
         if mount.is_mounted() {
             return Ok(path.display().to_string());
@@ -317,9 +328,11 @@ impl Csi {
         let io = |source| VolumeError::Io { volume: record.name.clone(), source };
         let published = self.published().map_err(io)?;
         let is_used = published.iter().any(|other| other.unique_name() == record.unique_name());
-        if is_used || !directory.exists() {
+        if is_used {
             return Ok(());
         }
+        // Only a block volume has this directory, and what a driver has left in it must not hold up the Pod.
+        let _ = std::fs::remove_dir(self.block_directory("publish", &record.name));
         let Some(mut mount) = TrackedMount::load(&directory).map_err(io)? else { return Ok(()) };
         if !mount.begin_undo() {
             return mount.remove().map_err(io);
@@ -401,12 +414,13 @@ impl Csi {
             return Ok(());
         };
         let object = |source| VolumeError::Object { volume: wanted.name.clone(), source };
-        let staged = self.staging_directory(&wanted.driver, &wanted.handle).join("globalmount");
+        let staged = TrackedMount::load(&self.staging_directory(&wanted.driver, &wanted.handle));
+        let staged = staged.map_err(|source| VolumeError::Io { volume: wanted.name.clone(), source })?;
         let request = pb::NodeExpandVolumeRequest {
             volume_id: wanted.handle.clone(),
             volume_path: path.display().to_string(),
             capacity_range: Some(pb::CapacityRange { required_bytes: size.units(), limit_bytes: 0 }),
-            staging_target_path: if driver.can.stages { staged.display().to_string() } else { String::new() },
+            staging_target_path: staged.map(|mount| mount.target.display().to_string()).unwrap_or_default(),
             volume_capability: Some(wanted.capability(driver.can, None)),
             secrets: self.secret(wanted.expand_secret.as_ref()).await.map_err(object)?,
         };

@@ -20,6 +20,8 @@ use super::plan::VolumeRecord;
 
 pub(super) const FILE: &str = "vol_data.json";
 const VERSION: &str = "1";
+/// The version of a record with `external_target`, which an older kubelet would undo at the wrong path.
+const EXTERNAL_VERSION: &str = "2";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MountState {
@@ -40,24 +42,41 @@ struct Stored {
     state: Option<MountState>,
     boot_id: String,
     target: String,
+    /// The target, if it is not beside the record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    external_target: Option<PathBuf>,
 }
 
 /// A staging path or target path with its state.
 pub(super) struct TrackedMount {
     pub(super) record: VolumeRecord,
     pub(super) target: PathBuf,
+    /// Holds the record.
+    directory: PathBuf,
     state: MountState,
 }
 
 impl TrackedMount {
-    /// The state of a target, which is recorded as unmounted if it is new.
-    pub(super) fn open(directory: &Path, name: &str, record: VolumeRecord) -> io::Result<Self> {
+    /// The state of the target `name` in a directory. A new one is recorded as unmounted, and is at
+    /// `external` if that is given. A known one stays where the driver was told.
+    pub(super) fn open(
+        directory: &Path,
+        name: &str,
+        external: Option<PathBuf>,
+        record: VolumeRecord,
+    ) -> io::Result<Self> {
         let target = directory.join(name);
         if let Some(known) = Self::load(directory)? {
+            let target = if known.is_external() { known.target.clone() } else { target };
             return Ok(Self { record, target, ..known });
         }
         std::fs::create_dir_all(directory)?;
-        let mut new = Self { record, target, state: MountState::Unmounted };
+        let mut new = Self {
+            record,
+            target: external.unwrap_or(target),
+            directory: directory.to_owned(),
+            state: MountState::Unmounted,
+        };
         new.set(MountState::Unmounted)?;
         Ok(new)
     }
@@ -69,7 +88,9 @@ impl TrackedMount {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             bytes => serde_json::from_slice(&bytes?).unwrap_or_default(),
         };
-        if let Some(version) = document.get("stateVersion").filter(|version| *version != VERSION) {
+        if let Some(version) =
+            document.get("stateVersion").filter(|version| *version != VERSION && *version != EXTERNAL_VERSION)
+        {
             return Err(io::Error::other(format!(
                 "{} has state version {version}, which needs a newer kubelet",
                 path.display()
@@ -81,13 +102,18 @@ impl TrackedMount {
         }
         let is_target = |name: &&str| stored.target == *name || !is_absent(&directory.join(name));
         let target = directory.join(["device", "globalmount"].into_iter().find(is_target).unwrap_or("mount"));
+        let target = stored.external_target.unwrap_or(target);
         let state = match stored.state {
             Some(MountState::Unmounted) => MountState::Unmounted,
             Some(MountState::MountedInPlace) if stored.boot_id == boot_id() => MountState::MountedInPlace,
             Some(MountState::Mounted) | None if mounts::is_mounted(&target) => MountState::Mounted,
             _ => MountState::Uncertain,
         };
-        Ok(Some(Self { record: stored.record, target, state }))
+        Ok(Some(Self { record: stored.record, target, directory: directory.to_owned(), state }))
+    }
+
+    fn is_external(&self) -> bool {
+        !self.target.starts_with(&self.directory)
     }
 
     pub(super) const fn is_mounted(&self) -> bool {
@@ -152,8 +178,8 @@ impl TrackedMount {
             Ok(metadata) if !metadata.is_dir() => std::fs::remove_file(&self.target)?,
             _ => mounts::remove_empty(&self.target)?,
         }
-        durable::remove(&self.target.with_file_name(FILE))?;
-        self.target.parent().map_or(Ok(()), mounts::remove_empty)
+        durable::remove(&self.directory.join(FILE))?;
+        mounts::remove_empty(&self.directory)
     }
 
     fn set(&mut self, state: MountState) -> io::Result<()> {
@@ -161,12 +187,13 @@ impl TrackedMount {
         let target = self.target.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let stored = Stored {
             record: self.record.clone(),
-            state_version: VERSION.to_owned(),
+            state_version: if self.is_external() { EXTERNAL_VERSION } else { VERSION }.to_owned(),
             state: Some(state),
             boot_id: boot_id(),
             target,
+            external_target: self.is_external().then(|| self.target.clone()),
         };
-        durable::write(&self.target.with_file_name(FILE), &serde_json::to_vec(&stored)?)
+        durable::write(&self.directory.join(FILE), &serde_json::to_vec(&stored)?)
     }
 }
 

@@ -463,9 +463,9 @@ async fn only_a_final_error_needs_no_unpublish() {
 async fn a_newer_state_version_is_refused_and_the_oldest_is_read() {
     let (world, _) = after_failed_publish(|_| Status::aborted("")).await;
     let file = world.published("a").join("pv/vol_data.json");
-    std::fs::write(&file, r#"{"stateVersion": "2"}"#).expect("write");
+    std::fs::write(&file, r#"{"stateVersion": "3"}"#).expect("write");
     let error = world.volumes.remove_pod("a").await.expect_err("too new").to_string();
-    assert!(error.contains("state version \"2\""), "{error}");
+    assert!(error.contains("state version \"3\""), "{error}");
     std::fs::write(&file, r#"{"driverName": "d", "volumeHandle": "h"}"#).expect("write");
     world.volumes.remove_pod("a").await.expect("removed");
     assert_eq!(world.driver.take(), ["unpublish a", "unstage staging"]);
@@ -500,4 +500,33 @@ async fn a_failing_unpublish_keeps_no_other_volume_of_the_pod() {
     }
     world.volumes.remove("a").await.expect_err("a driver is away");
     assert_eq!(world.driver.take(), ["stage staging", "publish a", "unpublish a", "unstage staging"]);
+}
+
+#[tokio::test]
+async fn a_block_volume_has_upstreams_paths_unless_an_older_kubelet_published_it() {
+    let world = World::new().await;
+    world.claim(true);
+    let mut volume = world.cluster.find("persistentvolumes", "", "pv").expect("the volume");
+    volume["spec"]["volumeMode"] = "Block".into();
+    world.cluster.put("persistentvolumes", volume);
+    let old = world.published("old").join("pv");
+    std::fs::create_dir_all(&old).expect("mkdir");
+    let record = r#"{"driverName": "d", "volumeHandle": "h", "specVolID": "pv", "target": "device"}"#;
+    std::fs::write(old.join("vol_data.json"), record).expect("write");
+    let devices = world.dir.path().join("plugins/kubernetes.io/csi/volumeDevices");
+    for (uid, target) in [("new", devices.join("publish/pv/new")), ("old", old.join("device"))] {
+        let mut user = pod(uid, json!({"persistentVolumeClaim": {"claimName": "c"}}));
+        let container = json!({"name": "c", "volumeDevices": [{"name": "v", "devicePath": "/dev/v"}]});
+        user.spec.as_mut().expect("a spec").containers =
+            vec![serde_json::from_value(container).expect("valid")];
+        assert_eq!(world.volumes.prepare(&user).await.expect("published")["v"].path, target);
+        let link = world.dir.path().join("pods").join(uid).join("volumeDevices/kubernetes.io~csi/pv");
+        assert_eq!(std::fs::read_link(link).expect("a link"), target);
+    }
+    assert!(devices.join("staging/pv").is_dir());
+    for uid in ["new", "old"] {
+        world.restarted().remove_pod(uid).await.expect("removed");
+    }
+    assert!(!devices.join("staging/pv").exists() && !devices.join("publish/pv").exists());
+    assert!(world.volumes.csi().in_use().is_empty());
 }
