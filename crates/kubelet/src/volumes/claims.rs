@@ -65,7 +65,12 @@ pub(super) async fn resolve(
     let claim: PersistentVolumeClaim = cluster::get(cluster, &id.namespace, &name).await.map_err(object)?;
     let bound = check_claim(pod, volume, &claim).map_err(unfit)?;
     let found: PersistentVolume = cluster::get(cluster, "", &bound).await.map_err(object)?;
-    check_volume(&claim, &found, node).map_err(unfit)?;
+    if let Err(why) = check_volume(&claim, &found, node) {
+        // After a restart, Pods can arrive before the watch has delivered the Node's labels.
+        let Ok(current) = cluster.node(&node.name).await else { return Err(unfit(why)) };
+        let labels = current.metadata.labels.unwrap_or_default();
+        check_volume(&claim, &found, &NodeFacts { labels, ..node.clone() }).map_err(unfit)?;
+    }
     let claimed = Claimed { claim, volume: found, is_read_only };
     check_volume_mode(pod, &volume.name, claimed.is_block()).map_err(unfit)?;
     Ok(claimed)
@@ -192,6 +197,27 @@ mod tests {
             [("files", false, true), ("files", true, false), ("raw", true, true), ("raw", false, false)]
         {
             assert_eq!(check_volume_mode(&pod, name, is_block).is_ok(), is_allowed, "{name} {is_block}");
+        }
+    }
+
+    #[tokio::test]
+    async fn node_affinity_is_checked_against_the_current_labels() {
+        let cluster = crate::cluster::fake::Objects::default();
+        let stored = claim(|claim| claim["metadata"]["namespace"] = "n".into());
+        cluster.put("persistentvolumeclaims", api::json::to_value(&stored).expect("JSON"));
+        let term = json!({"matchExpressions": [{"key": "zone", "operator": "In", "values": ["a"]}]});
+        let spec =
+            json!({"claimRef": {"uid": "c"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+        cluster.put("persistentvolumes", json!({"metadata": {"name": "pv"}, "spec": spec}));
+        let pod: Pod =
+            serde_json::from_value(json!({"metadata": {"namespace": "n"}, "spec": {"containers": []}}))
+                .expect("a pod");
+        let (volume, unlabelled) =
+            (Volume::default(), NodeFacts { name: "node".to_owned(), ..NodeFacts::default() });
+        for (zone, is_usable) in [("a", true), ("b", false)] {
+            cluster.put("nodes", json!({"metadata": {"name": "node", "labels": {"zone": zone}}}));
+            let resolved = resolve(&pod, &volume, ("p-data".to_owned(), false), &cluster, &unlabelled).await;
+            assert_eq!(resolved.is_ok(), is_usable, "{zone}");
         }
     }
 
