@@ -1,5 +1,7 @@
 //! Wires the kubelet's components together and runs them.
 
+mod topology;
+
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +18,6 @@ use container_runtime::images::archive;
 use container_runtime::images::registry::Registries;
 use container_runtime::images::store::ImageStore;
 use container_runtime::oci::security_modules::SecurityModules;
-use container_runtime::pod::resources::Amounts;
 use container_runtime::runtime::etc_files::Dns;
 use container_runtime::runtime::handlers::Handlers;
 use container_runtime::runtime::{self, Runtime};
@@ -28,7 +29,6 @@ use crate::cluster::{Cluster, PodChange, Source};
 use crate::flags::{Flags, SwapBehavior};
 use crate::metrics::Metrics;
 use crate::network::{self, Network};
-use crate::node::capacity::{Machine, Reserved, capacity};
 use crate::node::eviction::thresholds::Threshold;
 use crate::node::eviction::{self, EvictionManager};
 use crate::node::plugin_manager::{self, Registrar, Registrars};
@@ -45,12 +45,7 @@ use crate::resource_managers::allocation::Allocations;
 use crate::resource_managers::allocation::admission::NodeFacts;
 use crate::resource_managers::devices::DeviceManager;
 use crate::resource_managers::devices::dra::{DraManager, RETURN};
-use crate::resource_managers::topology_manager::assign::Scope;
-use crate::resource_managers::topology_manager::hints::Policy;
-use crate::resource_managers::topology_manager::memory_manager::Memory;
-use crate::resource_managers::topology_manager::options::TopologyOptions;
-use crate::resource_managers::topology_manager::topology::{Cpus, Distances, Topology};
-use crate::resource_managers::topology_manager::{self, TopologyManager};
+use crate::resource_managers::topology_manager::state_file;
 use crate::server;
 use crate::stats::StatsProvider;
 use crate::volumes::VolumeManager;
@@ -112,7 +107,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         allocations,
         devices: Arc::clone(&plugins.devices),
         claims: Arc::clone(&plugins.claims),
-        placement: placement(&flags, &identity)?,
+        placement: topology::placement(&flags, &identity)?,
         addresses,
     });
     let pods = PodManager::new(tools, &name);
@@ -136,6 +131,7 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         daemon::tasks::spawn("eviction", evictor.run()),
         daemon::tasks::spawn("images", collector.run()),
         daemon::tasks::spawn("shares", Arc::clone(&pods).share_processors()),
+        daemon::tasks::spawn("cpu-state", publish_cpu_state(Arc::clone(&pods), flags.root_dir.clone())),
         daemon::tasks::spawn("figures", Arc::clone(&figures).follow()),
         daemon::tasks::spawn("shutdown", shutdown::follow(Arc::clone(&pods), periods(&flags), shutdown)),
         daemon::tasks::spawn("oom", node::oom::follow(name, cluster)),
@@ -350,59 +346,6 @@ fn follow_node(cluster: &dyn Cluster, allocations: Arc<Allocations>) {
     }));
 }
 
-/// What containers can have alone of the machine.
-fn placement(flags: &Flags, identity: &node::Identity) -> anyhow::Result<TopologyManager> {
-    let system = Path::new("/sys/devices/system");
-    let (topology, memory) = (Topology::read(system), topology_manager::topology::memory(system));
-    let reserved =
-        (flags.cpu_manager_policy == "static").then(|| reserved_processors(flags, &topology)).transpose()?;
-    let nodes = memory.keys().copied().chain(topology.0.values().map(|place| place.node)).collect();
-    let for_pods = || {
-        // Huge pages are not for pods' memory either, but they are no reservation.
-        let machine = Machine { huge_pages: Vec::new(), ..identity.machine(&flags.root_dir, Vec::new()) };
-        let of = |amounts: &Amounts| amounts.get("memory").copied().unwrap_or_default();
-        let kept = of(&capacity(&machine)) - of(&identity.allocatable(&machine));
-        Memory::new(memory, &flags.reserved_memory, u64::try_from(kept.units()).unwrap_or(0))
-    };
-    let memory = (flags.memory_manager_policy == "Static").then(for_pods).transpose();
-    let policy = match flags.topology_manager_policy.as_str() {
-        "best-effort" => Policy::BestEffort,
-        "restricted" => Policy::Restricted,
-        "single-numa-node" => Policy::SingleNumaNode,
-        _ => Policy::None,
-    };
-    let scope = if flags.topology_manager_scope == "pod" { Scope::Pod } else { Scope::Container };
-    let memory = memory.map_err(anyhow::Error::msg)?;
-    let options = &flags.topology_manager_policy_options;
-    let options: TopologyOptions = options.parse().map_err(anyhow::Error::msg)?;
-    let machine = topology_manager::assign::Machine {
-        nodes,
-        topology,
-        reserved,
-        memory,
-        policy,
-        scope,
-        cpu_options: flags.cpu_manager_policy_options.parse().map_err(anyhow::Error::msg)?,
-        topology_options: options,
-        distances: if options.prefers_closest { Distances::read(system) } else { Distances::default() },
-    };
-    TopologyManager::new(machine).map_err(anyhow::Error::msg)
-}
-
-/// Processors that nobody gets alone.
-fn reserved_processors(flags: &Flags, topology: &Topology) -> anyhow::Result<Cpus> {
-    let reserved = topology_manager::topology::parse(&flags.reserved_cpus)
-        .with_context(|| format!("reserved CPUs {:?}", flags.reserved_cpus))?;
-    if !reserved.is_empty() {
-        return Ok(reserved);
-    }
-    let of = |one: &Reserved| one.0.get("cpu").copied().unwrap_or_default();
-    let count = (of(&flags.kube_reserved) + of(&flags.system_reserved)).units();
-    // Whole cores, as pods get them: what is left is then whole, too.
-    let count = usize::try_from(count).unwrap_or(0);
-    Ok(topology_manager::cpu_manager::choose(topology, &topology.all(), count, false).unwrap_or_default())
-}
-
 /// Resources that guaranteed pods keep as much of as they were given, and why.
 fn pinned(flags: &Flags) -> Vec<(String, String)> {
     let policies = [
@@ -429,6 +372,10 @@ fn register_health(shell: &Shell, pods: &Arc<PodManager>) {
     let check =
         move || if pods.are_known() { Ok(()) } else { Err("Pod sources have not synced yet".to_owned()) };
     shell.health.ready("pods", check);
+}
+
+async fn publish_cpu_state(pods: Arc<PodManager>, root: PathBuf) {
+    state_file::publish(&pods.tools().placement, &root).await;
 }
 
 /// Tells monitoring who has which devices. Without that a node still runs pods.

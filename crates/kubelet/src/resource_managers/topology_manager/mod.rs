@@ -3,7 +3,7 @@
 //!
 //! It is decided when a pod is taken on ([`assign`]), and remembered with its sandbox, so
 //! that a restarted kubelet finds it again ([`TopologyManager::adopt`]). This module does no IO
-//! but [`topology`].
+//! but [`topology`] and `state_file`.
 
 pub mod assign;
 pub mod cpu_manager;
@@ -11,6 +11,7 @@ pub mod devices;
 pub mod hints;
 pub mod memory_manager;
 pub mod options;
+pub(crate) mod state_file;
 #[cfg(test)]
 mod tests;
 pub mod topology;

@@ -216,3 +216,23 @@ fn a_preference_moves_the_devices_of_later_containers() {
     all.prefer(&pod, "i", &cards(), &[("a.com/card".to_owned(), vec!["y".to_owned()])].into());
     assert_eq!(shown(&all, "p"), ["i:  @ y", "a:  @ y", "b:  @ x"]);
 }
+
+#[tokio::test]
+async fn cpu_manager_state_follows_the_assignments() {
+    let root = tempfile::tempdir().expect("temp dir");
+    let all = TopologyManager::new(machine(Policy::SingleNumaNode, Scope::Container)).expect("a machine");
+    let mut publishing = std::pin::pin!(super::state_file::publish(&all, root.path()));
+    let mut state = || {
+        assert!(futures::FutureExt::now_or_never(publishing.as_mut()).is_none());
+        serde_json::from_slice::<Value>(
+            &std::fs::read(root.path().join("cpu_manager_state")).expect("a file"),
+        )
+    };
+    assert_eq!(
+        state().expect("JSON"),
+        json!({"policyName": "static", "defaultCpuSet": "0-7", "checksum": 0})
+    );
+    assert_eq!(all.admit(&a_pod("p", Vec::new(), vec![container("c", "3", "1Gi", 0)]), &cards()), Ok(()));
+    let state = state().expect("JSON");
+    assert_eq!((&state["defaultCpuSet"], &state["entries"]), (&json!("0,4-7"), &json!({"p": {"c": "1-3"}})));
+}
