@@ -1,12 +1,13 @@
 //! Blobs in containerd's content store, by digest: read and written in pieces.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
 use containerd_client::services::v1 as services;
 use containerd_client::tonic::Status;
 use futures::{Stream, StreamExt as _};
+use oci_client::Reference;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -19,6 +20,8 @@ const CHUNK: usize = 64 << 10;
 const LARGEST_DOCUMENT: i64 = 16 << 20;
 /// A commit syncs the whole blob to disk.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(600);
+/// containerd's limit on a label's key and value together.
+const MAX_LABEL_SIZE: usize = 4096;
 
 impl ImageStore {
     /// Whether a blob is here.
@@ -113,6 +116,16 @@ impl ImageStore {
         }
     }
 
+    /// Adds a repository to a blob's distribution source label, as containerd does on a pull. Spegel
+    /// advertises only blobs that have this label.
+    pub(super) async fn add_source(&self, digest: &str, reference: &Reference) -> Result<(), RuntimeError> {
+        let request = self.containerd.request(services::InfoRequest { digest: digest.to_owned() });
+        let found = self.containerd.content().info(request).await;
+        let info = found.map_err(failed(format!("look for blob {digest}")))?.into_inner().info;
+        let label = source_label(&info.unwrap_or_default().labels, reference);
+        self.label(digest, label.into_iter().collect()).await
+    }
+
     /// Adds labels to a blob.
     pub(super) async fn label(
         &self,
@@ -129,6 +142,19 @@ impl ImageStore {
         let updated = self.containerd.content().update(self.containerd.request(request)).await;
         updated.map(drop).map_err(failed(format!("label blob {digest}")))
     }
+}
+
+/// The label with one more repository; `None` if that is listed already or does not fit.
+fn source_label(labels: &HashMap<String, String>, reference: &Reference) -> Option<(String, String)> {
+    let registry = reference.registry();
+    let without_port = registry.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let host = without_port.map_or(registry, |(host, _)| host).trim_matches(['[', ']']);
+    let key = format!("containerd.io/distribution.source.{host}");
+    let mut repositories: BTreeSet<&str> =
+        labels.get(&key).into_iter().flat_map(|list| list.split(',')).collect();
+    let is_new = repositories.insert(reference.repository());
+    let value = Vec::from_iter(repositories).join(",");
+    (is_new && key.len() + value.len() <= MAX_LABEL_SIZE).then_some((key, value))
 }
 
 /// Sends a blob in pieces, and asks to commit it.
@@ -180,4 +206,20 @@ async fn send_message(
 ) -> Result<bool, RuntimeError> {
     let sent = tokio::time::timeout(LIMIT, sender.send(message)).await;
     sent.map(|sent| sent.is_ok()).map_err(|_| failed("write blob")(Status::deadline_exceeded("timed out")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_label_lists_each_repository_once_in_order() {
+        let key = "containerd.io/distribution.source.registry.example";
+        let labels = HashMap::from([(key.to_owned(), "b/app".to_owned())]);
+        let label = |name: &str| source_label(&labels, &crate::images::reference::parse(name).unwrap());
+        assert_eq!(label("registry.example:5000/a/app:1"), Some((key.to_owned(), "a/app,b/app".to_owned())));
+        assert_eq!(label("registry.example/b/app:2"), None);
+        let (key, value) = label("nginx").unwrap();
+        assert_eq!(format!("{key}={value}"), "containerd.io/distribution.source.docker.io=library/nginx");
+    }
 }

@@ -156,6 +156,7 @@ struct Pull<'a> {
 impl Pull<'_> {
     async fn run(&self, digest: &str, holder: &str) -> Result<Arc<Image>, PullError> {
         let (blob, bytes) = self.tree(digest, 0).await?;
+        self.write_document(&blob, &bytes).await?;
         let names = [self.reference.whole()];
         let image = self.store.finish(&names, &blob.media_type, &bytes, Some(holder)).await?.pop();
         image.ok_or_else(|| PullError::Unfit(format!("{} was removed during the pull", self.reference)))
@@ -180,9 +181,14 @@ impl Pull<'_> {
                 ))
             })?;
             let (blob, bytes) = Box::pin(self.tree(&child, depth + 1)).await?;
-            self.store.write_document(&blob, &bytes).await?;
+            self.write_document(&blob, &bytes).await?;
         }
         Ok((Blob { media_type: media_type(&document), digest, size: bytes.len() as u64 }, bytes))
+    }
+
+    async fn write_document(&self, blob: &Blob, bytes: &[u8]) -> Result<(), RuntimeError> {
+        self.store.write_document(blob, bytes).await?;
+        self.store.add_source(&blob.digest, self.reference).await
     }
 
     async fn fetch_manifest(&self, digest: &str) -> Result<Vec<u8>, PullError> {
@@ -260,9 +266,14 @@ impl Pull<'_> {
 
     async fn blob(&self, blob: &Blob) -> Result<u64, PullError> {
         let _downloading = self.store.locks.take(&blob.digest).await;
-        if self.store.has(&blob.digest).await? || self.blob_of_peer(blob).await {
-            return Ok(blob.size);
+        if !self.store.has(&blob.digest).await? && !self.blob_of_peer(blob).await {
+            self.download(blob).await?;
         }
+        self.store.add_source(&blob.digest, self.reference).await?;
+        Ok(blob.size)
+    }
+
+    async fn download(&self, blob: &Blob) -> Result<(), PullError> {
         let mut failure = None;
         for source in self.sources {
             let written = match download::blob(source, blob).await {
@@ -270,7 +281,7 @@ impl Pull<'_> {
                 Err(error) => Err(PullError::of(&source.host.address, &blob.digest, error)),
             };
             match written {
-                Ok(()) => return Ok(blob.size),
+                Ok(()) => return Ok(()),
                 Err(error) => keep_first(&mut failure, error),
             }
         }

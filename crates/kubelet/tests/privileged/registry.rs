@@ -100,6 +100,13 @@ async fn names_and_platforms(machine: &Machine) {
         "another machine's layers stay away"
     );
 
+    let content = ctr(machine, &["content", "ls"]);
+    for digest in [&list_digest, &ours.digest, &ours.layers[0]] {
+        let line = content.lines().find(|line| line.starts_with(digest.as_str())).expect("a blob");
+        assert!(line.contains("containerd.io/distribution.source.127.0.0.1=team/app"), "{line}");
+    }
+    assert!(content.contains("containerd.io/distribution.source.registry.example=team/app"), "{content}");
+
     let whole = |name: &str| format!("failed to pull and unpack image \"{at}/{name}\": ");
     for (name, expected) in [
         ("team/app:none", format!("{}{at}/team/app:none: not found", whole("team/app:none"))),
