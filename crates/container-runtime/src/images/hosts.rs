@@ -71,6 +71,10 @@ impl Host {
             dial_timeout: Duration::from_secs(30),
         }
     }
+
+    fn has_tls_settings(&self) -> bool {
+        self.skips_verification || !self.authorities.is_empty() || !self.client_certificates.is_empty()
+    }
 }
 
 /// How a registry is reached by the files of a directory, in the order to try;
@@ -79,18 +83,32 @@ impl Host {
 /// # Errors
 /// When there is a file that cannot be used.
 pub fn read(directory: &Path, registry: &str) -> Result<Option<Vec<Host>>, HostsError> {
+    read_for(directory, registry, false)
+}
+
+/// Like [`read`]. A registry that `is_plain` stays on HTTP unless a file names a `server`, or its own folder
+/// has TLS settings for it.
+pub(super) fn read_for(
+    directory: &Path,
+    registry: &str,
+    is_plain: bool,
+) -> Result<Option<Vec<Host>>, HostsError> {
     let underscored = registry.rsplit_once(':').map(|(host, port)| format!("{host}_{port}_"));
     for name in [Some(registry.to_owned()), underscored, Some("_default".to_owned())].into_iter().flatten() {
-        let folder = &directory.join(name);
+        let (folder, is_default) = (&directory.join(&name), name == "_default");
         let path = folder.join("hosts.toml");
         match api::yaml::read_text(&path) {
             Ok(text) => {
-                let hosts = parse(&text, registry, folder);
+                let mut hosts = parse(&text, registry, folder);
+                let server = hosts.as_ref().ok().and_then(|hosts| hosts.last());
+                if is_plain && (is_default || !server.is_some_and(Host::has_tls_settings)) {
+                    hosts = parse(&text, &format!("http://{registry}"), folder);
+                }
                 return hosts.map(Some).map_err(|why| HostsError::Unfit { path: path.clone(), why });
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 if let Some(host) = from_certificate_files(folder, registry) {
-                    return Ok(Some(vec![host]));
+                    return Ok(Some(vec![Host { is_plain: is_plain && is_default, ..host }]));
                 }
             }
             Err(source) => return Err(HostsError::Read { path, source }),

@@ -90,7 +90,7 @@ impl Registries {
     /// The addresses that serve a registry's images, in the order to try.
     fn hosts(&self, registry: &str) -> Result<Vec<Host>, HostsError> {
         for directory in self.config.iter().flat_map(std::env::split_paths) {
-            if let Some(hosts) = hosts::read(&directory, registry)? {
+            if let Some(hosts) = hosts::read_for(&directory, registry, self.is_plain(registry))? {
                 return Ok(hosts);
             }
         }
@@ -358,6 +358,39 @@ mod tests {
         ] {
             assert_eq!(registries.is_plain(registry), expected, "{registry}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_mirror_for_all_registries_leaves_their_scheme_and_their_errors() {
+        let directory = tempfile::tempdir().expect("temp dir");
+        let closed = [(); 2].map(|()| {
+            let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+            socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+            socket
+        });
+        let [mirror, local] = closed.each_ref().map(|socket| socket.local_addr().expect("bound").to_string());
+        for (folder, text) in
+            [("_default", format!("[host.'http://{mirror}']")), ("tls.lab", "skip_verify = true".to_owned())]
+        {
+            std::fs::create_dir(directory.path().join(folder)).expect("mkdir");
+            std::fs::write(directory.path().join(folder).join("hosts.toml"), text).expect("write");
+        }
+        let registries = Registries {
+            plain_http: vec!["plain.lab".to_owned(), "tls.lab".to_owned()],
+            config: Some(directory.path().to_owned()),
+            ..Registries::default()
+        };
+        for (registry, is_plain) in
+            [(local.as_str(), true), ("plain.lab", true), ("tls.lab", false), ("a.lab", false)]
+        {
+            let server = registries.hosts(registry).expect("hosts").pop().expect("a server");
+            assert_eq!((server.address.as_str(), server.is_plain), (registry, is_plain));
+        }
+        let reference = crate::images::reference::parse(&format!("{local}/app:1")).expect("a reference");
+        let hosts = registries.hosts(&local).expect("hosts");
+        let failure = resolver::resolve(&hosts, &reference, &Credentials::default()).await.err().flatten();
+        let (address, _) = failure.expect("nothing listens");
+        assert!(address.starts_with(&local) && address.contains(&mirror), "{address}");
     }
 
     #[test]

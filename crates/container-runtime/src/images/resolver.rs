@@ -23,7 +23,8 @@ pub(super) async fn resolve(
     reference: &Reference,
     credentials: &Credentials,
 ) -> Result<Resolved, Option<(String, Error)>> {
-    let (mut found, mut sources, mut failures) = (None, Vec::new(), Vec::new());
+    let (mut found, mut sources) = (None, Vec::new());
+    let mut failures: Vec<(u8, (String, Error))> = Vec::new();
     for (position, host) in hosts.iter().enumerate() {
         let is_server = position + 1 == hosts.len();
         let logins = logins(host, is_server, reference, credentials);
@@ -41,10 +42,19 @@ pub(super) async fn resolve(
             Err(error) => {
                 tracing::info!(image = %reference, host = host.address, error = api::text::chain(&error), "registry host failed");
                 let rank = match &error {
-                    Error::ServerError { code: 404, .. } if !is_server => 2,
-                    error => u8::from(is_transient(error)),
+                    Error::ServerError { code: 404, .. } if !is_server => 3,
+                    error if is_transient(error) => 1 + u8::from(!is_server),
+                    _ => 0,
                 };
-                failures.push((rank, (host.address.clone(), error)));
+                // Without a route to the server, the operator must hear of the mirror that is down too.
+                let mut address = host.address.clone();
+                if let Some((_, (mirror, cause))) =
+                    failures.iter().find(|(other, _)| rank == 1 && *other == 2)
+                {
+                    address
+                        .push_str(&format!(" (its mirror {mirror} failed too: {})", api::text::chain(cause)));
+                }
+                failures.push((rank, (address, error)));
             }
         }
     }
