@@ -1,5 +1,6 @@
 //! HTTP client for one repository on one registry host: authentication challenges and retries.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ pub(super) const MANIFEST_TYPES: [&str; 4] = [
 pub(super) const MAX_ATTEMPTS: u32 = 5;
 /// A longer `Retry-After` is left to the image pull back-off.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(30);
+/// Redirects to a host that wants a token. Other redirects are reqwest's to follow.
+const MAX_CHALLENGED_REDIRECTS: usize = 3;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 
@@ -37,6 +40,8 @@ pub(super) struct RegistryClient {
     pub(super) login: RegistryAuth,
     reference: Reference,
     authorization: Arc<Mutex<RegistryAuth>>,
+    /// The anonymous tokens of hosts that the registry redirects to, by origin.
+    redirect_tokens: Arc<Mutex<HashMap<String, RegistryAuth>>>,
 }
 
 #[derive(Deserialize)]
@@ -62,6 +67,7 @@ impl RegistryClient {
             login,
             reference: reference.clone(),
             authorization,
+            redirect_tokens: Arc::default(),
         })
     }
 
@@ -108,25 +114,46 @@ impl RegistryClient {
     }
 
     async fn send(&self, method: Method, path: &str, offset: u64) -> Result<Response, Error> {
-        let url = self.url(path);
+        let mut url = self.url(path);
+        let mut response = self.send_to(&method, &url, offset).await?;
+        for _ in 0..MAX_CHALLENGED_REDIRECTS {
+            if response.status() != StatusCode::UNAUTHORIZED || is_from(&response, &url) {
+                break;
+            }
+            // The target of a redirect may ask for a token, but must not get the credentials.
+            let origin = response.url().origin().ascii_serialization();
+            let known = self.redirect_tokens.lock().get(&origin).cloned();
+            let anonymous = Self {
+                host: Host { headers: Vec::new(), ..self.host.clone() },
+                login: RegistryAuth::Anonymous,
+                authorization: Arc::new(Mutex::new(known.unwrap_or(RegistryAuth::Anonymous))),
+                ..self.clone()
+            };
+            url = response.url().to_string();
+            response = anonymous.send_to(&method, &url, offset).await?;
+            let token = anonymous.authorization.lock().clone();
+            self.redirect_tokens.lock().insert(origin, token);
+        }
+        check_status(response).await
+    }
+
+    /// Sends a request, and answers the challenges of the URL's own host.
+    async fn send_to(&self, method: &Method, url: &str, offset: u64) -> Result<Response, Error> {
         let request = || {
-            let request = self.request(method.clone(), &url, &self.authorization.lock());
+            let request = self.request(method.clone(), url, &self.authorization.lock());
             let request = request.header(ACCEPT, format!("{}, */*", MANIFEST_TYPES.join(", ")));
             if offset > 0 { request.header(RANGE, format!("bytes={offset}-")) } else { request }
         };
         let mut response = send_with_retries(request).await?;
         // The second challenge may widen the scope of the first.
         for _ in 0..2 {
-            // The target of a redirect must not be able to ask for the credentials.
-            let is_same_host =
-                reqwest::Url::parse(&url).is_ok_and(|url| url.authority() == response.url().authority());
-            if response.status() != StatusCode::UNAUTHORIZED || !is_same_host {
+            if response.status() != StatusCode::UNAUTHORIZED || !is_from(&response, url) {
                 break;
             }
             *self.authorization.lock() = self.answer_challenge(&response).await?;
             response = send_with_retries(request).await?;
         }
-        check_status(response).await
+        Ok(response)
     }
 
     fn request(&self, method: Method, url: &str, auth: &RegistryAuth) -> RequestBuilder {
@@ -188,6 +215,11 @@ impl RegistryClient {
             issued.and_then(|issued| issued.token.filter(|token| !token.is_empty()).or(issued.access_token));
         token.ok_or_else(|| Error::RegistryTokenDecodeError(format!("{realm} returned no token")))
     }
+}
+
+/// Whether a response comes from the host of `url`, and not from the target of a redirect.
+fn is_from(response: &Response, url: &str) -> bool {
+    reqwest::Url::parse(url).is_ok_and(|url| url.authority() == response.url().authority())
 }
 
 /// The proxies of the environment. As in Go, loopback is never proxied.
@@ -279,4 +311,69 @@ async fn body(mut response: Response) -> Result<Vec<u8>, Error> {
         }
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    type Requests = Arc<Mutex<Vec<String>>>;
+
+    /// Serves HTTP on loopback. `answer` gets a request's head and the server's address, and returns the
+    /// status with any headers, and the body.
+    async fn serve(
+        answer: impl Fn(&str, &str) -> (String, &'static str) + Send + 'static,
+    ) -> (String, Requests) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, requests) = (listener.local_addr().unwrap().to_string(), Requests::default());
+        let (own, seen) = (address.clone(), Arc::clone(&requests));
+        daemon::tasks::spawn("registry", async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (mut stream, mut head) = (BufReader::new(stream), String::new());
+                while stream.read_line(&mut head).await.unwrap() > 2 {}
+                let (status, body) = answer(&head, &own);
+                seen.lock().push(head);
+                let length = body.len();
+                let text = format!(
+                    "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+                );
+                stream.write_all(text.as_bytes()).await.unwrap();
+            }
+        });
+        (address, requests)
+    }
+
+    #[tokio::test]
+    async fn the_target_of_a_redirect_gets_an_anonymous_token_and_no_credentials() {
+        let (target, requests) = serve(|head, own| {
+            if head.starts_with("GET /token") {
+                ("200 OK".to_owned(), r#"{"token": "public"}"#)
+            } else if head.contains("Bearer public") {
+                ("200 OK".to_owned(), "manifest")
+            } else {
+                (format!("401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{own}/token\""), "")
+            }
+        })
+        .await;
+        let (vanity, _) = serve(move |head, _| {
+            if head.contains("Basic ") {
+                (format!("307 Temporary Redirect\r\nlocation: http://{target}/v2/app/manifests/1"), "")
+            } else {
+                ("401 Unauthorized\r\nwww-authenticate: Basic realm=\"vanity\"".to_owned(), "")
+            }
+        })
+        .await;
+        let reference = crate::images::reference::parse(&format!("{vanity}/app:1")).unwrap();
+        let login = RegistryAuth::Basic("user".to_owned(), "secret".to_owned());
+        let client = RegistryClient::new(&Host::new(vanity, true), login, &reference).unwrap();
+        for _ in 0..2 {
+            assert_eq!(client.manifest("1").await.unwrap(), b"manifest");
+        }
+        let requests = requests.lock().clone();
+        assert_eq!(requests.iter().filter(|head| head.starts_with("GET /token")).count(), 1);
+        assert!(requests.iter().all(|head| !head.contains("Basic ")), "{requests:?}");
+    }
 }
