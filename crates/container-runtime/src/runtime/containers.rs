@@ -13,6 +13,7 @@ use nix::sys::signal::Signal;
 
 use super::container_mounts::{add_image_defined_volumes, cdi_edits};
 use super::handlers::ConfiguredHandler;
+use super::lifecycle::Transition;
 pub use super::new_container::NewContainer;
 use super::rootfs::ImageFiles;
 use super::sandbox::blocking;
@@ -81,10 +82,14 @@ impl Runtime {
         let configured = self.handler(new.handler).map_err(StartError::unmade)?;
         let (rootfs, views) =
             self.make_container(&id, &new, &configured).await.map_err(StartError::unmade)?;
+        self.announce(Transition::Created, &id, &uid);
         let run = self.run_task(&id, &new, &configured, rootfs).await;
         drop(views);
         match run {
-            Ok(()) => Ok(id),
+            Ok(()) => {
+                self.announce(Transition::Started, &id, &uid);
+                Ok(id)
+            }
             Err(TaskError::Unanswered(error)) => Err(StartError::not_run(error)),
             Err(TaskError::Runtime(error)) => {
                 self.remove_container(&id).await.map_err(StartError::not_run)?;
@@ -499,8 +504,8 @@ impl Runtime {
     /// When containerd fails.
     pub async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
         self.delete_task(id).await?;
-        if let Some(container) = self.record(id).await?.filter(|container| !container.snapshotter.is_empty())
-        {
+        let record = self.record(id).await?;
+        if let Some(container) = record.as_ref().filter(|container| !container.snapshotter.is_empty()) {
             self.remove_snapshot_of(&container.snapshotter, id).await?;
             self.remove_image_defined_volumes(&labels::pod_id(&container.labels).uid, id).await?;
         }
@@ -508,7 +513,13 @@ impl Runtime {
             .map_err(RuntimeError::io(format!("remove the link to the log of {id}")))?;
         self.remove_pipes(id)?;
         // The record goes last, so that an interrupted removal is repeated.
-        self.delete(id).await
+        self.delete(id).await?;
+        let is_container =
+            |record: &Container| record.labels.get(labels::KIND).is_some_and(|kind| kind == "container");
+        if let Some(container) = record.filter(is_container) {
+            self.announce(Transition::Deleted, id, &labels::pod_id(&container.labels).uid);
+        }
+        Ok(())
     }
 }
 

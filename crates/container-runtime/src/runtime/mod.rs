@@ -21,6 +21,7 @@ mod image_volumes;
 mod index;
 pub mod inspect;
 pub(crate) mod labels;
+pub mod lifecycle;
 mod log_links;
 pub mod logger_process;
 pub mod metrics;
@@ -49,11 +50,12 @@ use containerd_client::services::v1::{Container, snapshots};
 use etc_files::Dns;
 use handlers::Handlers;
 use index::Index;
+use lifecycle::{LifecycleEvent, Transition};
 use metrics::OperationMetrics;
 use network::PodNetwork;
 use prost_types::Any;
 use record::{Exit, Observed, State};
-use tokio::sync::{RwLock, Semaphore};
+use tokio::sync::{RwLock, Semaphore, broadcast};
 
 use crate::cgroups::Cgroups;
 use crate::cgroups::limits::CpuLimit;
@@ -110,6 +112,7 @@ pub struct Runtime {
     seccomp_default: bool,
     resolv_conf: Option<PathBuf>,
     index: Arc<Index>,
+    lifecycle: broadcast::Sender<LifecycleEvent>,
     operations: OperationMetrics,
     /// Containers are started a few at a time: all at once, each would be as late as the last.
     turns: Arc<Semaphore>,
@@ -153,6 +156,7 @@ impl Runtime {
             seccomp_default: false,
             resolv_conf: None,
             index,
+            lifecycle: broadcast::Sender::new(lifecycle::CAPACITY),
             operations,
             turns,
             starts: Arc::default(),
@@ -425,6 +429,7 @@ impl Runtime {
         }
         let message = self.termination_message(container, exit.code);
         self.label(&container.id, labels::exit_message(&message)).await?;
+        self.announce(Transition::Stopped, &container.id, &labels::pod_id(&container.labels).uid);
         Ok(Exit { message: Some(message).filter(|message| !message.is_empty()), ..exit })
     }
 

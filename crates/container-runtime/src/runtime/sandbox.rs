@@ -16,6 +16,7 @@ use prost_types::Any;
 
 use super::etc_files::Resolver;
 use super::handlers::{ConfiguredHandler, Handler};
+use super::lifecycle::Transition;
 use super::namespaces::{Namespace, NewUsers, Pins, inside_network, pin, unpin};
 use super::network::SandboxNetwork;
 use super::record::Sandbox;
@@ -118,6 +119,7 @@ impl Runtime {
             ..Container::default()
         };
         self.create(container).await?;
+        self.announce(Transition::Created, &sandbox_id, &id.uid);
         let directory = self.sandbox_directory(&sandbox_id);
         let pinned = self.pin_namespaces(pod, &directory, users, configured.sysctls(pod));
         self.operations.timed("pin_namespaces", pinned).await?;
@@ -130,6 +132,7 @@ impl Runtime {
         let text = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let ready = vec![(labels::READY.to_owned(), "true".to_owned()), (labels::ADDRESSES.to_owned(), text)];
         self.label(&sandbox_id, ready).await?;
+        self.announce(Transition::Started, &sandbox_id, &id.uid);
         let handler = handler.to_owned();
         Ok(Sandbox {
             id: sandbox_id,
@@ -312,7 +315,9 @@ impl Runtime {
     /// When something refuses to go; the record stays, for another try.
     pub async fn remove_sandbox(&self, id: &PodId, sandbox: &str) -> Result<(), RuntimeError> {
         self.release_sandbox(id, sandbox).await?;
-        self.delete(sandbox).await
+        self.delete(sandbox).await?;
+        self.announce(Transition::Deleted, sandbox, &id.uid);
+        Ok(())
     }
 
     /// Takes down what a sandbox holds, and keeps its record, which then says
@@ -323,6 +328,7 @@ impl Runtime {
     pub async fn release_sandbox(&self, id: &PodId, sandbox: &str) -> Result<(), RuntimeError> {
         self.remove_container(&ids::pause(sandbox)).await?;
         let directory = self.sandbox_directory(sandbox);
+        let was_pinned = directory.exists();
         // Without one there is still the address to give back.
         let namespace = self.network_namespace(sandbox).unwrap_or_default();
         self.network.tear_down(sandbox, &namespace, id).await.map_err(|error| {
@@ -339,7 +345,11 @@ impl Runtime {
             }
             unpin(&directory)
         })
-        .await
+        .await?;
+        if was_pinned {
+            self.announce(Transition::Stopped, sandbox, &id.uid);
+        }
+        Ok(())
     }
 
     /// Opens a connection from inside a pod's network, which may be the node's.

@@ -31,6 +31,66 @@ async fn check_cri(machine: &Machine, id: &str) {
     assert_eq!(socket.metadata().expect("stat").mode() & 0o777, 0o600);
 }
 
+/// Follows a Pod as Falco does: events, then the verbose status.
+async fn events_and_security_fields(machine: &Machine) {
+    use wire::cri::{self, ContainerEventType as Kind, NamespaceMode as Mode};
+    let tools = machine.tools(&Arc::new(Fake::default())).await;
+    std::fs::create_dir(machine.path("manifests")).expect("mkdir");
+    let (kubelet, socket) = (daemon(machine), machine.path("state/cri.sock"));
+    let channel = until("the CRI socket", async || containerd_client::connect(&socket).await.ok()).await;
+    let mut client = cri::runtime_service_client::RuntimeServiceClient::new(channel);
+    let mut events =
+        client.get_container_events(cri::GetEventsRequest {}).await.expect("a stream").into_inner();
+    let mut next = async |expected: Kind| {
+        let event = tokio::time::timeout(PATIENCE, events.message()).await;
+        let event = event.expect("in time").expect("no error").expect("an event");
+        assert_eq!(event.container_event_type(), expected, "{event:?}");
+        event
+    };
+    let file = machine.path("manifests/a.yaml");
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
+        "spec": {"terminationGracePeriodSeconds": 1, "hostNetwork": true, "containers": [
+            {"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "resources": {"limits": {"memory": "64Mi"}},
+                "securityContext": {"privileged": true, "runAsUser": 7}}]}});
+    std::fs::write(&file, pod.to_string()).expect("write");
+    let sandbox = next(Kind::ContainerCreatedEvent).await.container_id;
+    next(Kind::ContainerStartedEvent).await;
+    let created = next(Kind::ContainerCreatedEvent).await;
+    let id = next(Kind::ContainerStartedEvent).await.container_id;
+    let of_pod = created.pod_sandbox_status.expect("the sandbox's status");
+    assert_eq!((&created.container_id, &of_pod.id), (&id, &sandbox));
+    let options = of_pod.linux.and_then(|linux| linux.namespaces?.options).expect("namespace options");
+    assert_eq!((options.network(), options.pid(), options.ipc()), (Mode::Node, Mode::Container, Mode::Pod));
+
+    let request = cri::ContainerStatusRequest { container_id: id.clone(), verbose: true };
+    let answer = client.container_status(request).await.expect("a status").into_inner();
+    let info: serde_json::Value = serde_json::from_str(&answer.info["info"]).expect("JSON");
+    assert_eq!(info["config"]["linux"]["security_context"]["privileged"], true);
+    let status = answer.status.expect("a status");
+    assert_eq!(status.user.and_then(|user| user.linux).expect("a user").uid, 7);
+    assert_eq!(
+        status.resources.and_then(|all| all.linux).expect("resources").memory_limit_in_bytes,
+        64 << 20
+    );
+
+    std::fs::remove_file(&file).expect("remove");
+    for kind in [Kind::ContainerStoppedEvent, Kind::ContainerDeletedEvent] {
+        assert_eq!(next(kind).await.container_id, id);
+        assert_eq!(next(kind).await.container_id, sandbox);
+    }
+    for directory in ["kubelet/pods", "logs"] {
+        let is_empty = || std::fs::read_dir(machine.path(directory)).ok()?.next().is_none().then_some(());
+        until("the Pod's removal", async || is_empty()).await;
+    }
+    stop(kubelet);
+    machine.assert_clean(&tools).await;
+}
+
+#[test]
+fn a_security_agent_follows_containers_over_cri() {
+    run(async |machine| events_and_security_fields(machine).await);
+}
+
 async fn alone(machine: &Machine) {
     let tools = machine.tools(&Arc::new(Fake::default())).await;
     std::fs::create_dir(machine.path("manifests")).expect("mkdir");

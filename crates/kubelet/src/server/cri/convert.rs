@@ -6,8 +6,6 @@ use std::path::Path;
 use api::types::core::v1::Pod;
 use container_runtime::runtime::record::{ContainerRecord, DiskUsage, Sandbox, State};
 use container_runtime::{logs, pod, time};
-use oci_spec::runtime::Mount;
-use serde::Deserialize as _;
 use wire::cri as pb;
 
 use crate::stats::ContainerStats;
@@ -38,7 +36,19 @@ pub(super) fn sandbox_status(pod: &Pod, record: &Sandbox) -> pb::PodSandboxStatu
         ip: ips.next().unwrap_or_default(),
         additional_ips: ips.map(|ip| pb::PodIp { ip }).collect(),
     });
-    pb::PodSandboxStatus { id, metadata, state, created_at, network, labels, annotations, runtime_handler }
+    let namespaces = Some(pb::Namespace { options: Some(namespace_options(pod)) });
+    let linux = Some(pb::LinuxPodSandboxStatus { namespaces });
+    pb::PodSandboxStatus {
+        id,
+        metadata,
+        state,
+        created_at,
+        network,
+        linux,
+        labels,
+        annotations,
+        runtime_handler,
+    }
 }
 
 pub(super) fn container(pod: &Pod, record: &ContainerRecord) -> pb::Container {
@@ -100,7 +110,9 @@ pub(super) fn container_status(
         exit_code: exit.map_or(0, |exit| exit.code),
         reason: exit.map(|exit| exit.reason.clone()).unwrap_or_default(),
         message: exit.and_then(|exit| exit.message.clone()).unwrap_or_default(),
-        mounts: Vec::<Mount>::deserialize(&spec["mounts"]).iter().flatten().filter_map(bind_mount).collect(),
+        mounts: super::spec::mounts(spec),
+        resources: super::spec::resources(spec, record.share.as_ref()),
+        user: super::spec::user(spec),
         log_path: logs::path(log_root, &pod::id(pod), &record.name, record.attempt).display().to_string(),
     }
 }
@@ -138,12 +150,17 @@ pub(super) fn file_system(directory: &Path, usage: DiskUsage) -> pb::FilesystemU
     }
 }
 
-fn bind_mount(mount: &Mount) -> Option<pb::Mount> {
-    Some(pb::Mount {
-        container_path: mount.destination().display().to_string(),
-        host_path: mount.source().as_ref().filter(|source| source.is_absolute())?.display().to_string(),
-        readonly: mount.options().iter().flatten().any(|option| option == "ro" || option == "rro"),
-    })
+fn namespace_options(pod: &Pod) -> pb::NamespaceOption {
+    use pb::NamespaceMode as Mode;
+    let spec = pod::spec(pod);
+    let mode =
+        |is_host: Option<bool>, own: Mode| i32::from(if is_host == Some(true) { Mode::Node } else { own });
+    let processes = if spec.share_process_namespace == Some(true) { Mode::Pod } else { Mode::Container };
+    pb::NamespaceOption {
+        network: mode(spec.host_network, Mode::Pod),
+        pid: mode(spec.host_pid, processes),
+        ipc: mode(spec.host_ipc, Mode::Pod),
+    }
 }
 
 fn pod_labels(pod: &Pod) -> HashMap<String, String> {
@@ -153,7 +170,7 @@ fn pod_labels(pod: &Pod) -> HashMap<String, String> {
         .into()
 }
 
-fn nanoseconds(time: jiff::Timestamp) -> i64 {
+pub(super) fn nanoseconds(time: jiff::Timestamp) -> i64 {
     time.as_nanosecond().try_into().unwrap_or_default()
 }
 

@@ -1,8 +1,10 @@
 //! The read-only calls of the Container Runtime Interface (CRI), on a root-only socket, so that `crictl`
-//! can debug a node without the API server. Other calls return `Unimplemented`.
+//! can debug a node without the API server, and agents such as Falco can follow its containers. Other calls return `Unimplemented`.
 
 mod convert;
+mod events;
 mod images;
+mod spec;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use api::types::core::v1::Pod;
 use container_runtime::containerd::RuntimeError;
 use container_runtime::runtime::Runtime;
 use container_runtime::runtime::inspect::Inventory;
-use container_runtime::runtime::record::{ContainerRecord, State};
+use container_runtime::runtime::record::ContainerRecord;
 use serde_json::json;
 use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
@@ -58,8 +60,12 @@ impl CriService {
         self.runtime().inventory().await.map_err(unavailable)
     }
 
+    async fn inventory_with(&self, id: &str) -> Result<Inventory, Status> {
+        self.runtime().inventory_with(id).await.map_err(unavailable)
+    }
+
     async fn container(&self, id: &str) -> Result<(Arc<Pod>, ContainerRecord), Status> {
-        unique(id, self.inventory().await?.containers, |(_, record)| &record.id)
+        unique(id, self.inventory_with(id).await?.containers, |(_, record)| &record.id)
     }
 
     async fn containers(
@@ -87,6 +93,12 @@ impl CriService {
 
 #[tonic::async_trait]
 impl RuntimeService for CriService {
+    type GetContainerEventsStream = events::Events;
+
+    async fn get_container_events(&self, _: Request<pb::GetEventsRequest>) -> Reply<events::Events> {
+        Ok(Response::new(events::stream(self.clone())))
+    }
+
     async fn version(&self, _: Request<pb::VersionRequest>) -> Reply<pb::VersionResponse> {
         Ok(Response::new(pb::VersionResponse {
             version: "0.1.0".to_owned(),
@@ -137,8 +149,11 @@ impl RuntimeService for CriService {
         request: Request<pb::PodSandboxStatusRequest>,
     ) -> Reply<pb::PodSandboxStatusResponse> {
         let request = request.into_inner();
-        let (pod, sandbox) =
-            unique(&request.pod_sandbox_id, self.inventory().await?.sandboxes, |(_, sandbox)| &sandbox.id)?;
+        let (pod, sandbox) = unique(
+            &request.pod_sandbox_id,
+            self.inventory_with(&request.pod_sandbox_id).await?.sandboxes,
+            |(_, sandbox)| &sandbox.id,
+        )?;
         let info = json!({"netNamespace": self.runtime().network_namespace(&sandbox.id), "pod": api::json::to_value(&*pod).ok()});
         let info = request.verbose.then(|| ("info".to_owned(), info.to_string())).into_iter().collect();
         Ok(Response::new(pb::PodSandboxStatusResponse {
@@ -167,8 +182,11 @@ impl RuntimeService for CriService {
         let (pod, record) = self.container(&request.container_id).await?;
         let spec = self.runtime().stored_spec(&record.id).await.map_err(unavailable)?.unwrap_or_default();
         let status = Some(convert::container_status(&pod, &record, &spec, &self.runtime().settings().logs));
-        let pid = if let State::Running { pid } = record.state { pid } else { 0 };
-        let info = json!({"sandboxID": record.sandbox_id, "pid": pid, "runtimeSpec": spec});
+        // The Pod that is stored with the sandbox lacks the ephemeral containers added since.
+        let id = container_runtime::pod::id(&pod);
+        let current = self.stats.pods().find(&id.namespace, &id.name, &id.uid).map(|(pod, _)| pod);
+        let current = current.filter(|current| current.metadata.uid == pod.metadata.uid);
+        let info = spec::info(current.as_ref().unwrap_or(&pod), &record, &spec);
         let info = request.verbose.then(|| ("info".to_owned(), info.to_string())).into_iter().collect();
         Ok(Response::new(pb::ContainerStatusResponse { status, info }))
     }
