@@ -261,6 +261,13 @@ async fn updates(world: &World, nft: &Nft, mut programmer: Programmer) {
     let all = services(false);
     assert_eq!(restarted.update(all).await.expect("read"), "");
 
+    // An operator can save the ruleset and load it again.
+    let listed =
+        Command::new("ip").args(["netns", "exec", &world.name("node"), "nft", "list", "ruleset"]).output();
+    let saved = String::from_utf8(listed.expect("run ip").stdout).expect("text");
+    nft.send(&format!("flush ruleset\n{saved}")).await.expect("loaded");
+    assert!(world.tcp("pod2", "10.96.0.5:80").is_ok());
+
     // What others break is mended.
     nft.send("flush chain inet corten services").await.expect("flush");
     assert!(world.tcp("pod2", "10.96.0.5:80").is_err());

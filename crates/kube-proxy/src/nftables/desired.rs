@@ -86,7 +86,7 @@ fn frontends_of(rules: &Rules) -> HashSet<String> {
 fn frontend((map, key): &Slot) -> Option<String> {
     let (stem, version) = map.split_at_checked(map.len().checked_sub(1)?)?;
     if let Some((_, protocol)) = stem.split_once("endpoints-") {
-        let (destination, _index) = key.rsplit_once(" . ")?;
+        let (_index, destination) = key.split_once(" . ")?;
         return Some(format!("IPv{version} {protocol} . {destination}"));
     }
     matches!(stem, "services" | "empty" | "nodeports" | "emptyports").then(|| format!("IPv{version} {key}"))

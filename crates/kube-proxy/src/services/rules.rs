@@ -1,8 +1,9 @@
 //! The nftables rules of a Service.
 //!
-//! A frontend (protocol, address, port) maps to a chain that draws a random index, and looks up
-//! frontend and index in an endpoint map. The chain depends only on the number of endpoints and the
-//! traffic policy, so Services share it. Only session affinity needs chains and sets per endpoint.
+//! A frontend (protocol, address, port) maps to a chain that draws a random index. That leads to the
+//! index's chain, which looks up index and frontend in an endpoint map. These chains depend only on
+//! the number of endpoints and the traffic policy, so Services share them. Only session affinity
+//! needs chains and sets per endpoint.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -212,12 +213,17 @@ impl PortRules<'_> {
             Frontend::NodePort(_) => ("nodeport-endpoints", format!("{protocol} dport")),
         };
         let map = self.family.name(&format!("{map}-{protocol}"));
+        let mut chains = Vec::new();
         for (index, Endpoint { address, .. }) in (offset..).zip(endpoints) {
             let target = format!("{} . {}", address.ip(), address.port());
-            self.rules.elements.insert((map.clone(), format!("{destination} . {index}")), target);
+            self.rules.elements.insert((map.clone(), format!("{index} . {destination}")), target);
+            // nft 1.0.2 takes neither numgen nor a literal in a concatenation, so the index is computed
+            // as a mark. It comes first, because nft cannot read its own listing of any other order.
+            let key = format!("(meta mark & 0 | {index}) . {lookup}");
+            let dnat = format!("meta l4proto {protocol} dnat {ip} to {key} map @{map}");
+            chains.push(self.rules.add_chain("index", vec![dnat]));
         }
-        let index = format!("numgen random mod {} offset {offset}", endpoints.len());
-        format!("meta l4proto {protocol} dnat {ip} to {lookup} . {index} map @{map}")
+        random_goto(&chains)
     }
 
     fn affinity_timeout(&self) -> Option<i32> {
@@ -237,19 +243,25 @@ impl PortRules<'_> {
             "type {}_addr; size 65536; flags dynamic,timeout; timeout {timeout}s;",
             self.family.name("ipv")
         );
-        let (mut lines, mut choices) = (Vec::new(), Vec::new());
-        for (index, Endpoint { address, .. }) in endpoints.iter().enumerate() {
+        let (mut lines, mut chains) = (Vec::new(), Vec::new());
+        for Endpoint { address, .. } in endpoints {
             let identity = format!("{} {protocol} {} {timeout} {address}", self.key, self.port.port);
             let set = format!("clients-{}", hash(&identity));
             let dnat = format!("meta l4proto {protocol} dnat {ip} to {address}");
             let chain = self.rules.add_chain("ep", vec![format!("update @{set} {{ {ip} saddr }}"), dnat]);
             lines.push(format!("{ip} saddr @{set} goto {chain}"));
-            choices.push(format!("{index} : goto {chain}"));
+            chains.push(chain);
             self.rules.sets.insert(set, declaration.clone());
         }
-        lines.push(format!("numgen random mod {} vmap {{ {} }}", choices.len(), choices.join(", ")));
+        lines.push(random_goto(&chains));
         self.rules.add_chain("pick", lines)
     }
+}
+
+/// The statement that goes to one of `chains`, each with the same probability.
+fn random_goto(chains: &[String]) -> String {
+    let choices = chains.iter().enumerate().map(|(number, chain)| format!("{number} : goto {chain}"));
+    format!("numgen random mod {} vmap {{ {} }}", chains.len(), Vec::from_iter(choices).join(", "))
 }
 
 #[cfg(test)]

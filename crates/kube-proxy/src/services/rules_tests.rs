@@ -96,12 +96,23 @@ fn a_cluster_address() {
     assert_eq!(
         text,
         "add element cluster-ips4 { 10.96.0.5 }\n\
-         add element endpoints-tcp4 { 10.96.0.5 . 80 . 0 : 10.244.1.2 . 8080 }\n\
+         add element endpoints-tcp4 { 0 . 10.96.0.5 . 80 : 10.244.1.2 . 8080 }\n\
          add element hairpin4 { 10.244.1.2 . 10.244.1.2 }\n\
          add element services4 { tcp . 10.96.0.5 . 80 : goto in#1 }\n\
          add rule in#1 ip saddr != 10.244.0.0/16 jump mark-masquerade\n\
-         add rule in#1 meta l4proto tcp dnat ip to ip daddr . tcp dport . numgen random mod 1 offset 0 map @endpoints-tcp4"
+         add rule in#1 numgen random mod 1 vmap { 0 : goto index#1 }\n\
+         add rule index#1 meta l4proto tcp dnat ip to (meta mark & 0 | 0) . ip daddr . tcp dport map @endpoints-tcp4"
     );
+}
+
+/// nft 1.0.2 rejects a number without a fixed size in a concatenation.
+#[test]
+fn no_concatenation_has_a_random_number() {
+    let ports = json!([{"name": "web", "port": 80, "nodePort": 30080}]);
+    let spec = json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports});
+    let script = rebuild(&rules(spec, &[("10.244.1.2", ready(), "here"), ("10.244.2.2", ready(), "there")]));
+    let random = Vec::from_iter(script.lines().filter(|line| line.contains("numgen")));
+    assert!(random.len() > 1 && random.iter().all(|line| !line.contains(" . ")), "{random:#?}");
 }
 
 #[test]
@@ -158,7 +169,7 @@ fn who_gets_the_traffic() {
         (
             external.clone(),
             vec![(two, ready(), "there")],
-            vec!["add rule out#1 drop", "out#1 fib saddr type local meta l4proto tcp dnat"],
+            vec!["add rule out#1 drop", "out#1 fib saddr type local numgen"],
             vec![],
         ),
         (external, vec![], vec!["emptyports4 { tcp . 30080 : goto refuse }"], vec!["dnat"]),
@@ -210,8 +221,8 @@ fn differences_touch_only_what_changed() {
     assert_eq!(difference(&before, &before), "");
     let script = difference(&before, &after);
     let count = |start: &str| script.lines().filter(|line| line.starts_with(start)).count();
-    // The frontend moves to the chain for two endpoints; the old endpoint stays.
-    assert_eq!((count("add chain"), count("delete chain")), (1, 1), "{script}");
+    // The frontend moves to the chain for two endpoints; the old endpoint and its index stay.
+    assert_eq!((count("add chain"), count("delete chain")), (2, 1), "{script}");
     assert_eq!((count("add element"), count("delete element")), (2, 1), "{script}");
     assert!(!script.contains("10.244.1.2"), "{script}");
     let gone = difference(&after, &Rules::default());
