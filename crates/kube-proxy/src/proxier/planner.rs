@@ -63,6 +63,8 @@ impl Planner {
             let (rules, flows) = host_ports::compute(&self.sandboxes);
             plan.rules.insert(node_wide("host-ports"), rules);
             plan.flows.push((node_wide("host-ports"), flows));
+            let addresses = self.sandboxes.iter().flat_map(objects::pod_ips);
+            plan.rules.insert(node_wide("local-pods"), rules::local_pods(addresses, &self.node.cluster_cidr));
         }
         let affects_policies =
             dirty.policies || dirty.sandboxes || dirty.services.contains(&local_dns::service_key());

@@ -23,6 +23,9 @@ use crate::ip_family::IpFamily;
 use crate::nftables::base::{MASQUERADE, REFUSE};
 use crate::nftables::ruleset::{Rules, hash};
 
+/// The sets of this node's Pod IPs that lie outside the cluster's pod CIDRs.
+const LOCAL_PODS: &str = "pods";
+
 /// The node for which rules are computed.
 #[derive(Clone, Debug, Default)]
 pub struct NodeContext {
@@ -70,6 +73,15 @@ pub fn restrict_node_ports(cidrs: &[IpNet]) -> Rules {
                 lines.chain(["return".to_owned()]).collect(),
             );
         }
+    }
+    rules
+}
+
+/// Makes Pods count as cluster-internal clients even if their CNI plugin has its own address pool.
+pub(crate) fn local_pods(addresses: impl Iterator<Item = IpAddr>, cluster_cidr: &[IpNet]) -> Rules {
+    let mut rules = Rules::default();
+    for address in addresses.filter(|address| !cluster_cidr.iter().any(|cidr| cidr.contains(address))) {
+        rules.add_member(IpFamily::of(address).name(LOCAL_PODS), address.to_string());
     }
     rules
 }
@@ -159,8 +171,10 @@ impl PortRules<'_> {
         if chosen.is_empty() {
             return if usable(self.endpoints, false).is_empty() { Verdict::Reject } else { Verdict::Drop };
         }
-        let masquerade =
-            self.pod_cidr.map(|pods| format!("{} saddr != {pods} jump {MASQUERADE}", self.family.ip()));
+        let (ip, local_pods) = (self.family.ip(), self.family.name(LOCAL_PODS));
+        let masquerade = self
+            .pod_cidr
+            .map(|pods| format!("{ip} saddr != {pods} {ip} saddr != @{local_pods} jump {MASQUERADE}"));
         let lines = masquerade.into_iter().chain([self.balance(frontend, &chosen, 0)]).collect();
         Verdict::Goto(self.rules.add_chain("in", lines))
     }
@@ -176,8 +190,10 @@ impl PortRules<'_> {
             return Verdict::Goto(self.rules.add_chain("out", vec![format!("jump {MASQUERADE}"), to_any]));
         }
         // Pods and the node itself reach every endpoint; other clients only local ones, with their own address.
+        let local_pods = format!("@{}", self.family.name(LOCAL_PODS));
+        let sources = self.pod_cidr.into_iter().flat_map(|pods| [pods.to_string(), local_pods.clone()]);
         let mut lines =
-            Vec::from_iter(self.pod_cidr.map(|pods| format!("{} saddr {pods} {to_any}", self.family.ip())));
+            Vec::from_iter(sources.map(|pods| format!("{} saddr {pods} {to_any}", self.family.ip())));
         lines.push(format!("fib saddr type local jump {MASQUERADE}"));
         lines.push(format!("fib saddr type local {to_any}"));
         let local = usable(self.endpoints, true);

@@ -99,10 +99,18 @@ fn a_cluster_address() {
          add element endpoints-tcp4 { 0 . 10.96.0.5 . 80 : 10.244.1.2 . 8080 }\n\
          add element hairpin4 { 10.244.1.2 . 10.244.1.2 }\n\
          add element services4 { tcp . 10.96.0.5 . 80 : goto in#1 }\n\
-         add rule in#1 ip saddr != 10.244.0.0/16 jump mark-masquerade\n\
+         add rule in#1 ip saddr != 10.244.0.0/16 ip saddr != @pods4 jump mark-masquerade\n\
          add rule in#1 numgen random mod 1 vmap { 0 : goto index#1 }\n\
          add rule index#1 meta l4proto tcp dnat ip to (meta mark & 0 | 0) . ip daddr . tcp dport map @endpoints-tcp4"
     );
+}
+
+#[test]
+fn only_pods_outside_the_cluster_cidr_are_listed() {
+    let addresses =
+        ["10.244.1.2", "10.0.7.2", "fd00::2"].map(|text| text.parse::<IpAddr>().expect("an address"));
+    let rules = local_pods(addresses.into_iter(), &["10.244.0.0/16".parse().expect("a CIDR")]);
+    assert_eq!(golden(&rules), "add element pods4 { 10.0.7.2 }\nadd element pods6 { fd00::2 }");
 }
 
 /// nft 1.0.2 rejects a number without a fixed size in a concatenation.
