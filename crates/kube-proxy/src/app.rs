@@ -16,8 +16,9 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use crate::command_line::{CommandLine, Tuning};
 use crate::flags::Flags;
-use crate::host;
+use crate::host::Sysctl;
 use crate::kubelet_sync::SharedDirectory;
 use crate::metrics::Metrics;
 use crate::network_policy::informers::PolicyInformers;
@@ -34,11 +35,20 @@ use crate::services::{health_check, local_dns};
 /// Headless Services are not proxied.
 const NOT_HEADLESS: &str = "!service.kubernetes.io/headless";
 
+/// [`run`] with the default tuning.
+///
+/// # Errors
+/// As [`run`].
+pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
+    run(&CommandLine { flags: flags.clone(), tuning: Tuning::default() }, shell).await
+}
+
 /// Runs kube-proxy until shutdown.
 ///
 /// # Errors
 /// The kubeconfig is invalid, a socket cannot be opened, or IP forwarding cannot be enabled.
-pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
+pub async fn run(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<()> {
+    let flags = &command_line.flags;
     if flags.cleanup {
         return cleanup().await;
     }
@@ -47,9 +57,9 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
     let checkpoint = flags.cache_dir.as_deref().map(open).transpose()?.flatten();
     let client =
         Client::new(&session, "kube-proxy").context("connect to the API server")?.with_checkpoint(checkpoint);
-    host::set_sysctl("net.ipv4.ip_forward", 1)?;
+    Sysctl::Exactly("net.ipv4.ip_forward", 1).apply()?;
     if flags.cluster_cidr.iter().any(|cidr| cidr.addr().is_ipv6()) {
-        host::set_sysctl("net.ipv6.conf.all.forwarding", 1)?;
+        Sysctl::Exactly("net.ipv6.conf.all.forwarding", 1).apply()?;
     }
     if !flags.no_forward_rules {
         daemon::tasks::spawn("forward-rules", iptables::maintain(flags.cluster_cidr.clone()));
@@ -76,7 +86,8 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
         clock: Arc::clone(&shell.clock),
     };
     let nodes = Arc::clone(&caches.nodes);
-    let proxier = Proxier::with_options(caches, parts, options(flags).context("prepare --pod-network-dir")?);
+    let proxier =
+        Proxier::with_options(caches, parts, options(command_line).context("prepare --pod-network-dir")?);
     let programmed = proxier.programmed();
     shell.health.ready("programmed", move || {
         programmed
@@ -128,31 +139,24 @@ fn trim_service(service: &mut Service) {
     }
 }
 
-fn options(flags: &Flags) -> std::io::Result<ProxierOptions> {
+fn options(command_line: &CommandLine) -> std::io::Result<ProxierOptions> {
+    let flags = &command_line.flags;
     let directory = flags.pod_network_dir.as_deref().map(SharedDirectory::create).transpose()?;
     if let Some(directory) = directory.as_ref().filter(|_| flags.no_routes) {
         directory.write_status(None)?;
     }
-    let timeouts = [
-        (
-            "net.netfilter.nf_conntrack_tcp_timeout_established",
-            flags.conntrack_tcp_timeout_established.as_secs(),
-        ),
-        (
-            "net.netfilter.nf_conntrack_tcp_timeout_close_wait",
-            flags.conntrack_tcp_timeout_close_wait.as_secs(),
-        ),
-    ];
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
     Ok(ProxierOptions {
         proxies_services: !flags.no_services,
         masquerades_egress: !flags.no_egress_masquerade,
+        masquerades_all: command_line.tuning.masquerade_all,
         backend: flags.backend(),
         bridge: flags.pod_bridge_interface.clone(),
         node_port_addresses: flags.nodeport_addresses.clone(),
         local_dns_port: flags.local_dns_port.map(NonZeroU16::get),
         kubelet_listener: directory.as_ref().map(SharedDirectory::listen).transpose()?,
         directory,
-        sysctls: timeouts.into_iter().filter(|(_, seconds)| *seconds > 0 && !flags.no_services).collect(),
+        sysctls: if flags.no_services { Vec::new() } else { command_line.sysctls(cores) },
     })
 }
 

@@ -20,7 +20,7 @@ Examples:
 
   # Remove everything that kube-proxy has set up
   kube-proxy --cleanup";
-const SERVICES: &str = "Services";
+pub(crate) const SERVICES: &str = "Services";
 const POD_NETWORK: &str = "Pod network";
 const POLICY: &str = "NetworkPolicy";
 

@@ -15,12 +15,27 @@ pub(crate) fn addresses() -> impl Iterator<Item = (String, IpAddr)> {
     })
 }
 
-/// Sets a sysctl, unless it has the value already.
-pub(crate) fn set_sysctl(name: &str, value: u64) -> anyhow::Result<()> {
-    let path = format!("/proc/sys/{}", name.replace('.', "/"));
-    if !std::fs::read_to_string(&path).is_ok_and(|current| current.trim() == value.to_string()) {
-        std::fs::write(&path, value.to_string()).with_context(|| format!("set the sysctl {name}"))?;
-        tracing::info!(name, value, "sysctl set");
+/// The desired value of a sysctl.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sysctl {
+    Exactly(&'static str, u64),
+    AtLeast(&'static str, u64),
+}
+
+impl Sysctl {
+    /// Writes the value, unless the present one will do.
+    pub(crate) fn apply(self) -> anyhow::Result<()> {
+        let (Self::Exactly(name, value) | Self::AtLeast(name, value)) = self;
+        let path = format!("/proc/sys/{}", name.replace('.', "/"));
+        let current = std::fs::read_to_string(&path).ok().and_then(|text| text.trim().parse::<u64>().ok());
+        let suffices = match self {
+            Self::Exactly(..) => current == Some(value),
+            Self::AtLeast(..) => current >= Some(value),
+        };
+        if !suffices {
+            std::fs::write(&path, value.to_string()).with_context(|| format!("set the sysctl {name}"))?;
+            tracing::info!(name, value, "sysctl set");
+        }
+        Ok(())
     }
-    Ok(())
 }

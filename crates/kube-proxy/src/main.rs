@@ -1,11 +1,11 @@
 //! `kube-proxy`.
 
-use kube_proxy::flags::Flags;
+use kube_proxy::command_line::CommandLine;
 
 fn main() -> anyhow::Result<()> {
     kube_proxy::memory::share_one_arena();
-    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
+    let command_line: CommandLine = daemon::config::parse_from(upstream_config::arguments::<CommandLine>()?)?;
     client::observe_requests(daemon::metrics::api_request);
-    let common = flags.common.clone();
-    daemon::run(&common, |shell| async move { kube_proxy::app::assemble(&flags, &shell).await })
+    let common = command_line.flags.common.clone();
+    daemon::run(&common, |shell| async move { kube_proxy::app::run(&command_line, &shell).await })
 }

@@ -110,7 +110,7 @@ fn flatten(
         other => std::slice::from_ref(other),
     };
     // Go reads a zero as unset, unless the field is a pointer.
-    let keeps_zero = path.ends_with(".ttl") || path.ends_with("Percent") || path.starts_with("conntrack.tcp");
+    let keeps_zero = path.ends_with(".ttl") || path.ends_with("Percent") || path.starts_with("conntrack.");
     let is_set = |text: &String| !text.is_empty() && (keeps_zero || text != "0" && text != "0s");
     settings.extend(
         items.iter().map(|item| render(path, item)).filter(is_set).map(|text| (path.to_owned(), text)),

@@ -101,3 +101,18 @@ discovery: {{tlsBootstrapToken: t, bootstrapToken: {{apiServerEndpoint: 'h:1', t
         "h:1 --token=t --control-plane"
     );
 }
+
+#[test]
+fn masquerading_and_conntrack_reach_kube_proxy_also_through_kubeadm() {
+    let config = "apiVersion: kubeproxy.config.k8s.io/v1alpha1
+kind: KubeProxyConfiguration
+conntrack: {maxPerCore: 0, min: 500000, tcpBeLiberal: false, udpStreamTimeout: 3m0s, udpTimeout: null}
+iptables: {masqueradeAll: true}
+nftables: {masqueradeAll: false}";
+    let flags = "--conntrack-max-per-core=0 --conntrack-min=500000 --conntrack-udp-timeout-stream=3m0s --masquerade-all=true";
+    assert_eq!(translated("kube-proxy", "--config=FILE", config).unwrap(), flags);
+    assert_eq!(
+        translated("kubeadm init", "--config=FILE", config).unwrap(),
+        flags.replace("--", "--kube-proxy-arg=")
+    );
+}

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use self::events::{Dirty, Event, EventSender};
 use self::planner::Planner;
 use crate::flags::NodePortAddress;
-use crate::host;
+use crate::host::{self, Sysctl};
 use crate::kubelet_sync::{self, SharedDirectory};
 use crate::metrics::{Metrics, NETWORK_PROGRAMMING};
 use crate::network_policy::informers::PolicyInformers;
@@ -88,6 +88,7 @@ pub struct ProxierParts {
 pub(crate) struct ProxierOptions {
     pub(crate) proxies_services: bool,
     pub(crate) masquerades_egress: bool,
+    pub(crate) masquerades_all: bool,
     pub(crate) backend: Backend,
     pub(crate) bridge: String,
     pub(crate) node_port_addresses: Vec<NodePortAddress>,
@@ -95,7 +96,7 @@ pub(crate) struct ProxierOptions {
     pub(crate) directory: Option<SharedDirectory>,
     pub(crate) kubelet_listener: Option<UnixListener>,
     /// Set after the first sync, which loads the conntrack module.
-    pub(crate) sysctls: Vec<(&'static str, u64)>,
+    pub(crate) sysctls: Vec<Sysctl>,
 }
 
 /// The sync loop.
@@ -305,9 +306,9 @@ impl Proxier {
         for time in self.trigger_times.drain(..) {
             latency.observe(self.parts.clock.now().duration_since(time).as_secs_f64().max(0.0));
         }
-        for (name, value) in self.planner.options.sysctls.drain(..) {
-            if let Err(error) = host::set_sysctl(name, value) {
-                tracing::warn!(error = format!("{error:#}"), "keeping the kernel's conntrack timeout");
+        for sysctl in self.planner.options.sysctls.drain(..) {
+            if let Err(error) = sysctl.apply() {
+                tracing::warn!(error = format!("{error:#}"), "keeping the kernel's conntrack setting");
             }
         }
         if !self.suspect_flows.is_empty() {

@@ -118,6 +118,9 @@ impl Planner {
         if options.masquerades_egress {
             all.extend(masquerade::compute(&self.node.cluster_cidr));
         }
+        if options.masquerades_all {
+            all.extend(rules::masquerade_all());
+        }
         if !options.node_port_addresses.is_empty() {
             let cidrs = options.node_port_addresses.iter().flat_map(|entry| match entry {
                 NodePortAddress::Primary => self.own_ips().into_iter().map(IpNet::from).collect(),

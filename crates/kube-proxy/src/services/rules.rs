@@ -77,6 +77,16 @@ pub fn restrict_node_ports(cidrs: &[IpNet]) -> Rules {
     rules
 }
 
+/// Rules that masquerade every connection to a cluster IP.
+pub(crate) fn masquerade_all() -> Rules {
+    let mut rules = Rules::default();
+    for family in IpFamily::BOTH {
+        let line = format!("{} daddr @{} jump {MASQUERADE}", family.ip(), family.name("cluster-ips"));
+        rules.attach("masquerade-all", family, "jump", vec![line]);
+    }
+    rules
+}
+
 /// Makes Pods count as cluster-internal clients even if their CNI plugin has its own address pool.
 pub(crate) fn local_pods(addresses: impl Iterator<Item = IpAddr>, cluster_cidr: &[IpNet]) -> Rules {
     let mut rules = Rules::default();

@@ -106,6 +106,16 @@ fn a_cluster_address() {
 }
 
 #[test]
+fn masquerade_all_marks_connections_to_cluster_ips() {
+    let text = golden(&masquerade_all());
+    for expected in
+        ["ip daddr @cluster-ips4 jump mark-masquerade", "ip6 daddr @cluster-ips6 jump mark-masquerade"]
+    {
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
 fn only_pods_outside_the_cluster_cidr_are_listed() {
     let addresses =
         ["10.244.1.2", "10.0.7.2", "fd00::2"].map(|text| text.parse::<IpAddr>().expect("an address"));
