@@ -61,6 +61,7 @@ pub async fn run(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<()
     if flags.cluster_cidr.iter().any(|cidr| cidr.addr().is_ipv6()) {
         Sysctl::Exactly("net.ipv6.conf.all.forwarding", 1).apply()?;
     }
+    daemon::tasks::spawn("iptables-hint", iptables::maintain_hint());
     if !flags.no_forward_rules {
         daemon::tasks::spawn("forward-rules", iptables::maintain(flags.cluster_cidr.clone()));
     }

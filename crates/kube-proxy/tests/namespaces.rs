@@ -426,9 +426,11 @@ fn pods_pass_a_forward_policy_of_drop_until_cleanup() {
         });
     });
     assert!(world.tcp("pod1", "10.244.2.2:8080").is_ok());
+    assert!(run(&["iptables", "-t", "mangle", "-N", "KUBE-IPTABLES-HINT"]));
     for _ in 0..2 {
         assert!(run(&[env!("CARGO_BIN_EXE_kube-proxy"), "--cleanup"]));
     }
+    assert!(!run(&["iptables", "-t", "mangle", "-S", "KUBE-IPTABLES-HINT"]));
     assert!(!run(&["nft", "list", "table", "inet", "corten"]));
     for program in ["iptables-nft", "iptables-legacy"] {
         assert!(!run(&[program, "-S", "CORTEN-FORWARD"]), "{program}");

@@ -1,4 +1,4 @@
-//! Accept rules for the pod CIDR in iptables' FORWARD and INPUT chains.
+//! Accept rules for the pod CIDR in iptables' FORWARD and INPUT chains, and upstream's hint chain.
 //!
 //! Docker and ufw set their policy to DROP, and an accept in our nftables table cannot
 //! override a drop in another. For the same reason these rules do not weaken NetworkPolicy.
@@ -14,6 +14,22 @@ use crate::subprocess;
 const HOOKS: [&str; 2] = ["FORWARD", "INPUT"];
 /// How soon the rules are back after a firewall reload.
 const RESYNC: Duration = Duration::from_secs(10);
+/// Calico, Cilium and iptables-wrappers use the back end whose mangle table has this chain.
+const HINT: &str = "KUBE-IPTABLES-HINT";
+const HINT_RESYNC: Duration = Duration::from_secs(60);
+/// The programs of the back end that the host has chosen.
+const DEFAULT_PROGRAMS: [&str; 2] = ["iptables", "ip6tables"];
+
+/// Keeps the hint chain in place. Never returns.
+pub(crate) async fn maintain_hint() {
+    loop {
+        for program in DEFAULT_PROGRAMS {
+            // This fails if the chain exists, and on a host without iptables, which needs no hint.
+            let _ = iptables(program, &format!("-t mangle -N {HINT}")).await;
+        }
+        tokio::time::sleep(HINT_RESYNC).await;
+    }
+}
 
 /// Keeps the rules in place. Never returns.
 pub async fn maintain(cluster_cidr: Vec<IpNet>) {
@@ -55,6 +71,11 @@ pub async fn remove() -> io::Result<()> {
     for program in [false, true].into_iter().flat_map(back_ends) {
         if iptables(&program, "-S CORTEN-FORWARD").await.is_ok() {
             outcome = outcome.and(update(&program, &[]).await);
+        }
+    }
+    for program in DEFAULT_PROGRAMS {
+        if iptables(program, &format!("-t mangle -S {HINT}")).await.is_ok() {
+            outcome = outcome.and(iptables(program, &format!("-t mangle -X {HINT}")).await.map(drop));
         }
     }
     outcome

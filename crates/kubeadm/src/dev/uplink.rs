@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::network::{self, BRIDGE, ip};
 use super::{Layout, settings};
-use crate::host::cleanup::remove_empty_filter_tables;
+use crate::host::cleanup::remove_empty_iptables_tables;
 use crate::host::program::run;
 
 /// The name of the host's end of the link, and of the nftables table.
@@ -74,7 +74,7 @@ pub(super) fn disconnect(layout: &Layout) -> anyhow::Result<()> {
         }
         run("nft", &[&format!("add table ip {LINK}; delete table ip {LINK}")])?;
         set_forward_rules(false)?;
-        remove_empty_filter_tables();
+        remove_empty_iptables_tables();
     }
     for namespace in network::namespaces_of(layout) {
         // An interrupted `up` may not have got as far as this route.

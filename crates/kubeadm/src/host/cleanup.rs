@@ -77,11 +77,11 @@ fn remove_cgroup(folder: &Path) {
     }
 }
 
-/// Deletes iptables' `filter` tables in nftables if they have no rule and accept everything. iptables
-/// creates them with the first rule, and never removes them.
-pub(crate) fn remove_empty_filter_tables() {
-    for family in ["ip", "ip6"] {
-        let nft = |verb| std::process::Command::new("nft").args([verb, "table", family, "filter"]).output();
+/// Deletes iptables' `filter` and `mangle` tables in nftables if they have no rule and accept everything.
+/// iptables creates them with the first rule, and never removes them.
+pub(crate) fn remove_empty_iptables_tables() {
+    for (family, table) in [("ip", "filter"), ("ip6", "filter"), ("ip", "mangle"), ("ip6", "mangle")] {
+        let nft = |verb| std::process::Command::new("nft").args([verb, "table", family, table]).output();
         if nft("list")
             .is_ok_and(|listed| listed.status.success() && is_empty(&String::from_utf8_lossy(&listed.stdout)))
         {

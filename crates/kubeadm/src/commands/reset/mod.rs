@@ -8,7 +8,7 @@ use std::fs;
 
 use crate::cluster::features::AUDIT_LOG_DIRECTORY;
 use crate::cluster::network::{DNS_CACHE, PROXY_CACHE};
-use crate::host::cleanup::{remove_cgroups, remove_cni_leftovers, remove_empty_filter_tables};
+use crate::host::cleanup::{remove_cgroups, remove_cni_leftovers, remove_empty_iptables_tables};
 use crate::host::program;
 use crate::host::{Host, SHARED_CACHE};
 use crate::host::{installation, systemd, units};
@@ -42,7 +42,7 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     step("Removing containers", remove_containers(host));
     step("Removing rules, routes and links of the pod network", remove_network(host));
     remove_cni_leftovers(&host.cni_cache);
-    remove_empty_filter_tables();
+    remove_empty_iptables_tables();
     if systemd::is_active("kubepods.slice") {
         step("Stopping kubepods.slice", remove_slices());
     }
