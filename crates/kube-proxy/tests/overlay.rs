@@ -60,3 +60,24 @@ fn the_overlay_connects_nodes_across_a_router() {
     let is_wireguard = std::env::var("CORTEN_OVERLAY").is_ok_and(|name| name == "wireguard");
     connects(&World::new('v'), if is_wireguard { Backend::WireGuard(51_820) } else { Backend::Vxlan(8472) });
 }
+
+#[test]
+fn the_overlay_leaves_its_port_to_an_external_device_until_that_is_gone() {
+    let (world, backend) = (World::new('w'), Backend::Vxlan(8472));
+    let ip = |arguments: &str| {
+        let output = Command::new("ip").args(["-n", &world.name("pod1")]).args(arguments.split(' ')).output();
+        output.expect("run ip").status.success()
+    };
+    assert!(ip("link add flannel.1 up type vxlan id 1 dstport 8472 nolearning"));
+    sync(&world, backend, &peer(1), &[peer(2)]);
+    assert!(ip("link delete flannel.1") && ip("link add cilium_vxlan type vxlan external dstport 8472"));
+    assert!(!ip("link set cilium_vxlan up"), "the port is taken");
+    let outcome = world.inside("pod1", move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        runtime.block_on(async { backend.sync(&Routes::open()?, &peer(1), &[peer(2)]).await })
+    });
+    assert!(outcome.expect_err("steps aside").to_string().ends_with("ip link delete cilium_vxlan"));
+    assert!(ip("link set cilium_vxlan up") && ip("link delete cilium_vxlan"));
+    sync(&world, backend, &peer(1), &[peer(2)]);
+    assert!(ip("link show corten-vxlan"));
+}

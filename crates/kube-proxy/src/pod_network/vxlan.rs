@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::link::{InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
@@ -40,6 +41,13 @@ pub(super) async fn sync(
     own: &Peer,
     peers: &[Peer],
 ) -> anyhow::Result<BTreeMap<IpNet, NextHop>> {
+    if let Some(other) = external_device(netlink, port).await {
+        device::remove(netlink, DEVICE).await?;
+        anyhow::bail!(
+            "run the VXLAN overlay, because the device {other} needs UDP port {port} for itself; \
+             if its add-on was uninstalled, run on the node: ip link delete {other}"
+        );
+    }
     let link = LinkVxlan::new(DEVICE, VNI).port(port).learning(false).address(mac(&own.name));
     let link = match underlay {
         IpAddr::V4(address) => link.local(address),
@@ -69,6 +77,26 @@ pub(super) async fn sync(
     }
     sync_entries(netlink, index, entries).await.context("update the VXLAN neighbour tables")?;
     Ok(routes)
+}
+
+/// A VXLAN device in external mode on our port, such as Cilium's. The kernel lets it share the port
+/// with no other device, and it stays down until ours is gone.
+async fn external_device(netlink: &Handle, port: u16) -> Option<String> {
+    let mut request = netlink.link().get();
+    request.message_mut().attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Vxlan)]));
+    let links: Vec<LinkMessage> = request.execute().try_collect().await.ok()?;
+    let claims_port = |info: &LinkInfo| {
+        matches!(info, LinkInfo::Data(InfoData::Vxlan(settings))
+            if settings.contains(&InfoVxlan::CollectMetadata(true)) && settings.contains(&InfoVxlan::Port(port)))
+    };
+    let link = links.into_iter().find(|link| {
+        link.attributes
+            .iter()
+            .any(|attribute| matches!(attribute, LinkAttribute::LinkInfo(all) if all.iter().any(claims_port)))
+    })?;
+    link.attributes
+        .into_iter()
+        .find_map(|attribute| if let LinkAttribute::IfName(name) = attribute { Some(name) } else { None })
 }
 
 /// A locally administered unicast address.
