@@ -70,6 +70,8 @@ pub async fn run(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<()
     {
         tracing::warn!(error = format!("{error:#}"), "cannot remove the routes of an earlier run");
     }
+    // The open socket tells the kubelet that kube-proxy runs, however long the API server takes.
+    let options = options(command_line).context("prepare --pod-network-dir")?;
     let caches = start_informers(&client, flags);
     // The rules of the previous run stay in force until the caches are synced.
     tokio::select! {
@@ -87,8 +89,7 @@ pub async fn run(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<()
         clock: Arc::clone(&shell.clock),
     };
     let nodes = Arc::clone(&caches.nodes);
-    let proxier =
-        Proxier::with_options(caches, parts, options(command_line).context("prepare --pod-network-dir")?);
+    let proxier = Proxier::with_options(caches, parts, options);
     let programmed = proxier.programmed();
     shell.health.ready("programmed", move || {
         programmed
@@ -142,10 +143,8 @@ fn trim_service(service: &mut Service) {
 
 fn options(command_line: &CommandLine) -> std::io::Result<ProxierOptions> {
     let flags = &command_line.flags;
-    let directory = flags.pod_network_dir.as_deref().map(SharedDirectory::create).transpose()?;
-    if let Some(directory) = directory.as_ref().filter(|_| flags.no_routes) {
-        directory.write_status(None)?;
-    }
+    let create = |path| SharedDirectory::create(path, !flags.no_routes);
+    let directory = flags.pod_network_dir.as_deref().map(create).transpose()?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
     Ok(ProxierOptions {
         proxies_services: !flags.no_services,

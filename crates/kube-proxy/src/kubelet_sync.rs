@@ -4,38 +4,62 @@
 //! |---|---|---|
 //! | `pods/SANDBOX.json` | kubelet | A v1 Pod with its labels, ports and IPs, while its sandbox exists |
 //! | `sync.sock` | kube-proxy | Reads a namespace and a newline; replies `ok` once `pods/` is programmed |
-//! | `status.json` | kube-proxy | [`NetworkStatus`], which the kubelet publishes on the Node |
+//! | `status.json` | kube-proxy | [`Status`], which the kubelet publishes on the Node |
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::types::core::v1::Pod;
-use serde::Serialize;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
-/// The state of the pod network as this node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(tag = "version", rename = "v1", rename_all = "camelCase")]
-pub(crate) struct NetworkStatus {
-    /// A sentence for each fault, with its remedy.
+/// The state of the rules, and of the pod network as this node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, tag = "version", rename = "v1", rename_all = "camelCase")]
+pub(crate) struct Status {
+    /// Whether the first sync is still to come.
+    pub(crate) is_starting: bool,
+    /// The error of the last sync, also across a restart.
+    pub(crate) rules_error: Option<String>,
+    /// A sentence for each fault of the pod network, with its remedy.
     pub(crate) problems: Vec<String>,
     pub(crate) wireguard_public_key: Option<String>,
+    /// Addresses that the built-in network may use, apart from those of this node's Pods.
+    pub(crate) built_in_cidrs: Vec<String>,
+    /// Ranges that overlap this node's pod CIDRs, and that a CNI plugin uses on other nodes.
+    pub(crate) foreign_cidrs: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct SharedDirectory(PathBuf);
+pub(crate) struct SharedDirectory {
+    path: PathBuf,
+    runs_pod_network: bool,
+    /// The current status, and whether the file has it.
+    status: Arc<Mutex<(Status, bool)>>,
+}
 
 impl SharedDirectory {
-    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+    /// Opens the directory, and records that kube-proxy is starting.
+    pub(crate) fn create(path: &Path, runs_pod_network: bool) -> io::Result<Self> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(path.join("pods"))?;
-        Ok(Self(path.to_owned()))
+        let json = fs::read(path.join("status.json")).unwrap_or_default();
+        let mut status: Status = serde_json::from_slice(&json).unwrap_or_default();
+        if !runs_pod_network {
+            status = Status { rules_error: status.rules_error, ..Status::default() };
+        }
+        let directory =
+            Self { path: path.to_owned(), runs_pod_network, status: Arc::new(Mutex::new((status, false))) };
+        directory.update_status(|status| status.is_starting = true);
+        Ok(directory)
     }
 
     pub(crate) fn listen(&self) -> io::Result<UnixListener> {
-        let path = self.0.join("sync.sock");
+        let path = self.path.join("sync.sock");
         remove(&path)?;
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).map(|()| listener)
@@ -44,7 +68,7 @@ impl SharedDirectory {
     /// The Pods that have a sandbox on this node. A malformed file is logged and skipped.
     pub(crate) fn pods(&self) -> io::Result<Vec<Pod>> {
         let mut pods = Vec::new();
-        for entry in fs::read_dir(self.0.join("pods"))? {
+        for entry in fs::read_dir(self.path.join("pods"))? {
             let path = entry?.path();
             if path.extension().is_none_or(|extension| extension != "json") {
                 continue;
@@ -59,10 +83,26 @@ impl SharedDirectory {
         Ok(pods)
     }
 
-    /// Replaces the status; `None` if kube-proxy does not run the pod network.
-    pub(crate) fn write_status(&self, status: Option<&NetworkStatus>) -> io::Result<()> {
-        let (temporary, path) = (self.0.join("status.tmp"), self.0.join("status.json"));
-        let Some(status) = status else { return remove(&path) };
+    /// Changes the status. A failed write is logged, and repeated by the next call.
+    pub(crate) fn update_status(&self, change: impl FnOnce(&mut Status)) {
+        let mut guard = self.status.lock();
+        let (status, is_written) = &mut *guard;
+        let before = status.clone();
+        change(status);
+        if *status != before || !*is_written {
+            let written = self.write_status(status);
+            *is_written = written
+                .inspect_err(|error| tracing::error!(%error, "cannot write the status for the kubelet"))
+                .is_ok();
+        }
+    }
+
+    fn write_status(&self, status: &Status) -> io::Result<()> {
+        let (temporary, path) = (self.path.join("status.tmp"), self.path.join("status.json"));
+        // The kubelet reports on the pod network only while the file exists.
+        if !self.runs_pod_network && *status == Status::default() {
+            return remove(&path);
+        }
         fs::write(&temporary, serde_json::to_vec(status)?)?;
         fs::rename(temporary, path)
     }
@@ -84,4 +124,27 @@ pub(crate) async fn acknowledge(mut stream: UnixStream) {
 fn remove(path: &Path) -> io::Result<()> {
     fs::remove_file(path)
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn an_error_outlives_a_restart_until_a_sync_succeeds() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("status.json");
+        let first = SharedDirectory::create(dir.path(), false).expect("created");
+        first.update_status(|status| {
+            (status.is_starting, status.rules_error) = (false, Some("nft failed".to_owned()))
+        });
+        let second = SharedDirectory::create(dir.path(), false).expect("opened");
+        let file: Value = serde_json::from_slice(&fs::read(&path).expect("read")).expect("JSON");
+        let fields = ["version", "problems", "isStarting", "rulesError"].map(|name| &file[name]);
+        assert_eq!(json!(fields), json!(["v1", [], true, "nft failed"]));
+        second.update_status(|status| (status.is_starting, status.rules_error) = (false, None));
+        assert!(!path.exists());
+    }
 }

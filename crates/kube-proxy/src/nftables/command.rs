@@ -1,6 +1,7 @@
 //! Reads and writes the table with the `nft` command.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::process::Output;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -15,6 +16,7 @@ use crate::subprocess;
 
 /// The number of recent nft processes whose notifications are recognised as our own.
 const RECENT_PROCESSES: usize = 64;
+const MAX_ERROR_LENGTH: usize = 400;
 
 /// A failure of `nft`.
 #[derive(Debug, thiserror::Error)]
@@ -124,11 +126,18 @@ impl Nft {
         }
         let output = subprocess::communicate(child, input).await.map_err(failed)?;
         if !output.status.success() {
-            let why = String::from_utf8_lossy(&output.stderr).lines().take(4).collect::<Vec<_>>().join("; ");
-            return Err(KernelError::Refused(why));
+            return Err(KernelError::Refused(summary(&output)));
         }
         Ok(output.stdout)
     }
+}
+
+/// nft's first error with the line that it concerns, short enough for a Node condition.
+fn summary(output: &Output) -> String {
+    let text = String::from_utf8_lossy(&output.stderr);
+    let lines = text.lines().map(str::trim).filter(|line| line.contains(char::is_alphanumeric));
+    let summary: String = Vec::from_iter(lines.take(2)).join("; ").chars().take(MAX_ERROR_LENGTH).collect();
+    if summary.is_empty() { output.status.to_string() } else { summary }
 }
 
 impl TableListing {

@@ -9,10 +9,11 @@ use client::Informer;
 use tokio::sync::{Notify, watch};
 
 use super::backend::{Backend, SyncOutcome};
+use super::claims;
 use super::peer::Peer;
 use super::probe::Prober;
 use super::routes::Routes;
-use crate::kubelet_sync::{NetworkStatus, SharedDirectory};
+use crate::kubelet_sync::{SharedDirectory, Status};
 
 /// The period of repairs, for devices and routes that another program deleted.
 const RESYNC_PERIOD: Duration = Duration::from_secs(10);
@@ -39,33 +40,45 @@ impl PodNetworkController {
         let nodes_changed = Arc::new(Notify::new());
         let notify = Arc::clone(&nodes_changed);
         self.nodes.subscribe(move |change| {
-            if change.old.map(|node| Peer::of(node)) != change.new.map(|node| Peer::of(node)) {
+            let relevant = |node: &Arc<Node>| (Peer::of(node), claims::foreign_pools(node));
+            if change.old.map(relevant) != change.new.map(relevant) {
                 notify.notify_one();
             }
         });
-        let mut reported: Option<NetworkStatus> = None;
+        let mut reported: Vec<String> = Vec::new();
         loop {
             let (own, peers) = self.members();
-            let status = match self.backend.sync(&self.routes, &own, &peers).await {
-                Ok(outcome) => status(self.backend, outcome, &unreachable.borrow_and_update()),
-                // The key stays published: the tunnel may still work.
-                Err(error) => NetworkStatus {
-                    problems: vec![format!("cannot {error:#}")],
-                    wireguard_public_key: own.public_key,
-                },
-            };
-            if reported.as_ref() != Some(&status) {
-                status.problems.iter().for_each(|problem| tracing::warn!(problem, "pod network degraded"));
-                match self.directory.iter().try_for_each(|directory| directory.write_status(Some(&status))) {
-                    Ok(()) => reported = Some(status),
-                    Err(error) => tracing::error!(%error, "cannot write the pod network's status"),
+            self.update_status(|status| {
+                status.built_in_cidrs = claims::built_in(&own, &peers);
+                status.foreign_cidrs = claims::foreign(&own, &self.nodes.list());
+            });
+            let (problems, public_key) = match self.backend.sync(&self.routes, &own, &peers).await {
+                Ok(SyncOutcome { unroutable, public_key }) => {
+                    let problem =
+                        unreachable_peers(self.backend, unroutable, &unreachable.borrow_and_update());
+                    (Vec::from_iter(problem), public_key)
                 }
+                // The key stays published: the tunnel may still work.
+                Err(error) => (vec![format!("cannot {error:#}")], own.public_key),
+            };
+            if reported != problems {
+                problems.iter().for_each(|problem| tracing::warn!(problem, "pod network degraded"));
+                reported.clone_from(&problems);
             }
+            self.update_status(|status| {
+                (status.problems, status.wireguard_public_key) = (problems, public_key)
+            });
             tokio::select! {
                 () = nodes_changed.notified() => {}
                 Ok(()) = unreachable.changed() => {}
                 () = tokio::time::sleep(RESYNC_PERIOD) => {}
             }
+        }
+    }
+
+    fn update_status(&self, change: impl FnOnce(&mut Status)) {
+        if let Some(directory) = &self.directory {
+            directory.update_status(change);
         }
     }
 
@@ -92,16 +105,19 @@ impl PodNetworkController {
     }
 }
 
-fn status(backend: Backend, outcome: SyncOutcome, silent: &[String]) -> NetworkStatus {
+fn unreachable_peers(
+    backend: Backend,
+    unroutable: BTreeMap<String, String>,
+    silent: &[String],
+) -> Option<String> {
     let mut reasons: BTreeMap<_, _> =
         silent.iter().map(|name| (name.clone(), "no reply to ping".to_owned())).collect();
-    reasons.extend(outcome.unroutable);
+    reasons.extend(unroutable);
     let mut named: Vec<_> =
         reasons.iter().take(MAX_NAMED_PEERS).map(|(name, reason)| format!("{name} ({reason})")).collect();
     if reasons.len() > named.len() {
         named.push(format!("and {} more", reasons.len() - named.len()));
     }
-    let problem = (!named.is_empty())
-        .then(|| format!("cannot reach the Pods on {}; {}", named.join(", "), backend.remedy()));
-    NetworkStatus { problems: problem.into_iter().collect(), wireguard_public_key: outcome.public_key }
+    (!named.is_empty())
+        .then(|| format!("cannot reach the Pods on {}; {}", named.join(", "), backend.remedy()))
 }

@@ -1,6 +1,7 @@
 //! The pod network between nodes: VXLAN, WireGuard or direct routes, and the host rules around it.
 
 pub mod backend;
+mod claims;
 pub(crate) mod controller;
 mod device;
 pub(crate) mod firewall;

@@ -267,6 +267,10 @@ impl Proxier {
         }
         let outcome = self.parts.programmer.update(plan.rules).await.map(|script| script.lines().count());
         self.programmed.store(outcome.is_ok(), Ordering::Relaxed);
+        if let Some(directory) = &self.planner.options.directory {
+            let error = outcome.as_ref().err().map(|error| chain(error));
+            directory.update_status(|status| (status.is_starting, status.rules_error) = (false, error));
+        }
         for (key, wanted) in plan.health_checks {
             self.health_checks.set(&key, wanted).await;
         }
