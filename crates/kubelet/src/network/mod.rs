@@ -13,6 +13,7 @@ mod ipam;
 mod named_namespace;
 mod netlink;
 mod node_status;
+mod proxy_health;
 mod proxy_sync;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ pub(crate) mod uplink;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::types::core::v1::{Node, Pod};
 use client::checkpoint::Checkpoint;
@@ -33,6 +35,7 @@ use self::bridge::Bridge;
 use self::conf_dir::{OWN_CONFIGURATION, OWN_NAME};
 use self::configuration::{Attachment, CniError, NetworkList};
 use self::ipam::PreviousAddresses;
+use self::proxy_health::ProxyHealth;
 use self::proxy_sync::ProxyDirectory;
 use crate::cluster::{Cluster, pod_watch};
 
@@ -75,19 +78,27 @@ pub struct Network {
     proxy: Option<ProxyDirectory>,
     /// The checkpoint, and the name of its list of Pods.
     checkpoint: Option<(Checkpoint, String)>,
+    /// Set by [`Network::with_proxy`].
+    shared: Option<Arc<SharedState>>,
+}
+
+/// The state that all clones of a [`Network`] share.
+#[derive(Debug, Default)]
+struct SharedState {
+    proxy_health: ProxyHealth,
 }
 
 impl Network {
     /// A network with direct routes, which does not wait for kube-proxy.
     #[must_use]
     pub const fn new(settings: Settings) -> Self {
-        Self { settings, backend: Backend::HostGw, proxy: None, checkpoint: None }
+        Self { settings, backend: Backend::HostGw, proxy: None, checkpoint: None, shared: None }
     }
 
     /// Sets kube-proxy's backend, and the directory shared with it.
     #[must_use]
     pub fn with_proxy(self, backend: Backend, directory: Option<PathBuf>) -> Self {
-        Self { backend, proxy: directory.map(ProxyDirectory), ..self }
+        Self { backend, proxy: directory.map(ProxyDirectory), shared: Some(Arc::default()), ..self }
     }
 
     /// Has the built-in network give each Pod the IPs that the checkpoint has for it. Without a
@@ -131,6 +142,19 @@ impl Network {
             return Ok(());
         }
         Err(format!("CNI plugin {name} is not in {directories:?}; install it, or set --cni-bin-dir"))
+    }
+
+    /// Checks that kube-proxy programs its rules, on a node whose Pods wait for that.
+    pub(crate) fn check_proxy(&self, node: &Node) -> Result<(), String> {
+        let Some((proxy, shared)) = self.proxy.as_ref().zip(self.shared.as_ref()) else { return Ok(()) };
+        let fault = shared.proxy_health.observe(proxy.fault(), node, container_runtime::time::monotonic());
+        fault.map_or(Ok(()), |fault| Err(fault.to_string()))
+    }
+
+    /// Whether [`Network::check_proxy`] is worth repeating at once, as it is while the node starts.
+    pub(crate) fn awaits_proxy(&self) -> bool {
+        let now = container_runtime::time::monotonic();
+        self.shared.as_ref().is_some_and(|shared| shared.proxy_health.has_recent_fault(now))
     }
 
     /// The configuration in force.

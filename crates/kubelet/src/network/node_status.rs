@@ -4,7 +4,7 @@
 use api::types::core::v1::Node;
 use serde_json::json;
 
-use super::proxy_sync::NetworkStatus;
+use super::proxy_sync::ProxyStatus;
 use crate::cluster::{Cluster, ClusterError};
 
 const CONDITION: &str = "PodNetworkDegraded";
@@ -15,13 +15,11 @@ const PUBLIC_KEY_ANNOTATION: &str = "corten.dev/wireguard-public-key";
 pub(super) async fn publish(
     cluster: &dyn Cluster,
     node: &Node,
-    status: Option<NetworkStatus>,
+    status: Option<ProxyStatus>,
     bridge_mtu: Option<u32>,
 ) -> Result<(), ClusterError> {
     let name = node.metadata.name.as_deref().unwrap_or_default();
-    let (problems, key) = status
-        .map(|NetworkStatus::V1 { problems, wireguard_public_key }| (problems, wireguard_public_key))
-        .unzip();
+    let (problems, key) = status.map(|status| (status.problems, status.wireguard_public_key)).unzip();
     for (annotation, value) in
         [(PUBLIC_KEY_ANNOTATION, key.flatten()), (MTU_ANNOTATION, bridge_mtu.map(|mtu| mtu.to_string()))]
     {

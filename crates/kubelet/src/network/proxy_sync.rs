@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
@@ -20,16 +21,44 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "kube-proxy has not applied the Pod's NetworkPolicies within {SYNC_TIMEOUT:?}; check that it runs on this node"
-)]
-pub(super) struct SyncTimeout;
+pub(super) enum SyncError {
+    #[error(
+        "kube-proxy has not applied the Pod's NetworkPolicies within {SYNC_TIMEOUT:?}; check that it runs on this node"
+    )]
+    Timeout,
+    #[error("{0}")]
+    Fault(ProxyFault),
+}
 
-/// The state of the pod network as kube-proxy sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(tag = "version", rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(super) enum NetworkStatus {
-    V1 { problems: Vec<String>, wireguard_public_key: Option<String> },
+/// The reason why kube-proxy's rules are not up to date.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ProxyFault {
+    #[error("kube-proxy has not programmed its rules yet")]
+    Starting,
+    #[error("kube-proxy is not running")]
+    Down,
+    #[error("kube-proxy cannot program its rules: {0}")]
+    Failed(String),
+}
+
+/// kube-proxy's `status.json`. Release 0.2 writes only the problems and the key.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct ProxyStatus {
+    is_starting: bool,
+    rules_error: Option<String>,
+    pub(super) problems: Vec<String>,
+    pub(super) wireguard_public_key: Option<String>,
+    /// Addresses that the built-in network may use, apart from those of this node's Pods.
+    pub(super) built_in_cidrs: Vec<String>,
+    /// Ranges that overlap this node's pod CIDRs, and that a CNI plugin uses on other nodes.
+    pub(super) foreign_cidrs: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "version", rename_all = "camelCase")]
+enum StatusFile {
+    V1(ProxyStatus),
 }
 
 #[derive(Clone, Debug)]
@@ -69,13 +98,16 @@ impl ProxyDirectory {
 
     /// Waits until kube-proxy has programmed all registered sandboxes, with the current policies
     /// of `namespace`.
-    pub(super) async fn sync(&self, namespace: &str) -> Result<(), SyncTimeout> {
+    pub(super) async fn sync(&self, namespace: &str) -> Result<(), SyncError> {
         let confirmed = async {
             while !self.request(namespace).await.is_ok_and(|reply| reply == "ok\n") {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         };
-        tokio::time::timeout(SYNC_TIMEOUT, confirmed).await.map_err(|_| SyncTimeout)
+        tokio::time::timeout(SYNC_TIMEOUT, confirmed).await.map_err(|_| match self.fault() {
+            Some(fault @ ProxyFault::Failed(_)) => SyncError::Fault(fault),
+            _ => SyncError::Timeout,
+        })
     }
 
     /// Removes a sandbox's record, without waiting for kube-proxy.
@@ -97,13 +129,28 @@ impl ProxyDirectory {
             .try_for_each(fs::remove_file)
     }
 
-    /// `None` if kube-proxy does not run the pod network.
-    pub(super) fn status(&self) -> Option<NetworkStatus> {
+    /// `None` if kube-proxy does not run the pod network, and has no fault to report.
+    pub(super) fn status(&self) -> Option<ProxyStatus> {
         let json = fs::read(self.0.join("status.json")).ok()?;
-        Some(serde_json::from_slice(&json).unwrap_or_else(|error| NetworkStatus::V1 {
-            problems: vec![format!("cannot read kube-proxy's status: {error}")],
-            wireguard_public_key: None,
-        }))
+        Some(match serde_json::from_slice(&json) {
+            Ok(StatusFile::V1(status)) => status,
+            Err(error) => ProxyStatus {
+                problems: vec![format!("cannot read kube-proxy's status: {error}")],
+                ..ProxyStatus::default()
+            },
+        })
+    }
+
+    pub(super) fn fault(&self) -> Option<ProxyFault> {
+        // A datagram socket is refused only if nothing listens, and does not cause a sync as a stream would.
+        let probe = UnixDatagram::unbound().and_then(|socket| socket.connect(self.0.join("sync.sock")));
+        if probe.is_err_and(|error| {
+            matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
+        }) {
+            return Some(ProxyFault::Down);
+        }
+        let status = self.status()?;
+        status.rules_error.map(ProxyFault::Failed).or(status.is_starting.then_some(ProxyFault::Starting))
     }
 
     fn file(&self, sandbox: &str) -> PathBuf {

@@ -86,3 +86,25 @@ fn a_foreign_pod_network_wins_whatever_its_name() {
         assert_eq!(in_force(), "corten");
     }
 }
+
+#[test]
+fn a_node_is_not_ready_until_kube_proxy_has_programmed_its_rules() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let node = Node::default();
+    assert_eq!(network(dir.path()).with_proxy(Backend::Vxlan, None).check_proxy(&node), Ok(()), "disabled");
+    let network = network(dir.path()).with_proxy(Backend::Vxlan, Some(dir.path().to_owned()));
+    assert_eq!(network.check_proxy(&node), Err("kube-proxy is not running".to_owned()));
+    let _listener = std::os::unix::net::UnixListener::bind(dir.path().join("sync.sock")).expect("listen");
+    for (status, expected) in [
+        (json!({"version": "v1", "isStarting": true}), Some("kube-proxy has not programmed its rules yet")),
+        (
+            json!({"version": "v1", "isStarting": true, "rulesError": "nft failed: no"}),
+            Some("kube-proxy cannot program its rules: nft failed: no"),
+        ),
+        // Release 0.2.
+        (json!({"version": "v1", "problems": [], "wireguardPublicKey": null}), None),
+    ] {
+        std::fs::write(dir.path().join("status.json"), status.to_string()).expect("write");
+        assert_eq!(network.check_proxy(&node).err().as_deref(), expected);
+    }
+}

@@ -373,7 +373,8 @@ impl Reporter {
             }
             let addresses = self.current_addresses();
             let network = self.configure_network(&node, &addresses);
-            let awaits_cidr = network.as_ref().is_err_and(|why| why == NO_POD_CIDR);
+            let awaits_network =
+                network.as_ref().is_err_and(|why| why == NO_POD_CIDR || self.network.awaits_proxy());
             let mut status = status::status(&node, &self.look(&node, addresses, network).await);
             self.identity.cloud.keep_addresses(&node, &mut status);
             if let Err(error) = self.report_volumes_in_use(&node, &status).await {
@@ -402,8 +403,8 @@ impl Reporter {
             }
             self.network.publish_status(self.cluster.as_ref(), &node).await;
             self.republish_csi_drivers(&node, &mut known_uid).await;
-            if awaits_cidr {
-                // The pod range comes from a controller, and soon.
+            if awaits_network {
+                // The pod CIDR and the first sync of kube-proxy come soon.
                 ticks.reset_after(Duration::from_millis(500));
             }
         }
@@ -450,7 +451,7 @@ impl Reporter {
         let ranges: Vec<ipnet::IpNet> =
             ranges.into_iter().flatten().filter_map(|range| range.parse().ok()).collect();
         match self.network.with_uplink(addresses).ensure_configuration(&ranges) {
-            Ok(true) => self.network.ensure_usable(),
+            Ok(true) => self.network.ensure_usable().and_then(|()| self.network.check_proxy(node)),
             Ok(false) => Err(NO_POD_CIDR.to_owned()),
             Err(error) => Err(api::text::chain(&error)),
         }
