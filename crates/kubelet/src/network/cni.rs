@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -22,6 +22,10 @@ const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// # Errors
 /// When a plugin fails. The plugins called so far are undone by [`delete`].
 pub async fn add(network: &NetworkList, attachment: &Attachment) -> Result<Value, CniError> {
+    // A plugin that is missing could not be undone either.
+    for plugin in network.plugins.iter().filter(|plugin| Bridge::of(network, plugin).is_none()) {
+        find_plugin(plugin["type"].as_str().unwrap_or_default(), attachment)?;
+    }
     // Kept before the first call, so that a crash half-way can be undone.
     write_cache(network, attachment, &Value::Null)?;
     let mut result = Value::Null;
@@ -169,6 +173,11 @@ fn input(network: &NetworkList, plugin: &Value, attachment: &Attachment, previou
     input
 }
 
+fn find_plugin(name: &str, attachment: &Attachment) -> Result<PathBuf, CniError> {
+    let mut paths = attachment.bin_dirs.iter().map(|directory| directory.join(name));
+    paths.find(|path| path.is_file()).ok_or_else(|| CniError::NoPlugin(name.to_owned()))
+}
+
 async fn call(
     network: &NetworkList,
     plugin: &Value,
@@ -183,12 +192,7 @@ async fn call(
         let called = tokio::task::spawn_blocking(move || bridge.call(operation, &version, &attachment));
         return called.await.map_err(io::Error::other).flatten().map_err(|error| failed(error.to_string()));
     }
-    let path = attachment
-        .bin_dirs
-        .iter()
-        .map(|directory| directory.join(name))
-        .find(|path| path.is_file())
-        .ok_or_else(|| CniError::NoPlugin(name.to_owned()))?;
+    let path = find_plugin(name, attachment)?;
     let arguments: Vec<String> =
         attachment.arguments.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let search = std::env::join_paths(&attachment.bin_dirs).unwrap_or_default();
@@ -305,7 +309,13 @@ mod tests {
         let network = NetworkList::from_value(&json!({"name": "n", "type": "bad"})).expect("a network");
         let error = add(&network, &attachment(dir.path())).await.expect_err("fails");
         assert!(error.to_string().contains("no addresses left"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_missing_plugin_does_not_block_the_teardown() {
+        let dir = tempfile::tempdir().expect("temp dir");
         let absent = NetworkList::from_value(&json!({"name": "n", "type": "absent"})).expect("a network");
         assert!(matches!(add(&absent, &attachment(dir.path())).await, Err(CniError::NoPlugin(_))));
+        delete(&attachment(dir.path())).await.expect("nothing to undo");
     }
 }

@@ -10,6 +10,7 @@ pub mod cni;
 mod conf_dir;
 pub mod configuration;
 mod ipam;
+mod multus;
 mod named_namespace;
 mod netlink;
 mod node_status;
@@ -270,6 +271,14 @@ impl Network {
         if let Some((checkpoint, list)) = self.checkpoint.as_ref().filter(|_| bridge.is_some()) {
             let previous = previous_addresses(checkpoint, list, &id);
             capabilities.insert(PreviousAddresses::CAPABILITY.to_owned(), serde_json::json!(previous));
+        }
+        if multus::is_multus(&network) {
+            let directories = self.settings.bin_dirs.clone();
+            if let Err(error) =
+                tokio::task::spawn_blocking(move || multus::gather_plugins(&directories)).await?
+            {
+                tracing::warn!(%error, "cannot copy the CNI plugins for Multus");
+            }
         }
         let attachment = Attachment { capabilities, ..self.attachment(sandbox, namespace, &id) };
         let addresses = cni::addresses(&cni::add(&network, &attachment).await?);
