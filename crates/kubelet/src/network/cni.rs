@@ -48,6 +48,11 @@ pub async fn delete(attachment: &Attachment) -> Result<(), CniError> {
             call(&network, plugin, "DEL", &kept, &result).await?;
         }
     }
+    forget(attachment)
+}
+
+/// Removes the cached result.
+pub(super) fn forget(attachment: &Attachment) -> Result<(), CniError> {
     let file = attachment.cache_file();
     match std::fs::remove_file(&file) {
         Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
@@ -124,6 +129,51 @@ pub fn cached(cache_dir: &Path) -> Vec<String> {
         .flatten()
         .filter_map(|entry| Some(entry.file_name().to_str()?.rsplit_once('-')?.0.to_owned()))
         .collect()
+}
+
+/// A sandbox that is connected to a network.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) sandbox: String,
+    /// `NAMESPACE/NAME`.
+    pub(super) pod: String,
+    pub(super) network: NetworkList,
+    pub(super) addresses: Vec<IpAddr>,
+}
+
+/// The sandboxes with a cached result whose network namespace still exists.
+pub(super) fn connections(cache_dir: &Path) -> Vec<Connection> {
+    #[derive(Deserialize)]
+    struct Cached {
+        network: Value,
+        result: Value,
+        namespace: PathBuf,
+        arguments: Vec<(String, String)>,
+    }
+    let read = |sandbox: String| {
+        let json = std::fs::read(cache_dir.join(format!("results/{sandbox}-{POD_INTERFACE}"))).ok()?;
+        let entry = serde_json::from_slice::<Cached>(&json).ok().filter(|entry| entry.namespace.exists())?;
+        let argument = |name: &str| {
+            entry
+                .arguments
+                .iter()
+                .find(|(key, _)| key == name)
+                .map(|(_, value)| value.clone())
+                .unwrap_or_default()
+        };
+        Some(Connection {
+            sandbox,
+            pod: format!("{}/{}", argument("K8S_POD_NAMESPACE"), argument("K8S_POD_NAME")),
+            network: NetworkList::from_value(&entry.network)?,
+            addresses: addresses(&entry.result),
+        })
+    };
+    cached(cache_dir).into_iter().filter_map(read).collect()
+}
+
+/// The configuration with which a sandbox was connected.
+pub(super) fn cached_network(attachment: &Attachment) -> Option<NetworkList> {
+    read_cache(attachment).map(|(network, ..)| network)
 }
 
 fn write_cache(network: &NetworkList, attachment: &Attachment, result: &Value) -> Result<(), CniError> {

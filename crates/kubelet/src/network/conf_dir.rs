@@ -15,8 +15,19 @@ const OWN_PLUGINS: [&str; 3] = ["bridge", "portmap", "bandwidth"];
 
 /// The first configuration by name that is not ours. It wins, whatever its name.
 pub(super) fn foreign(directory: &Path) -> Option<PathBuf> {
-    let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    files.filter(|path| !path.ends_with(OWN_CONFIGURATION) && is_pod_network(path)).min()
+    files(directory).filter(|path| !path.ends_with(OWN_CONFIGURATION) && is_pod_network(path)).min()
+}
+
+/// All valid pod networks, in force or not.
+pub(super) fn all(directory: &Path) -> Vec<NetworkList> {
+    files(directory)
+        .filter(|path| is_pod_network(path))
+        .filter_map(|path| NetworkList::read(&path).ok())
+        .collect()
+}
+
+fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// Podman and nerdctl keep their networks in the same directory. A malformed file counts, so that

@@ -125,6 +125,21 @@ impl HostLocalIpam {
         Ok(own)
     }
 
+    /// Makes `addresses` the allocations of `owner`, except those that have another owner.
+    pub(super) fn reserve(&self, owner: &str, addresses: &HashSet<IpAddr>) -> io::Result<()> {
+        if addresses.is_empty() && !self.directory.exists() {
+            return Ok(());
+        }
+        let _locked = self.lock()?;
+        let mut missing = addresses.clone();
+        for (address, path) in self.allocated()? {
+            if !missing.remove(&address) && std::fs::read(&path)? == owner.as_bytes() {
+                std::fs::remove_file(path)?;
+            }
+        }
+        missing.iter().try_for_each(|address| std::fs::write(self.directory.join(address.to_string()), owner))
+    }
+
     /// Releases an owner's addresses.
     ///
     /// # Errors

@@ -7,6 +7,7 @@
 mod bridge;
 mod capabilities;
 pub mod cni;
+mod coexistence;
 mod conf_dir;
 pub mod configuration;
 mod ipam;
@@ -31,6 +32,7 @@ use container_runtime::pod::{self, PodId};
 use container_runtime::runtime::network::{NetworkError, PodNetwork, SandboxNetwork};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
+use tokio::sync::Notify;
 
 use self::bridge::Bridge;
 use self::conf_dir::{OWN_CONFIGURATION, OWN_NAME};
@@ -87,6 +89,8 @@ pub struct Network {
 #[derive(Debug, Default)]
 struct SharedState {
     proxy_health: ProxyHealth,
+    /// A foreign network gave a Pod an IP, whose range the Node may not list yet.
+    new_range: Notify,
 }
 
 impl Network {
@@ -142,7 +146,10 @@ impl Network {
         if directories.iter().any(|directory| directory.join(name).is_file()) {
             return Ok(());
         }
-        Err(format!("CNI plugin {name} is not in {directories:?}; install it, or set --cni-bin-dir"))
+        let way_back = self.way_back();
+        Err(format!(
+            "CNI plugin {name} is not in {directories:?}; install it, or set --cni-bin-dir{way_back}"
+        ))
     }
 
     /// Checks that kube-proxy programs its rules, on a node whose Pods wait for that.
@@ -208,7 +215,15 @@ impl Network {
     /// # Errors
     /// A plugin fails.
     pub async fn detach(&self, sandbox: &str, namespace: &Path, id: &PodId) -> Result<(), CniError> {
-        cni::delete(&self.attachment(sandbox, namespace, id)).await?;
+        let attachment = self.attachment(sandbox, namespace, id);
+        match cni::delete(&attachment).await {
+            // Its agent will never answer. The interface goes with the namespace.
+            Err(error) if self.is_uninstalled(&attachment) => {
+                tracing::warn!(sandbox, %error, "ignoring the failure of a CNI network that was removed");
+                cni::forget(&attachment)?;
+            }
+            deleted => deleted?,
+        }
         if let Some(proxy) = &self.proxy {
             proxy
                 .unregister(sandbox)
@@ -235,13 +250,39 @@ impl Network {
 
     /// Brings the Node's network condition and annotations up to date.
     pub(crate) async fn publish_status(&self, cluster: &dyn Cluster, node: &Node) {
-        let status = self.proxy.as_ref().and_then(ProxyDirectory::status);
-        let bridge =
-            self.configuration().ok().and_then(|network| Bridge::of(&network, network.plugins.first()?));
-        if let Err(error) = node_status::publish(cluster, node, status, bridge.map(|bridge| bridge.mtu)).await
-        {
+        let observed = node_status::Observed {
+            configuration: self.configuration().ok(),
+            connections: cni::connections(&self.settings.cache_dir),
+            proxy: self.proxy.as_ref().and_then(ProxyDirectory::status),
+            bridge_name: &self.settings.bridge,
+        };
+        if let Err(error) = node_status::publish(cluster, node, &observed).await {
             tracing::warn!(%error, "cannot publish the state of the pod network");
         }
+    }
+
+    /// Waits until [`Network::publish_status`] is urgent: kube-dns refuses a Pod of an unlisted range.
+    pub(crate) async fn changed(&self) {
+        match &self.shared {
+            Some(shared) => shared.new_range.notified().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The end of an error message about a foreign network. Add-ons leave their configuration behind.
+    fn way_back(&self) -> String {
+        let foreign = conf_dir::foreign(&self.settings.conf_dir).filter(|_| self.backend != Backend::None);
+        let advice = |path: PathBuf| {
+            format!("; if its add-on was uninstalled, run on the node: rm {}", path.display())
+        };
+        foreign.map(advice).unwrap_or_default()
+    }
+
+    /// Whether the built-in network has taken over from the one that a sandbox was connected to.
+    fn is_uninstalled(&self, attachment: &Attachment) -> bool {
+        let Some(previous) = cni::cached_network(attachment) else { return false };
+        self.configuration().is_ok_and(|current| current.name == OWN_NAME)
+            && conf_dir::all(&self.settings.conf_dir).iter().all(|network| network.name != previous.name)
     }
 
     /// Releases the addresses of all sandboxes but the live ones. After a power cut the files that
@@ -281,10 +322,7 @@ impl Network {
             }
         }
         let attachment = Attachment { capabilities, ..self.attachment(sandbox, namespace, &id) };
-        let addresses = cni::addresses(&cni::add(&network, &attachment).await?);
-        if addresses.is_empty() {
-            return Err(CniError::Result(format!("no IP address for {}", cni::POD_INTERFACE)).into());
-        }
+        let addresses = self.add(&network, &attachment).await?;
         if let Some(proxy) = &self.proxy {
             let registered = proxy.register(sandbox, pod, &addresses, proxy_maps_ports);
             registered.map_err(|source| CniError::Io { path: proxy.0.clone(), source })?;
@@ -295,6 +333,43 @@ impl Network {
             }
         }
         bridge.iter().filter(|_| proxy_maps_ports).try_for_each(Bridge::route_loopback)?;
+        Ok(addresses)
+    }
+
+    /// Runs ADD, and returns the Pod's IPs if no other Pod has them.
+    async fn add(&self, network: &NetworkList, attachment: &Attachment) -> Result<Vec<IpAddr>, NetworkError> {
+        let settings = self.settings.clone();
+        let reserved = tokio::task::spawn_blocking(move || {
+            let (networks, connections) =
+                (conf_dir::all(&settings.conf_dir), cni::connections(&settings.cache_dir));
+            coexistence::reserve_addresses(&networks, &connections, &settings.cache_dir)
+        });
+        if let Err(error) = reserved.await? {
+            tracing::warn!(%error, "cannot reserve the IPs of Pods on other CNI networks");
+        }
+        let result = cni::add(network, attachment).await.map_err(|error| match error {
+            CniError::Plugin { plugin, operation, why } => {
+                CniError::Plugin { plugin, operation, why: format!("{why}{}", self.way_back()) }
+            }
+            other => other,
+        })?;
+        let addresses = cni::addresses(&result);
+        if addresses.is_empty() {
+            return Err(CniError::Result(format!("no IP address for {}", cni::POD_INTERFACE)).into());
+        }
+        // Read after this result was cached, so that of two concurrent Pods at least one sees the other.
+        let cache_dir = self.settings.cache_dir.clone();
+        let mut others = tokio::task::spawn_blocking(move || cni::connections(&cache_dir)).await?;
+        others.retain(|other| other.sandbox != attachment.container_id);
+        let status = self.proxy.as_ref().and_then(ProxyDirectory::status).unwrap_or_default();
+        coexistence::check_addresses(network, &addresses, &others, &status)?;
+        let known = Vec::from_iter(
+            others.iter().flat_map(|other| &other.addresses).copied().map(coexistence::range_of),
+        );
+        let is_new = addresses.iter().any(|address| !known.contains(&coexistence::range_of(*address)));
+        if let Some(shared) = self.shared.as_ref().filter(|_| is_new && !coexistence::is_built_in(network)) {
+            shared.new_range.notify_one();
+        }
         Ok(addresses)
     }
 

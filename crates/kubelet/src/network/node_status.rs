@@ -1,54 +1,142 @@
-//! Publishes kube-proxy's view of the pod network on the Node: the `PodNetworkDegraded` condition,
-//! the WireGuard public key and the MTU. The kubelet does it, because it may write only its own Node.
+//! Publishes the state of the pod network on the Node, as conditions and annotations. The kubelet
+//! does that for kube-proxy too, because it may write only its own Node.
 
-use api::types::core::v1::Node;
+use std::collections::BTreeSet;
+
+use api::types::core::v1::{Node, NodeCondition};
+use ipnet::IpNet;
 use serde_json::json;
 
+use super::bridge::Bridge;
+use super::cni::Connection;
+use super::coexistence;
+use super::configuration::NetworkList;
 use super::proxy_sync::ProxyStatus;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, EventMessage};
 
-const CONDITION: &str = "PodNetworkDegraded";
+const DEGRADED: &str = "PodNetworkDegraded";
+const CHANGED: &str = "PodNetworkChanged";
+/// Also tells other nodes that the built-in network uses this node's pod CIDRs.
 const MTU_ANNOTATION: &str = "corten.dev/pod-mtu";
 const PUBLIC_KEY_ANNOTATION: &str = "corten.dev/wireguard-public-key";
+/// The ranges of the Pod IPs outside the node's pod CIDRs, for kube-dns and kube-proxy.
+const RANGES_ANNOTATION: &str = "corten.dev/pod-ip-ranges";
+const MAX_NAMED_PODS: usize = 5;
 
-/// Patches what differs. Only nodes with the built-in bridge get the condition: others probe them.
+/// The pod network of this node, as it is now.
+pub(super) struct Observed<'a> {
+    pub(super) configuration: Option<NetworkList>,
+    pub(super) connections: Vec<Connection>,
+    pub(super) proxy: Option<ProxyStatus>,
+    pub(super) bridge_name: &'a str,
+}
+
+/// The status, reason and message of a condition.
+type ConditionState = (&'static str, &'static str, String);
+
+/// Patches what differs.
 pub(super) async fn publish(
     cluster: &dyn Cluster,
     node: &Node,
-    status: Option<ProxyStatus>,
-    bridge_mtu: Option<u32>,
+    observed: &Observed<'_>,
 ) -> Result<(), ClusterError> {
     let name = node.metadata.name.as_deref().unwrap_or_default();
-    let (problems, key) = status.map(|status| (status.problems, status.wireguard_public_key)).unzip();
-    for (annotation, value) in
-        [(PUBLIC_KEY_ANNOTATION, key.flatten()), (MTU_ANNOTATION, bridge_mtu.map(|mtu| mtu.to_string()))]
-    {
-        if node.metadata.annotations.as_ref().and_then(|all| all.get(annotation)) != value.as_ref() {
-            cluster.patch_node(name, &json!({"metadata": {"annotations": {annotation: value}}})).await?;
+    for (key, value) in observed.annotations(node) {
+        if annotation(node, key) != value {
+            cluster.patch_node(name, &json!({"metadata": {"annotations": {key: value}}})).await?;
         }
     }
-    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let present = conditions.find(|condition| condition.type_ == CONDITION);
-    let wanted = problems.filter(|_| bridge_mtu.is_some()).map(|problems| match problems.as_slice() {
-        [] => {
-            ("False", "PeersReachable", "no node is known to be unreachable over the pod network".to_owned())
+    set_condition(cluster, node, DEGRADED, observed.degraded()).await?;
+    let changed = observed.changed(name);
+    set_condition(cluster, node, CHANGED, changed.clone()).await?;
+    if let Some((.., message)) = changed.filter(|_| condition(node, CHANGED).is_none()) {
+        cluster.tell_node(name, EventMessage::warning(CHANGED, message));
+    }
+    Ok(())
+}
+
+impl Observed<'_> {
+    fn bridge(&self) -> Option<Bridge> {
+        let network = self.configuration.as_ref()?;
+        Bridge::of(network, network.plugins.first()?)
+    }
+
+    fn annotations(&self, node: &Node) -> [(&'static str, Option<String>); 3] {
+        let mut networks =
+            self.connections.iter().map(|connection| &connection.network).chain(&self.configuration);
+        let kept_mtu = annotation(node, MTU_ANNOTATION).filter(|_| networks.any(coexistence::is_built_in));
+        let cidrs = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
+        let cidrs: Vec<IpNet> = cidrs.filter_map(|text| text.parse().ok()).collect();
+        let addresses = self.connections.iter().flat_map(|connection| connection.addresses.iter().copied());
+        let outside = addresses.filter(|address| !cidrs.iter().any(|cidr| cidr.contains(address)));
+        let ranges = BTreeSet::from_iter(outside.map(coexistence::range_of));
+        let ranges = Vec::from_iter(ranges.iter().map(IpNet::to_string)).join(",");
+        [
+            (PUBLIC_KEY_ANNOTATION, self.proxy.as_ref().and_then(|proxy| proxy.wireguard_public_key.clone())),
+            (MTU_ANNOTATION, self.bridge().map(|bridge| bridge.mtu.to_string()).or(kept_mtu)),
+            (RANGES_ANNOTATION, Some(ranges).filter(|list| !list.is_empty())),
+        ]
+    }
+
+    /// Only nodes with the built-in bridge get this condition: others probe them.
+    fn degraded(&self) -> Option<ConditionState> {
+        let proxy = self.proxy.as_ref().filter(|_| self.bridge().is_some())?;
+        Some(match proxy.problems.as_slice() {
+            [] => (
+                "False",
+                "PeersReachable",
+                "no node is known to be unreachable over the pod network".to_owned(),
+            ),
+            problems => ("True", "PeersUnreachable", problems.join("; ")),
+        })
+    }
+
+    fn changed(&self, node: &str) -> Option<ConditionState> {
+        let current = self.configuration.as_ref()?;
+        let pods = coexistence::stranded_pods(current, &self.connections, self.bridge_name);
+        let mut named = Vec::from_iter(pods.iter().copied().take(MAX_NAMED_PODS)).join(", ");
+        if pods.len() > MAX_NAMED_PODS {
+            named = format!("{named} and {} more", pods.len() - MAX_NAMED_PODS);
         }
-        _ => ("True", "PeersUnreachable", problems.join("; ")),
-    });
+        let message = format!(
+            "new Pods use the CNI network {}, but these are still on the previous one: {named}; recreate them: \
+             kubectl delete pods -A --field-selector spec.nodeName={node},spec.hostNetwork=false,status.phase=Running",
+            current.name
+        );
+        (!pods.is_empty()).then_some(("True", "PodsOnPreviousNetwork", message))
+    }
+}
+
+fn annotation(node: &Node, key: &str) -> Option<String> {
+    node.metadata.annotations.as_ref()?.get(key).cloned()
+}
+
+fn condition<'a>(node: &'a Node, kind: &str) -> Option<&'a NodeCondition> {
+    node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
+}
+
+/// Writes or removes a condition, unless its message is up to date.
+async fn set_condition(
+    cluster: &dyn Cluster,
+    node: &Node,
+    kind: &str,
+    wanted: Option<ConditionState>,
+) -> Result<(), ClusterError> {
+    let present = condition(node, kind);
     if present.and_then(|condition| condition.message.as_ref())
         == wanted.as_ref().map(|(.., message)| message)
     {
         return Ok(());
     }
-    let condition =
-        wanted.map_or(json!({"type": CONDITION, "$patch": "delete"}), |(status, reason, message)| {
-            let now = api::metav1::Time(container_runtime::time::now());
-            let since =
-                present.filter(|old| old.status == status).and_then(|old| old.last_transition_time.as_ref());
-            json!({
-                "type": CONDITION, "status": status, "reason": reason, "message": message,
-                "lastHeartbeatTime": now, "lastTransitionTime": since.unwrap_or(&now),
-            })
-        });
+    let condition = wanted.map_or(json!({"type": kind, "$patch": "delete"}), |(status, reason, message)| {
+        let now = api::metav1::Time(container_runtime::time::now());
+        let since =
+            present.filter(|old| old.status == status).and_then(|old| old.last_transition_time.as_ref());
+        json!({
+            "type": kind, "status": status, "reason": reason, "message": message,
+            "lastHeartbeatTime": now, "lastTransitionTime": since.unwrap_or(&now),
+        })
+    });
+    let name = node.metadata.name.as_deref().unwrap_or_default();
     cluster.patch_node_status(name, &json!({"status": {"conditions": [condition]}})).await
 }

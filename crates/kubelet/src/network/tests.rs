@@ -108,3 +108,108 @@ fn a_node_is_not_ready_until_kube_proxy_has_programmed_its_rules() {
         assert_eq!(network.check_proxy(&node).err().as_deref(), expected);
     }
 }
+
+/// Connects a sandbox through a plugin that assigns `address`, and whose DEL fails.
+async fn connect(
+    network: &Network,
+    name: &str,
+    sandbox: &str,
+    address: &str,
+) -> Result<Vec<IpAddr>, NetworkError> {
+    let dir = &network.settings.bin_dirs[0];
+    let result = json!({"ips": [{"address": format!("{address}/24")}]});
+    let script = format!("cat > /dev/null; [ $CNI_COMMAND = ADD ] && echo '{result}'");
+    crate::testing::write_program(&dir.join(sandbox), &script);
+    let list = NetworkList::from_value(&json!({"name": name, "type": sandbox})).expect("a network");
+    network.add(&list, &network.attachment(sandbox, dir, &pod_id(sandbox))).await
+}
+
+fn pod_id(name: &str) -> PodId {
+    pod::id(
+        &serde_json::from_value(json!({"metadata": {"namespace": "ns", "name": name, "uid": name}}))
+            .expect("a Pod"),
+    )
+}
+
+/// A node with the built-in configuration, whose plugins and kube-proxy's files are in `dir`.
+fn switching_node(dir: &Path) -> Network {
+    let mut network = network(dir).with_proxy(Backend::Vxlan, Some(dir.to_owned()));
+    network.settings.bin_dirs = vec![dir.to_owned()];
+    network.ensure_configuration(&["10.244.1.0/24".parse().expect("a CIDR")]).expect("writes");
+    network
+}
+
+#[tokio::test]
+async fn flannel_finds_the_addresses_of_running_pods_taken() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let network = switching_node(dir.path());
+    connect(&network, "corten", "old", "10.244.1.2").await.expect("connected");
+    let flannel = json!({"name": "cbr0", "type": "flannel", "ipam": {"dataDir": dir.path()}});
+    std::fs::write(dir.path().join("net.d/10-flannel.conflist"), flannel.to_string()).expect("write");
+    connect(&network, "cbr0", "new", "10.244.1.3").await.expect("connected");
+    assert!(dir.path().join("cbr0/10.244.1.2").exists());
+    let (current, connections) =
+        (network.configuration().expect("reads"), cni::connections(&dir.path().join("cache")));
+    assert!(coexistence::stranded_pods(&current, &connections, "cni0").is_empty(), "they share the bridge");
+
+    cni::forget(&network.attachment("old", dir.path(), &pod_id("old"))).expect("removed");
+    connect(&network, "cbr0", "third", "10.244.1.4").await.expect("connected");
+    assert!(!dir.path().join("cbr0/10.244.1.2").exists(), "the address is free again");
+    assert!(dir.path().join("cache/networks/corten/10.244.1.3").exists(), "for the way back");
+}
+
+#[tokio::test]
+async fn an_address_that_another_network_may_use_is_rejected() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let network = switching_node(dir.path());
+    let status =
+        json!({"version": "v1", "builtInCidrs": ["10.244.2.0/24"], "foreignCidrs": ["10.244.1.128/25"]});
+    std::fs::write(dir.path().join("status.json"), status.to_string()).expect("write");
+    for (name, sandbox, address, expected) in [
+        ("corten", "a", "10.244.1.2", None),
+        ("calico", "b", "10.244.1.2", Some("which Pod ns/a has")),
+        ("calico", "c", "10.244.2.9", Some("still uses 10.244.2.0/24")),
+        ("calico", "d", "10.244.1.130", None),
+        ("corten", "e", "10.244.1.131", Some("still uses 10.244.1.128/25")),
+    ] {
+        let error = connect(&network, name, sandbox, address).await.err().map(|error| error.to_string());
+        assert_eq!(error.is_some(), expected.is_some(), "{sandbox}: {error:?}");
+        assert!(error.unwrap_or_default().contains(expected.unwrap_or_default()), "{sandbox}");
+    }
+}
+
+#[tokio::test]
+async fn the_node_names_stranded_pods_and_foreign_ranges_until_the_add_on_is_gone() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (network, cluster) = (switching_node(dir.path()), crate::cluster::fake::Objects::default());
+    let metadata = json!({"name": "n", "annotations": {"corten.dev/pod-mtu": "1450"}});
+    cluster.put("nodes", json!({"metadata": metadata, "spec": {"podCIDR": "10.244.1.0/24"}}));
+    connect(&network, "corten", "old", "10.244.1.2").await.expect("connected");
+    let file = dir.path().join("net.d/05-cilium.conflist");
+    std::fs::write(&file, json!({"name": "cilium", "type": "cilium-cni"}).to_string()).expect("write");
+    connect(&network, "cilium", "new", "10.0.7.9").await.expect("connected");
+    network.publish_status(&cluster, &cluster.node("n").await.expect("the Node")).await;
+    let node = cluster.find("nodes", "", "n").expect("the Node");
+    let annotations = json!({"corten.dev/pod-mtu": "1450", "corten.dev/pod-ip-ranges": "10.0.7.0/24"});
+    assert_eq!(node["metadata"]["annotations"], annotations);
+    let message = node["status"]["conditions"][0]["message"].as_str().expect("a condition");
+    assert!(message.contains("previous one: ns/old; recreate them: kubectl delete pods"), "{message}");
+
+    assert!(network.way_back().ends_with(&format!("rm {}", file.display())));
+    assert!(network.detach("new", dir.path(), &pod_id("new")).await.is_err(), "DEL is retried");
+    std::fs::remove_file(file).expect("remove");
+    network.detach("new", dir.path(), &pod_id("new")).await.expect("the plugin's failure is ignored");
+    assert_eq!(network.attached(), ["old"]);
+}
+
+#[test]
+fn multus_is_as_built_in_as_its_delegate() {
+    for (plugin, expected) in [
+        (json!({"type": "multus-shim", "clusterNetwork": "/host/etc/cni/net.d/10-corten.conflist"}), true),
+        (json!({"type": "multus-shim", "clusterNetwork": "/host/etc/cni/net.d/10-calico.conflist"}), false),
+        (json!({"type": "multus", "delegates": [{"name": "corten"}]}), true),
+    ] {
+        let list = NetworkList::from_value(&json!({"name": "multus-cni-network", "plugins": [plugin]}));
+        assert_eq!(coexistence::is_built_in(&list.expect("a network")), expected, "{plugin}");
+    }
+}

@@ -263,6 +263,7 @@ impl Reporter {
                 changed = devices.changed() => changed,
                 changed = shutdown.changed() => changed,
                 () = self.pods.tools().volumes.csi().released() => Ok(()),
+                () = self.network.changed() => Ok(()),
             };
             if changed.is_err() {
                 return;
