@@ -49,7 +49,7 @@ pub struct Flags {
     /// Additional addresses to listen on, each with its own port.
     #[arg(long, value_delimiter = ',', value_name = "ADDRESS:PORT", help_heading = SERVING)]
     pub extra_listen: Vec<SocketAddr>,
-    /// Clients to answer besides this host, the Nodes and their pod CIDRs. All others are refused.
+    /// Clients to answer besides this host, the Nodes and their Pods. All others are refused.
     #[arg(long, value_delimiter = ',', value_name = "CIDR", help_heading = SERVING)]
     pub allowed_cidrs: Vec<IpNet>,
     /// Upstream DNS servers for names outside the cluster, in order of preference.

@@ -156,12 +156,15 @@ async fn respond(handler: &QueryHandler, client: &str, query: &Message) -> Messa
 async fn only_pods_and_nodes_are_answered() {
     let handler: Arc<QueryHandler> = responder("cluster.local", vec![]).into();
     let node = json!({
-        "metadata": {"name": "node1"}, "spec": {"podCIDRs": ["10.244.1.0/24", "fd00:1::/64"]},
+        "metadata": {"name": "node1", "annotations": {"corten.dev/pod-ip-ranges": "10.0.7.0/24,0.0.0.0/0"}},
+        "spec": {"podCIDRs": ["10.244.1.0/24", "fd00:1::/64"]},
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]},
     });
     let nodes = [Arc::new(serde_json::from_value(node).expect("a Node"))];
     handler.set_nodes(NodeIndex::new(&nodes, vec!["172.16.0.0/16".parse().expect("a CIDR")]));
-    for client in ["10.244.1.9", "::ffff:10.244.1.9", "fd00:1::9", "192.0.2.1", "172.16.3.3", "127.0.0.1"] {
+    for client in
+        ["10.244.1.9", "::ffff:10.244.1.9", "fd00:1::9", "192.0.2.1", "172.16.3.3", "127.0.0.1", "10.0.7.9"]
+    {
         assert_eq!(
             respond(&handler, client, &question("node1.", None)).await.answers[0].data.to_string(),
             "192.0.2.1"
