@@ -1,12 +1,14 @@
-//! Forwards queries to upstream servers over UDP, and over TCP after a truncated response.
+//! Forwards queries to upstream servers over UDP, over TCP after a truncated response, and without
+//! EDNS to a server that does not know it.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use daemon::{Clock, tasks};
-use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
+use hickory_proto::op::{Edns, Header, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::serialize::binary::{BinDecodable as _, BinDecoder};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
@@ -130,10 +132,35 @@ async fn exchange(
     kind: RecordType,
     signed: bool,
 ) -> std::io::Result<Message> {
-    let question = question(name, kind, signed);
-    let bytes = question.to_vec().map_err(std::io::Error::other)?;
-    let answer = within(over_udp(server, &bytes, &question)).await?;
-    if answer.metadata.truncation { within(over_tcp(server, &bytes, &question)).await } else { Ok(answer) }
+    let mut query = question(name, kind, signed);
+    let mut response = send(server, &query).await?;
+    if rejects_edns(&response) {
+        (query.edns, query.metadata.id) = (None, rand::random());
+        response = send(server, &query).await?;
+    }
+    // These codes are about our query, which the client did not write. A code above 15 needs EDNS.
+    let code = response.metadata.response_code;
+    if code == ResponseCode::FormErr || u16::from(code) > 15 {
+        response.metadata.response_code = ResponseCode::ServFail;
+    }
+    Ok(response)
+}
+
+/// RFC 6891, section 7. BADVERS and, from old servers, NOTIMP and SERVFAIL mean the same.
+fn rejects_edns(response: &Message) -> bool {
+    match response.metadata.response_code {
+        ResponseCode::FormErr => true,
+        ResponseCode::NotImp | ResponseCode::ServFail => response.edns.is_none(),
+        code => u16::from(code) == u16::from(ResponseCode::BADVERS),
+    }
+}
+
+async fn send(server: SocketAddr, query: &Message) -> std::io::Result<Message> {
+    let bytes = query.to_vec().map_err(std::io::Error::other)?;
+    match within(over_udp(server, &bytes, query)).await? {
+        Some(response) => Ok(response),
+        None => within(over_tcp(server, &bytes, query)).await,
+    }
 }
 
 async fn within<T>(work: impl Future<Output = std::io::Result<T>>) -> std::io::Result<T> {
@@ -150,8 +177,9 @@ fn question(name: &Name, kind: RecordType, signed: bool) -> Message {
     message
 }
 
-/// A random source port and ID make responses hard to spoof.
-async fn over_udp(server: SocketAddr, bytes: &[u8], question: &Message) -> std::io::Result<Message> {
+/// `None` if the response is incomplete, with or without TC (RFC 2181, section 9). A random source port
+/// and ID make responses hard to spoof.
+async fn over_udp(server: SocketAddr, bytes: &[u8], question: &Message) -> std::io::Result<Option<Message>> {
     let any: SocketAddr = if server.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0_u16; 8], 0).into() };
     let socket = UdpSocket::bind(any).await?;
     socket.connect(server).await?;
@@ -159,8 +187,9 @@ async fn over_udp(server: SocketAddr, bytes: &[u8], question: &Message) -> std::
     let mut buffer = vec![0; 65_535];
     loop {
         let length = socket.recv(&mut buffer).await?;
-        if let Some(message) = accept(&buffer[..length], question) {
-            return Ok(message);
+        let response = &buffer[..length];
+        if is_response_to(response, question) {
+            return Ok(Message::from_vec(response).ok().filter(|message| !message.metadata.truncation));
         }
     }
 }
@@ -171,14 +200,22 @@ async fn over_tcp(server: SocketAddr, bytes: &[u8], question: &Message) -> std::
     stream.write_all(&[&length.to_be_bytes(), bytes].concat()).await?;
     let mut buffer = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut buffer).await?;
-    accept(&buffer, question).ok_or_else(|| std::io::Error::other("the response does not match the query"))
+    if !is_response_to(&buffer, question) {
+        return Err(std::io::Error::other("the response does not match the query"));
+    }
+    Message::from_vec(&buffer).map_err(std::io::Error::other)
 }
 
-/// Parses a response if it matches the query.
-fn accept(bytes: &[u8], question: &Message) -> Option<Message> {
-    let message = Message::from_vec(bytes).ok()?;
-    let same = message.metadata.id == question.metadata.id
-        && message.metadata.message_type == MessageType::Response
-        && message.queries == question.queries;
-    same.then_some(message)
+/// Reads only the header and the question, which a refusal or a truncated response may leave out.
+fn is_response_to(bytes: &[u8], question: &Message) -> bool {
+    let mut decoder = BinDecoder::new(bytes);
+    let Ok(Header { metadata, counts }) = Header::read(&mut decoder) else { return false };
+    let has_same_question = match Message::read_queries(&mut decoder, counts.queries.into()) {
+        Ok(queries) if !queries.is_empty() => queries == question.queries,
+        _ => {
+            metadata.truncation
+                || !matches!(metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain)
+        }
+    };
+    metadata.id == question.metadata.id && metadata.message_type == MessageType::Response && has_same_question
 }

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use daemon::{Shell, SystemClock};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::rr::rdata::A;
+use hickory_proto::rr::{Name, RData, Record, RecordType};
 use kube_dns::app::{Running, start};
 use kube_dns::config_map::DnsConfig;
 use kube_dns::forwarder::Forwarder;
 use kube_dns::handler::{QueryHandler, Responder, Transport};
 use kube_dns::metrics::Metrics;
 use kube_dns::nodes::NodeIndex;
+use kube_dns::server::listen;
 use kube_dns::zone::Zone;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -239,6 +241,75 @@ async fn a_silent_upstream_gets_only_health_checks_until_it_responds() {
     tokio::select! {
         () = client => {}
         recovered = tokio::time::timeout(Duration::from_secs(60), upstream) => recovered.expect("it is used again"),
+    }
+}
+
+/// The complete response to a query.
+fn answer(query: &[u8]) -> Vec<u8> {
+    let mut message = Message::from_vec(query).expect("a query");
+    (message.metadata.message_type, message.edns) = (MessageType::Response, None);
+    let name = message.queries[0].name().clone();
+    message.add_answer(Record::from_rdata(name, 30, RData::A(A::new(192, 0, 2, 1))));
+    message.to_vec().expect("encodes")
+}
+
+/// The first `length` bytes of a response, with flags and a response code added.
+fn damaged(query: &[u8], length: usize, flags: [u8; 2]) -> Vec<u8> {
+    let mut bytes = answer(query);
+    bytes.truncate(length);
+    bytes[2] |= flags[0];
+    bytes[3] |= flags[1];
+    if length == 12 {
+        bytes[4..].fill(0);
+    }
+    bytes
+}
+
+#[tokio::test]
+async fn cut_responses_and_servers_without_edns_are_asked_again() {
+    const TC: u8 = 2;
+    // The question ends at byte 24, and the record at byte 40.
+    for (length, flags, is_only_for_edns, expected) in [
+        (37, [TC, 0], false, ResponseCode::NoError),
+        (37, [0, 0], false, ResponseCode::NoError),
+        (15, [TC, 0], false, ResponseCode::NoError),
+        (12, [TC, 0], false, ResponseCode::NoError),
+        (12, [0, 1], true, ResponseCode::NoError),
+        (40, [0, 1], true, ResponseCode::NoError),
+        (40, [0, 4], true, ResponseCode::NoError),
+        (12, [0, 1], false, ResponseCode::ServFail),
+        (12, [0, 5], false, ResponseCode::Refused),
+    ] {
+        let (socket, listener) = listen("127.0.0.1:0".parse().expect("an address")).await.expect("bound");
+        let forwarder =
+            Forwarder::new(vec![listener.local_addr().expect("an address")], SystemClock::shared());
+        let over_udp = async {
+            let mut buffer = [0; 512];
+            while let Ok((size, client)) = socket.recv_from(&mut buffer).await {
+                let query = &buffer[..size];
+                let is_understood =
+                    is_only_for_edns && Message::from_vec(query).expect("a query").edns.is_none();
+                let response = if is_understood { answer(query) } else { damaged(query, length, flags) };
+                socket.send_to(&response, client).await.expect("sent");
+            }
+        };
+        let over_tcp = async {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut query = vec![0; usize::from(stream.read_u16().await.expect("a length"))];
+                stream.read_exact(&mut query).await.expect("a query");
+                let response = answer(&query);
+                stream.write_u16(u16::try_from(response.len()).expect("short")).await.expect("sent");
+                stream.write_all(&response).await.expect("sent");
+            }
+        };
+        let name = Name::from_ascii("a.test.").expect("a name");
+        let response = tokio::select! {
+            response = forwarder.ask(&name, RecordType::A, false) => response.expect("a response"),
+            () = over_udp => panic!("the UDP socket failed"),
+            () = over_tcp => panic!("the listener failed"),
+        };
+        let outcome = (response.metadata.response_code, response.answers.len());
+        assert_eq!(outcome, (expected, usize::from(expected == ResponseCode::NoError)), "{length} {flags:?}");
     }
 }
 
