@@ -1,6 +1,7 @@
 //! Shared informers, and live queries for data that no informer holds.
 
 pub mod live_queries;
+pub(crate) mod load_balancer_indexes;
 pub mod metadata;
 pub(crate) mod node_indexes;
 pub(crate) mod pod_indexes;

@@ -26,6 +26,7 @@ use client::informer::{Cached, IndexTerms};
 use client::{Change, Client, Informer, Scope};
 use reconcile::wiring::controller_of;
 
+use crate::informers::load_balancer_indexes::{self, LOAD_BALANCER};
 pub use crate::informers::pod_indexes::NAMESPACE;
 use crate::informers::trimmed_crd::Crd;
 use crate::informers::trimmed_pod::Pod;
@@ -333,7 +334,11 @@ impl SharedInformers {
     /// Daemon sets.
     #[must_use]
     pub fn daemon_sets(&self) -> Arc<Informer<DaemonSet>> {
-        self.of(&self.daemon_sets, Scope::default(), vec![(NAMESPACE, namespace)])
+        self.of(
+            &self.daemon_sets,
+            Scope::default(),
+            vec![(NAMESPACE, namespace), (LOAD_BALANCER, load_balancer_indexes::of_daemon_set)],
+        )
     }
 
     /// Definitions of custom resources, as far as their versions go.
@@ -345,7 +350,10 @@ impl SharedInformers {
     /// Deployments.
     #[must_use]
     pub fn deployments(&self) -> Arc<Informer<Deployment>> {
-        self.compressing(&self.deployments, vec![(NAMESPACE, namespace)])
+        self.compressing(
+            &self.deployments,
+            vec![(NAMESPACE, namespace), (LOAD_BALANCER, load_balancer_indexes::of_deployment)],
+        )
     }
 
     /// Disruption budgets.
@@ -421,6 +429,7 @@ impl SharedInformers {
         let mut indexes: Vec<(&'static str, IndexTerms<Pod>)> =
             vec![(CONTROLLER, controller), (NAMESPACE, namespace), (TIED_TO, node), (TRACKED, tracking_job)];
         indexes.extend(pod_indexes::ALL);
+        indexes.push((LOAD_BALANCER, load_balancer_indexes::of_pod));
         self.filled(&self.pods, Scope::default(), || {
             Informer::empty(indexes).lightened(pods::lighten).compressing()
         })

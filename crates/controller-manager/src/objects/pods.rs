@@ -165,10 +165,16 @@ pub fn lighten(pod: &mut Pod) {
     }
 }
 
-/// Leaves of its variables those that come from secrets.
+/// The variables that turn on kube-vip's load balancer, and that limit it to its own class.
+pub(crate) const KUBE_VIP_VARIABLES: [&str; 2] = ["svc_enable", "lb_class_only"];
+
+/// Keeps only the variables that come from Secrets, and [`KUBE_VIP_VARIABLES`].
 fn lighten_container(container: &mut Container) {
     if let Some(env) = &mut container.env {
-        env.retain(|one| one.value_from.as_ref().is_some_and(|source| source.secret_key_ref.is_some()));
+        env.retain(|one| {
+            one.value_from.as_ref().is_some_and(|source| source.secret_key_ref.is_some())
+                || KUBE_VIP_VARIABLES.contains(&one.name.as_str())
+        });
     }
     container.env.take_if(|env| env.is_empty());
     fit(&mut container.env);

@@ -1,6 +1,7 @@
 //! The built-in load balancer (`--service-load-balancer=nodes`): publishes Node IPs for LoadBalancer
-//! Services, which kube-proxy forwards.
+//! Services, which kube-proxy forwards. It steps aside for any other load balancer.
 
+mod handover;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -9,15 +10,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::ObjectKey;
+use api::types::apps::v1::{DaemonSet, Deployment};
 use api::types::core::v1::{Node, Service};
 use api::types::discovery::v1::EndpointSlice;
-use client::Informer;
+use client::informer::IndexTerms;
+use client::{Change, Informer};
 use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
 use crate::flags::ServiceLoadBalancer;
+use crate::informers::load_balancer_indexes::{self, LOAD_BALANCER};
 use crate::informers::service_indexes;
 use crate::informers::shared::TIED_TO;
+use crate::informers::trimmed_pod::Pod;
 use crate::network::endpointslice::SERVICE_NAME;
 
 /// The controller's informers.
@@ -25,6 +30,9 @@ pub struct NodeLoadBalancer {
     services: Arc<Informer<Service>>,
     nodes: Arc<Informer<Node>>,
     slices: Arc<Informer<EndpointSlice>>,
+    deployments: Arc<Informer<Deployment>>,
+    daemon_sets: Arc<Informer<DaemonSet>>,
+    pods: Arc<Informer<Pod>>,
     is_wanted: bool,
 }
 
@@ -36,22 +44,24 @@ pub struct Observed {
     nodes: Vec<Arc<Node>>,
     /// The nodes on which the service has pods that are ready.
     serving: BTreeSet<String>,
+    /// The name of an installed load balancer that serves the default class.
+    other_load_balancer: Option<&'static str>,
+    is_enabled: bool,
 }
 
 /// Builds the controller.
 pub fn start(context: &Context) -> Controller {
     let caches = &context.caches;
     let (services, nodes, slices) = (caches.services(), caches.nodes(), caches.slices());
+    let (deployments, daemon_sets, pods) = (caches.deployments(), caches.daemon_sets(), caches.pods());
     let reconciler = NodeLoadBalancer {
         services: Arc::clone(&services),
         nodes: Arc::clone(&nodes),
         slices: Arc::clone(&slices),
+        deployments: Arc::clone(&deployments),
+        daemon_sets: Arc::clone(&daemon_sets),
+        pods: Arc::clone(&pods),
         is_wanted: context.flags.service_load_balancer == ServiceLoadBalancer::Nodes,
-    };
-    let balanced = |services: &Informer<Service>| {
-        let all = service_indexes::load_balancers(services);
-        let ours = all.iter().filter(|service| is_balanced(service));
-        ours.map(|service| ObjectKey::of(&**service)).collect::<Vec<_>>()
     };
     let (by_service, by_node) = (Arc::clone(&services), Arc::clone(&services));
     Controller::new(reconciler, 1)
@@ -61,8 +71,15 @@ pub fn start(context: &Context) -> Controller {
                 .into_iter()
                 .flatten()
                 .any(|service| plan::has_default_class(service));
-            if concerns { balanced(&by_service) } else { Vec::new() }
+            let mut keys = if concerns { balanced(&by_service) } else { Vec::new() };
+            keys.extend(
+                change.new.filter(|service| handover::is_marked(service)).map(|_| change.key.clone()),
+            );
+            keys
         })
+        .mapped(&deployments, on_installation(&services, load_balancer_indexes::of_deployment))
+        .mapped(&daemon_sets, on_installation(&services, load_balancer_indexes::of_daemon_set))
+        .mapped(&pods, on_installation(&services, load_balancer_indexes::of_pod))
         .mapped(&nodes, move |change| {
             let facts = |node: &Arc<Node>| (plan::concern(node), plan::is_control_plane(node));
             let matters = change.old.map(facts) != change.new.map(facts);
@@ -73,6 +90,24 @@ pub fn start(context: &Context) -> Controller {
             let name = slice.and_then(|slice| slice.metadata.labels.as_ref()?.get(SERVICE_NAME));
             name.map(|name| ObjectKey::new(change.key.namespace.clone(), name.clone())).into_iter().collect()
         })
+}
+
+fn balanced(services: &Informer<Service>) -> Vec<ObjectKey> {
+    let all = service_indexes::load_balancers(services);
+    all.iter().filter(|service| is_balanced(service)).map(|service| ObjectKey::of(&**service)).collect()
+}
+
+/// Requeues all LoadBalancer Services when the workload of another load balancer comes or goes.
+fn on_installation<K: 'static>(
+    services: &Arc<Informer<Service>>,
+    terms: IndexTerms<K>,
+) -> impl Fn(&Change<'_, K>) -> Vec<ObjectKey> + Send + Sync + use<K> {
+    let services = Arc::clone(services);
+    move |change: &Change<'_, K>| {
+        let [old, new] =
+            [change.old, change.new].map(|object| object.map(|object| terms(object)).unwrap_or_default());
+        if old == new { Vec::new() } else { balanced(&services) }
+    }
 }
 
 /// Whether a Service needs addresses, or has some that may have to be removed.
@@ -86,19 +121,36 @@ impl Reconciler for NodeLoadBalancer {
     type Observed = Observed;
 
     fn observe(&self, key: &ObjectKey) -> Option<Observed> {
-        let service = self.services.get_key(key).filter(|service| self.is_wanted && is_balanced(service))?;
+        let service = self.services.get_key(key);
+        let service = service
+            .filter(|service| (self.is_wanted && is_balanced(service)) || handover::is_marked(service))?;
+        let other_load_balancer = load_balancer_indexes::NAMES.into_iter().find(|name| {
+            let counts = [
+                self.deployments.count_indexed(LOAD_BALANCER, name),
+                self.daemon_sets.count_indexed(LOAD_BALANCER, name),
+                self.pods.count_indexed(LOAD_BALANCER, name),
+            ];
+            counts.into_iter().flatten().any(|count| count > 0)
+        });
         let slices = self.slices.indexed(TIED_TO, &key.to_string());
         let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().flatten());
         let ready = endpoints.filter(|one| one.conditions.as_ref().is_some_and(|is| is.ready == Some(true)));
         let serving = ready.filter_map(|one| one.node_name.clone()).collect();
-        Some(Observed { service, others: self.services.list(), nodes: self.nodes.list(), serving })
+        Some(Observed {
+            service,
+            others: self.services.list(),
+            nodes: self.nodes.list(),
+            serving,
+            other_load_balancer,
+            is_enabled: self.is_wanted,
+        })
     }
 
     fn plan(&self, observed: &Observed, sync_context: &SyncContext) -> Plan {
         self.graph(observed, sync_context).into()
     }
 
-    fn graph(&self, observed: &Observed, _: &SyncContext) -> ActionGraph {
-        plan::plan(observed)
+    fn graph(&self, observed: &Observed, sync_context: &SyncContext) -> ActionGraph {
+        plan::plan(observed, sync_context.now)
     }
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use api::IntOrString;
-use api::types::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus};
+use api::types::core::v1::{Node, Service};
 use client::events::reference;
+use jiff::Timestamp;
 use reconcile::{Action, ActionGraph, Step};
 
 use super::Observed;
+use super::handover::{self, ingress};
 use crate::network::service_pods;
-use crate::objects::{nodes, owners, status};
+use crate::objects::{nodes, owners};
 
 /// The label of nodes that are no load balancers.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
@@ -33,11 +35,6 @@ pub(super) fn has_default_class(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| {
         spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
     })
-}
-
-fn ingress(service: &Service) -> &[LoadBalancerIngress] {
-    let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    status.and_then(|status| status.ingress.as_deref()).unwrap_or_default()
 }
 
 /// Whether a service is told to have addresses.
@@ -126,6 +123,7 @@ fn rival(observed: &Observed) -> Option<&Service> {
     let mut earlier = observed.others.iter().map(|other| &**other).filter(|other| is_ours(other));
     earlier.find(|other| {
         age(other) < age(service)
+            && !handover::is_handed_over(other)
             && !ports(other).is_disjoint(&wanted)
             && blocking_port(other, observed).is_none()
     })
@@ -166,9 +164,23 @@ fn addresses_in_use(observed: &Observed) -> BTreeSet<&str> {
     others.flat_map(ingress).filter_map(|one| one.ip.as_deref()).collect()
 }
 
-pub(super) fn plan(observed: &Observed) -> ActionGraph {
+pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     let service = &*observed.service;
     let mut graph = ActionGraph::default();
+    let has_class = service.spec.as_ref().is_some_and(|spec| spec.load_balancer_class.is_some());
+    if has_class || !observed.is_enabled {
+        handover::unmark(service).into_iter().for_each(|write| graph.push(write));
+        return graph;
+    }
+    if has_default_class(service) {
+        let node_addresses =
+            observed.nodes.iter().flat_map(|node| concern(node).1).map(|(_, address)| address);
+        if let Some(handed_over) =
+            handover::plan(service, observed.other_load_balancer, &node_addresses.collect(), now)
+        {
+            return handed_over;
+        }
+    }
     let mut wanted = BTreeSet::new();
     if is_ours(service) {
         match rival(observed) {
@@ -183,35 +195,19 @@ pub(super) fn plan(observed: &Observed) -> ActionGraph {
                 graph.push(Action::warning(reference(service), "PortConflict", text));
             }
         }
-    } else if service.spec.as_ref().is_some_and(|spec| spec.load_balancer_class.is_some()) {
-        return graph;
     }
     let has: BTreeSet<String> = ingress(service).iter().filter_map(|one| one.ip.clone()).collect();
     // The Service that loses a port gives its addresses up first.
     let in_use = addresses_in_use(observed);
     wanted.retain(|address| has.contains(address) || !in_use.contains(address.as_str()));
-    if has == wanted {
-        return graph;
-    }
+    let Some(write) = handover::publish(service, &wanted, now) else { return graph };
     if !wanted.is_subset(&has) {
         for (protocol, port) in ports(service) {
             graph.lock(format!("load-balancer-port/{protocol}/{port}"));
         }
     }
-    let entry = |address: &String| LoadBalancerIngress {
-        ip: Some(address.clone()),
-        ip_mode: Some("VIP".to_owned()),
-        ..LoadBalancerIngress::default()
-    };
-    let ingress: Vec<LoadBalancerIngress> = wanted.iter().map(entry).collect();
-    let ingress = Some(ingress).filter(|ingress| !ingress.is_empty());
-    let told = ServiceStatus {
-        load_balancer: Some(LoadBalancerStatus { ingress }),
-        ..service.status.clone().unwrap_or_default()
-    };
-    let write = status::write_unchanged(service, service.status.as_ref(), &told);
-    let event = (!wanted.is_empty())
+    let event = (!wanted.is_empty() && has != wanted)
         .then(|| Action::normal(reference(service), "EnsuredLoadBalancer", "Ensured load balancer"));
-    graph.push(Step::sequence(write.into_iter().chain(event)));
+    graph.push(Step::sequence([write].into_iter().chain(event)));
     graph
 }

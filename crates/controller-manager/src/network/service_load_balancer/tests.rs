@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Observed, plan};
 use crate::fault_simulation::{Trial, delete, merge};
-use crate::testing::{node, object};
+use crate::testing::{node, now, object};
 
 fn service(name: &str, changes: Value) -> Service {
     let mut service = json!({
@@ -25,14 +25,33 @@ fn at(name: &str, address: &str, changes: Value) -> Node {
     node(name, all)
 }
 
-fn plan_of(service: Service, others: Vec<Service>, nodes: Vec<Node>) -> Plan {
-    plan::plan(&Observed {
+fn observed(service: Service, others: Vec<Service>, nodes: Vec<Node>) -> Observed {
+    Observed {
         service: Arc::new(service),
         others: others.into_iter().map(Arc::new).collect(),
         nodes: nodes.into_iter().map(Arc::new).collect(),
         serving: ["b".to_owned()].into(),
-    })
-    .into()
+        other_load_balancer: None,
+        is_enabled: true,
+    }
+}
+
+fn plan_of(service: Service, others: Vec<Service>, nodes: Vec<Node>) -> Plan {
+    plan::plan(&observed(service, others, nodes), now()).into()
+}
+
+/// Applies a plan's writes, and returns the reasons of its Warnings.
+fn apply(plan: &Plan, service: &mut Service) -> Vec<String> {
+    let mut value = json!(&*service);
+    for action in &plan.actions {
+        if let Action::Patch { patch: client::Patch::Merge(patch), .. } = action {
+            api::patch::merge_patch(&mut value, patch.clone());
+        }
+    }
+    *service = object(value);
+    let text = format!("{:?}", plan.actions.last());
+    let reasons = ["OtherLoadBalancerInstalled", "OtherLoadBalancerRemoved", "AddressesOverwritten"];
+    reasons.into_iter().filter(|reason| text.contains(reason)).map(str::to_owned).collect()
 }
 
 /// The addresses that a plan tells; `None`: it tells nothing.
@@ -71,7 +90,14 @@ fn a_service_has_the_addresses_of_the_nodes_that_forward_for_it() {
     assert_eq!(addresses(json!({"spec": {"ipFamilies": ["IPv6"]}}), two()), [""; 0]);
     let told_before =
         json!({"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}]}}});
-    assert_eq!(plan_of(service("s", told_before), vec![], two()), Plan::default());
+    // A Service of release 0.2 only gets the condition.
+    let mut upgraded = service("s", told_before);
+    let plan = plan_of(upgraded.clone(), vec![], two());
+    assert_eq!((plan.actions.len(), told(&plan).map(|all| all.len())), (1, Some(2)));
+    apply(&plan, &mut upgraded);
+    assert_eq!(plan_of(upgraded.clone(), vec![], two()), Plan::default());
+    let replaced = vec![at("c", "10.0.0.3", json!({}))];
+    assert_eq!(told(&plan_of(upgraded, vec![], replaced)), Some(vec!["10.0.0.3".to_owned()]));
 }
 
 #[test]
@@ -163,4 +189,43 @@ fn the_ports_of_the_cluster_are_never_taken() {
     let blocked = service("first", json!({"spec": {"ports": [{"port": 80}, {"port": 6443}]}}));
     let plan = plan_of(service("s", json!({})), vec![blocked], nodes.to_vec());
     assert!(told(&plan).is_some(), "a Service without an address holds no port");
+}
+
+#[test]
+fn it_steps_aside_for_another_load_balancer_and_returns() {
+    let (mut current, nodes) = (service("s", json!({})), vec![at("a", "10.0.0.1", json!({}))]);
+    let metallb = Some("MetalLB");
+    // Minute, installed load balancer, foreign write; then the addresses and the Warning.
+    for (minute, installed, written, addresses, warning) in [
+        (0, None, None, "10.0.0.1", ""),
+        (1, metallb, None, "", "OtherLoadBalancerInstalled"),
+        (2, metallb, Some("192.0.2.1"), "192.0.2.1", ""),
+        (3, None, None, "192.0.2.1", "OtherLoadBalancerRemoved"),
+        (4, None, Some(""), "10.0.0.1", ""),
+        (5, None, Some(""), "", "AddressesOverwritten"),
+        (9, None, None, "", ""),
+        (10, None, None, "10.0.0.1", ""),
+        (11, None, Some("192.0.2.2"), "192.0.2.2", "AddressesOverwritten"),
+        (99, None, None, "192.0.2.2", ""),
+    ] {
+        if let Some(address) = written {
+            let entries = if address.is_empty() { json!(null) } else { json!([{"ip": address}]) };
+            current.status.get_or_insert_default().load_balancer = Some(object(json!({"ingress": entries})));
+        }
+        let plan = |service: &Service| -> Plan {
+            let observed = Observed {
+                other_load_balancer: installed,
+                ..observed(service.clone(), vec![], nodes.clone())
+            };
+            plan::plan(&observed, now() + jiff::SignedDuration::from_mins(minute)).into()
+        };
+        let first = plan(&current);
+        assert_eq!(apply(&first, &mut current).concat(), warning, "minute {minute}");
+        let ips = super::handover::ingress(&current).iter().filter_map(|entry| entry.ip.as_deref());
+        assert_eq!(String::from_iter(ips), addresses, "minute {minute}");
+        assert!(plan(&current).actions.is_empty(), "a second write in minute {minute}");
+    }
+    let disabled = Observed { is_enabled: false, ..observed(current.clone(), vec![], nodes) };
+    apply(&plan::plan(&disabled, now()).into(), &mut current);
+    assert_eq!(json!(current.status), json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.2"}]}}));
 }
