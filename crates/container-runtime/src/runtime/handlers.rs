@@ -68,6 +68,14 @@ impl Handler {
         self.with_runc_options(|known| RuncOptions { systemd_cgroup: true, ..known })
     }
 
+    /// Names the OCI runtime, unless the configuration does.
+    fn with_default_binary(self, binary: &str) -> Self {
+        if self.runtime != RUNC || !self.runc_options().binary_name.is_empty() {
+            return self;
+        }
+        self.with_runc_options(|known| RuncOptions { binary_name: binary.to_owned(), ..known })
+    }
+
     fn with_runc_options(self, change: impl FnOnce(RuncOptions) -> RuncOptions) -> Self {
         let known = self.runc_options();
         Self { options: Some(runc_options(&change(known))), ..self }
@@ -187,6 +195,13 @@ impl Handlers {
         } else if let Some(default) = by_name.get(default_name(&config)).cloned() {
             by_name.insert(String::new(), default);
         }
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        if has_only_crun(std::env::split_paths(&path)) {
+            by_name = by_name
+                .into_iter()
+                .map(|(name, handler)| (name, handler.with_default_binary("crun")))
+                .collect();
+        }
         Ok(Self { by_name, config, source: Some((file.to_owned(), binary.to_owned())) })
     }
 
@@ -232,6 +247,13 @@ impl Handlers {
     pub fn all(&self) -> impl Iterator<Item = (&str, &Handler)> {
         self.by_name.iter().map(|(name, handler)| (name.as_str(), handler))
     }
+}
+
+/// containerd's shim runs `runc` unless it is told otherwise, and RHEL 10 has only crun.
+fn has_only_crun(directories: impl Iterator<Item = PathBuf>) -> bool {
+    let directories = Vec::from_iter(directories);
+    let has = |program: &str| directories.iter().any(|directory| directory.join(program).exists());
+    !has("runc") && has("crun")
 }
 
 fn default_name(config: &CriConfig) -> &str {
@@ -309,5 +331,16 @@ mod tests {
         assert!(handlers.current("gvisor").expect("as at start").handler.is_sandboxed());
         parse("[plugins.cri.containerd.runtimes.runc.options]\nNoPivotRoot = true").expect("parses");
         assert!(handlers.current("").expect("reloaded").handler.runc_options().no_pivot_root);
+    }
+
+    #[test]
+    fn crun_stands_in_for_a_missing_runc() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        for (program, expected) in [("other", false), ("crun", true), ("runc", false)] {
+            std::fs::write(dir.path().join(program), "").expect("write");
+            assert_eq!(has_only_crun([dir.path().to_owned()].into_iter()), expected, "{program}");
+        }
+        let handler = Handler { runtime: RUNC.to_owned(), options: None }.with_default_binary("crun");
+        assert_eq!(handler.with_default_binary("other").runc_options().binary_name, "crun");
     }
 }
