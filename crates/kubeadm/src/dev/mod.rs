@@ -73,7 +73,7 @@ pub async fn up_with(
         "the cluster in {} has no nodes; start it with --nodes 0, or remove it with `kubeadm dev down`",
         layout.state.display()
     );
-    check_host(layout)?;
+    check_host()?;
     fs::create_dir_all(&layout.state).with_context(|| format!("cannot create {}", layout.state.display()))?;
     let _lock = lock(layout)?;
     let mut enabled = Addons::open(layout, options)?;
@@ -247,7 +247,7 @@ fn lock(layout: &Layout) -> anyhow::Result<fs::File> {
     locked.with_context(|| format!("cannot lock {}", layout.state.display()))
 }
 
-fn check_host(layout: &Layout) -> anyhow::Result<()> {
+fn check_host() -> anyhow::Result<()> {
     if !nix::unistd::Uid::effective().is_root() {
         bail!(
             "kubeadm dev must run as root: it creates network namespaces and containers. \
@@ -262,12 +262,6 @@ fn check_host(layout: &Layout) -> anyhow::Result<()> {
                 "{program} is not installed; on Debian: apt-get install iproute2 nftables containerd runc util-linux"
             );
         }
-    }
-    if !layout.cni_plugins.join("bridge").exists() {
-        bail!(
-            "no CNI plugins in {}; on Debian: apt-get install containernetworking-plugins",
-            layout.cni_plugins.display()
-        );
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use anyhow::bail;
 
-use crate::host::{CNI_PLUGINS, Host};
+use crate::host::Host;
 
 /// What was found.
 #[derive(Debug, Default)]
@@ -80,6 +80,9 @@ pub fn check(host: &Host, role: &Role) -> Findings {
     check_machine(&mut findings);
     kernel::check(Path::new("/"), &mut findings);
     network::check_firewall(role, &mut findings);
+    if is_installed("nft") {
+        network::check_nftables("nft", &mut findings);
+    }
     check_programs(host, role, &mut findings);
     check_ports(role, &mut findings);
     check_state(host, &mut findings);
@@ -120,9 +123,16 @@ fn is_installed(program: &str) -> bool {
     std::env::split_paths(&folders).chain(extra).any(|folder| folder.join(program).exists())
 }
 
+/// Whether a runtime is installed that the kubelet uses by default, or that containerd's configuration names.
+fn has_oci_runtime(configuration: &str, is_installed: impl Fn(&str) -> bool) -> bool {
+    let values = configuration.lines().filter_map(|line| line.trim().strip_prefix("BinaryName = "));
+    let named = values.map(|value| value.trim_matches(['"', '\''])).filter(|name| !name.is_empty());
+    named.chain(["runc", "crun"]).any(is_installed)
+}
+
 fn check_programs(host: &Host, role: &Role, findings: &mut Findings) {
     for (program, package) in
-        [("nft", "nftables"), ("ip", "iproute2"), ("runc", "runc"), ("mount", "mount"), ("ctr", "containerd")]
+        [("nft", "nftables"), ("ip", "iproute2"), ("mount", "mount"), ("ctr", "containerd")]
     {
         if !is_installed(program) {
             findings.error(
@@ -131,12 +141,8 @@ fn check_programs(host: &Host, role: &Role, findings: &mut Findings) {
             );
         }
     }
-    if !CNI_PLUGINS.iter().any(|folder| Path::new(folder).join("bridge").exists()) {
-        let folders = CNI_PLUGINS.join(", ");
-        findings.error(
-            "CNI",
-            format!("no CNI plugins in {folders}; on Debian: apt-get install containernetworking-plugins"),
-        );
+    if !has_oci_runtime(&output("containerd", &["config", "dump"]), is_installed) {
+        findings.error("FileExisting", "neither runc nor crun is installed; on Debian: apt-get install runc");
     }
     for program in &role.programs {
         if let Err(error) = host.program(program) {
@@ -278,6 +284,22 @@ mod tests {
         assert!(findings().judge(&["Swap".to_owned()], &say).is_err());
         assert_eq!(said.borrow()[1..3], ["\t[WARNING Swap]: on", "\t[WARNING Port-6443]: taken"]);
     }
+
+    #[test]
+    fn any_oci_runtime_will_do() {
+        for (configuration, installed, expected) in [
+            ("BinaryName = ''", "crun", true),
+            ("  BinaryName = \"/opt/youki\"", "/opt/youki", true),
+            ("BinaryName = \"\"", "", false),
+        ] {
+            assert_eq!(
+                has_oci_runtime(configuration, |program| program == installed),
+                expected,
+                "{installed}"
+            );
+        }
+    }
+
     #[test]
     fn a_disk_that_is_nearly_full_is_told() {
         let disk = Disk { holds: Path::new("/var/lib/kubelet"), signal: "nodefs.available", least: 10 };

@@ -1,4 +1,4 @@
-//! Preflight checks of the host's network: firewalls, and routes that overlap the cluster's CIDRs.
+//! Preflight checks of the host's network: nftables, firewalls, and routes that overlap the cluster's CIDRs.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,10 @@ use crate::cluster::configuration::Cluster;
 use crate::cluster::features::Feature;
 use crate::cluster::network::{Backend, NetworkConfig};
 use crate::host;
-use crate::host::systemd;
+use crate::host::{program, systemd};
+
+/// The static part of kube-proxy's table, which has every kind of expression that its rules use.
+const PROXY_TABLE: &str = include_str!("../../../../kube-proxy/src/nftables/base.nft");
 
 /// Checks that this host can join a cluster's network, and returns the settings with the host's
 /// address of the second family, which is detected unless given.
@@ -52,6 +55,22 @@ pub(crate) fn check_backend(network: &NetworkConfig) -> anyhow::Result<()> {
         "the wireguard backend needs wg; on Debian: apt-get install wireguard-tools"
     );
     Ok(())
+}
+
+/// Has nft and the kernel check kube-proxy's rules, without installing them.
+pub(super) fn check_nftables(nft: &str, findings: &mut Findings) {
+    let check = || {
+        let script = tempfile::NamedTempFile::new()?;
+        std::fs::write(script.path(), format!("table inet corten-preflight {{\n{PROXY_TABLE}}}\n"))?;
+        program::run(nft, &["--check", "--file", &script.path().to_string_lossy()])
+    };
+    if let Err(error) = check() {
+        let cause = Vec::from_iter(format!("{error:#}").lines().take(2).map(|line| line.trim().to_owned()))
+            .join("; ");
+        findings.error("Nftables", format!(
+            "this host rejects kube-proxy's rules, which need nft 1.0.2 or later and the kernel's nft_* modules: {cause}"
+        ));
+    }
 }
 
 pub(super) fn check_firewall(role: &Role, findings: &mut Findings) {
@@ -119,6 +138,15 @@ impl Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejected_rules_are_fatal() {
+        let mut findings = Findings::default();
+        check_nftables("true", &mut findings);
+        assert!(findings.errors.is_empty(), "{findings:?}");
+        check_nftables("false", &mut findings);
+        assert!(findings.errors[0].starts_with("[ERROR Nftables]"), "{findings:?}");
+    }
 
     #[test]
     fn only_a_drop_that_kube_proxy_cannot_override_is_reported() {
