@@ -275,3 +275,70 @@ fn lists_are_parsed_in_any_layout_and_rejected_when_truncated() {
     }
     assert!(ObjectList::parse(&r#"{"items":null}"#.into()).unwrap().in_namespace("").is_empty());
 }
+
+#[tokio::test]
+async fn a_nodes_network_fault_has_its_own_remedy() {
+    let rejected =
+        "container runtime network not ready: kube-proxy cannot program its rules: nft failed: no such map";
+    let changed =
+        json!({"type": "PodNetworkChanged", "status": "True", "message": "ns/a is on the previous one"});
+    for (conditions, expected) in [
+        (json!([{"type": "Ready", "status": "False", "message": rejected}]), ["no such map", "nft 1.0.2"]),
+        (
+            json!([{"type": "Ready", "status": "True"}, changed]),
+            ["ns/a", "--field-selector spec.nodeName=n,"],
+        ),
+    ] {
+        let mut cluster = Cluster::new("True");
+        cluster.objects[0].1["status"]["conditions"] = conditions;
+        let report = format!("{:?}", cluster.scan().await);
+        assert!(expected.iter().all(|part| report.contains(part)) && !report.contains("restart"), "{report}");
+    }
+}
+
+/// A cluster with a Service that has a ready endpoint.
+fn with_service(namespace: &str, name: &str, mut service: Value) -> Cluster {
+    service["metadata"] = json!({"namespace": namespace, "name": name});
+    let metadata =
+        json!({"namespace": namespace, "name": name, "labels": {"kubernetes.io/service-name": name}});
+    let slice =
+        json!({"metadata": metadata, "addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}]});
+    let mut cluster = Cluster::new("True");
+    cluster.objects.extend([("services", service), ("endpointslices", slice)]);
+    cluster
+}
+
+#[tokio::test]
+async fn a_service_that_was_left_to_another_load_balancer_needs_a_working_address() {
+    for (reason, ingress, is_problem) in [
+        ("OtherLoadBalancerInstalled", json!([]), true),
+        ("OtherLoadBalancerInstalled", json!([{"ip": "192.0.2.9"}]), false),
+        ("OtherLoadBalancerRemoved", json!([{"ip": "192.0.2.9"}]), true),
+        ("AddressesOverwritten", json!([]), true),
+    ] {
+        let condition = json!({
+            "type": "corten.dev/NodeLoadBalancer", "status": "False", "reason": reason, "message": "",
+            "lastTransitionTime": EARLIER,
+        });
+        let status = json!({"loadBalancer": {"ingress": ingress}, "conditions": [condition]});
+        let cluster = with_service("ns", "s", json!({"spec": {"type": "LoadBalancer"}, "status": status}));
+        assert_eq!(cluster.reasons().await.iter().any(|found| found == reason), is_problem, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_dns_rule_does_not_match_the_built_in_server_under_another_policy_engine() {
+    for (agent, port, is_problem) in [("cilium", 53, true), ("cilium", 10_053, false), ("other", 53, false)] {
+        let policy = json!({"spec": {"egress": [{"ports": [{"protocol": "UDP", "port": port}]}]}});
+        let mut cluster =
+            with_service("kube-system", "kube-dns", json!({"spec": {}})).with("networkpolicies", "p", policy);
+        cluster
+            .objects
+            .push(("daemonsets", json!({"metadata": {"namespace": "kube-system", "name": agent}})));
+        assert_eq!(
+            cluster.reasons().await.iter().any(|found| found == "DnsBlocked"),
+            is_problem,
+            "{agent} {port}"
+        );
+    }
+}

@@ -16,6 +16,7 @@ mod job;
 mod logs;
 mod missing;
 mod namespace;
+mod network;
 mod node;
 mod node_filters;
 mod parse;

@@ -6,7 +6,7 @@ use component_rules::typed::{at, condition, int_or_string, is_true, items, numbe
 use serde_json::json;
 
 use super::parse::{mentions, parse_selector};
-use super::{generic, unstable_pods};
+use super::{generic, network, unstable_pods};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::Kind as _;
@@ -19,21 +19,12 @@ pub(super) fn explain(snapshot: &Snapshot, node: &Node) -> Read<Finding> {
     match text(at!(ready.status)) {
         "True" => {}
         "False" => {
-            let advice = match message {
-                _ if mentions(message, &["network", "cni"]) => {
-                    "check kube-proxy or the CNI plugin on the host".to_owned()
-                }
-                _ if mentions(message, &["runtime", "containerd", "pleg"]) => {
-                    format!("on {name}, run: systemctl restart containerd")
-                }
-                _ => format!("on {name}, run: journalctl -u kubelet"),
-            };
             let finding = Finding::failing(
                 text_or(at!(ready.reason), "KubeletNotReady"),
                 format!("is NotReady: {message}"),
             );
             return Ok(finding
-                .remedy(advice)
+                .remedy(not_ready_advice(message, name))
                 .inspect(describe)
                 .once_overdue(snapshot.is_past_grace(&node.metadata)));
         }
@@ -50,6 +41,9 @@ pub(super) fn explain(snapshot: &Snapshot, node: &Node) -> Read<Finding> {
                 .choice(kubectl!("", "delete", node.reference()))
                 .once_overdue(ready.is_some() || snapshot.is_past_grace(&node.metadata)));
         }
+    }
+    if let Some(finding) = network::stranded_pods(node) {
+        return Ok(finding);
     }
     if let Some(bad) = items(at!(node.status.conditions))
         .find(|condition| condition.status == "True" && generic::is_negative(&condition.type_))
@@ -92,6 +86,18 @@ pub(super) fn explain(snapshot: &Snapshot, node: &Node) -> Read<Finding> {
         Finding::progressing("is cordoned, and a PodDisruptionBudget blocks its drain")
             .because(budgets.iter().map(|budget| Link::Object(budget.reference())))
     })
+}
+
+fn not_ready_advice(message: &str, node: &str) -> String {
+    if let Some(advice) = network::advice(message, node) {
+        advice
+    } else if mentions(message, &["network", "cni"]) {
+        "check kube-proxy or the CNI plugin on the host".to_owned()
+    } else if mentions(message, &["runtime", "containerd", "pleg"]) {
+        format!("on {node}, run: systemctl restart containerd")
+    } else {
+        format!("on {node}, run: journalctl -u kubelet")
+    }
 }
 
 fn blocking_budgets<'a>(snapshot: &'a Snapshot, node: &str) -> Read<Vec<&'a PodDisruptionBudget>> {

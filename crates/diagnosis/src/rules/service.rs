@@ -13,7 +13,7 @@ use serde_json::json;
 use super::control_plane::{CONTROLLER_MANAGER, leader};
 use super::missing::service_link;
 use super::parse::{closest, stable_labels};
-use super::{MAX_LINKS, policy, ports, unstable_pods};
+use super::{MAX_LINKS, network, policy, ports, unstable_pods};
 use crate::command::{Effect, Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
@@ -40,6 +40,10 @@ pub(super) fn explain(snapshot: &Snapshot, service: &Service) -> Read<Finding> {
     let pods = backends(snapshot, service, if snapshot.is_focused() { MAX_LINKS } else { 1 })?;
     if let Some(fault) = port_fault(snapshot, service, &pods) {
         return Ok(fault);
+    }
+    if let Some(conflict) = network::handed_over(service).or_else(|| network::blocked_dns(snapshot, service))
+    {
+        return Ok(conflict);
     }
     if text(at!(service.spec.type_)) == "LoadBalancer" && is_empty(at!(service.status.load_balancer.ingress))
     {

@@ -7,6 +7,7 @@ use component_rules::typed::{at, entries, items, lookup, text};
 use serde_json::json;
 
 use super::missing::{link_if_missing, not_found};
+use super::network;
 use super::parse::{between, containers, mentions, quoted};
 use super::template::{PodContainer, Template};
 use crate::command::{Script, kubectl};
@@ -104,7 +105,7 @@ pub(super) fn sandbox_fault(snapshot: &Snapshot, pod: &Pod, template: &Template)
         _ if mentions(message, &["no runtime for", "runtimehandler"]) => {
             format!("configure the RuntimeClass's handler in containerd on Node {node}")
         }
-        _ if message.contains("kube-proxy") => format!("on Node {node}, run: systemctl restart kube-proxy"),
+        _ if let Some(advice) = network::advice(message, node) => advice,
         "FailedCreatePodSandBox" | "NetworkNotReady" => {
             format!("check the pod network and containerd on Node {node}: journalctl -u kubelet")
         }
