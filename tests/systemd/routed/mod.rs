@@ -4,6 +4,7 @@
 mod connectivity;
 mod dns;
 mod policy;
+mod step_aside;
 mod variants;
 
 use std::path::Path;
@@ -166,6 +167,7 @@ fn a_cluster_across_a_router() -> anyhow::Result<()> {
         "new-pods" => variants::two_hundred_new_pods(&cluster),
         "backends" => variants::backends(&cluster),
         "disable" => variants::without_built_ins(&cluster),
+        "step-aside" => step_aside::suite(&cluster),
         "upgrade" => variants::upgrade(&cluster),
         "bare" => cluster.install("/usr/bin", DUAL_STACK),
         other => bail!("there is no suite {other:?}"),
