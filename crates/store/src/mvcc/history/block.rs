@@ -76,6 +76,8 @@ impl Builder {
         if !matches!(status, Ok(Status::StreamEnd)) || block.len() >= HEADER + size {
             block.truncate(HEADER);
             block.extend_from_slice(&self.records);
+            // zlib-rs's `reset` keeps some state of an unfinished stream, and later panics on it.
+            *compress = compressor();
         }
         let length = u32::try_from(block.len()).expect("it is hardly longer than its records");
         block[0..4].copy_from_slice(&length.to_le_bytes());
@@ -136,16 +138,32 @@ mod tests {
         Change { kind: EventKind::Put, kv, previous: None }
     }
 
-    #[test]
-    fn records_come_back_whether_they_shrink_or_not() {
-        let mut compress = compressor();
+    fn noise(length: usize) -> Vec<u8> {
         let mut random = 1_u64;
         let noise = std::iter::repeat_with(|| {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (random >> 56) as u8
         });
-        let noise: Vec<u8> = noise.take(5000).collect();
-        for (value, shrinks) in [(vec![b'v'; 5000], true), (noise, false)] {
+        noise.take(length).collect()
+    }
+
+    #[test]
+    fn incompressible_blocks_do_not_affect_later_ones() {
+        let mut compress = compressor();
+        for kibibytes in [25, 60, 130, 1000] {
+            let (noise, text) = (noise(kibibytes << 10), vec![b'v'; 5000]);
+            for value in [&noise, &noise, &noise, &noise, &text, &noise, &text] {
+                let mut builder = Builder::default();
+                builder.add(&[change(7, value.clone())]);
+                assert!(records(builder.seal(&mut compress)).is_some_and(|read| read == builder.records));
+            }
+        }
+    }
+
+    #[test]
+    fn records_come_back_whether_they_shrink_or_not() {
+        let mut compress = compressor();
+        for (value, shrinks) in [(vec![b'v'; 5000], true), (noise(5000), false)] {
             let mut builder = Builder::default();
             builder.add(&[change(7, value.clone()), change(7, Vec::new())]);
             builder.add(&[change(8, value.clone())]);
