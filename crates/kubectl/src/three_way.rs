@@ -125,19 +125,22 @@ fn diff_list(
         }
         return;
     };
-    let same =
-        |list: &'_ [Value], key: &Value| list.iter().find(|one| one.get(merge_key) == Some(key)).cloned();
+    // A key can repeat, as port 53 does for UDP and TCP. Such elements are paired in their order.
+    let nth = |list: &'_ [Value], key: &Value, occurrence: usize| {
+        list.iter().filter(|one| one.get(merge_key) == Some(key)).nth(occurrence).cloned()
+    };
     let mut changes = Vec::new();
-    for wanted in modified {
+    for (index, wanted) in modified.iter().enumerate() {
         let Some(key) = wanted.get(merge_key) else {
             // The server says what is wrong with it.
             changes.push(wanted.clone());
             continue;
         };
-        match same(current, key) {
+        let occurrence = modified[..index].iter().filter(|one| one.get(merge_key) == Some(key)).count();
+        match nth(current, key, occurrence) {
             None => changes.push(without_nulls(wanted)),
             Some(have) => {
-                let before = same(original, key).unwrap_or(Value::Null);
+                let before = nth(original, key, occurrence).unwrap_or(Value::Null);
                 let mut change = diff_map(element, &before, wanted, &have, true);
                 if how.retain_keys {
                     retain_keys(&mut change, wanted, &have);
@@ -151,8 +154,8 @@ fn diff_list(
     }
     for before in original {
         if let Some(key) = before.get(merge_key)
-            && same(modified, key).is_none()
-            && same(current, key).is_some()
+            && nth(modified, key, 0).is_none()
+            && nth(current, key, 0).is_some()
         {
             changes.push(json!({"$patch": "delete", merge_key.as_str(): key}));
         }
@@ -263,6 +266,13 @@ mod tests {
                 json!({"containers": [{"name": "a", "image": "1", "x": 1}, {"name": "b"}, {"name": "injected"}]}),
                 json!({"$setElementOrder/containers": [{"name": "a"}],
                     "containers": [{"name": "a", "image": "2"}, {"$patch": "delete", "name": "b"}]}),
+            ),
+            // Elements with one key are paired in their order.
+            (
+                json!({}),
+                json!({"containers": [{"name": "a", "image": "1"}, {"name": "a", "image": "2"}]}),
+                json!({"containers": [{"name": "a", "image": "1"}, {"name": "a", "image": "2"}]}),
+                json!({}),
             ),
             // Lists of plain values that merge.
             (
