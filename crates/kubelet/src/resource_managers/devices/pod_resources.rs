@@ -6,7 +6,9 @@ use std::sync::Arc;
 use api::types::core::v1::{Container, Pod};
 use container_runtime::pod::numa_mask::NumaMask;
 use container_runtime::pod::{self, Role};
+use tonic::body::Body;
 use tonic::{Request, Response, Status};
+use tower::ServiceExt as _;
 use wire::plugins::assignments as pb;
 use wire::plugins::assignments::pod_resources_lister_server::{PodResourcesLister, PodResourcesListerServer};
 
@@ -25,7 +27,16 @@ struct Report(Arc<PodManager>);
 /// # Errors
 /// When the socket cannot be made.
 pub async fn serve(pods: Arc<PodManager>, root: &Path) -> std::io::Result<()> {
-    crate::node::plugin_manager::serve(&root.join(SOCKET), PodResourcesListerServer::new(Report(pods))).await
+    let service = PodResourcesListerServer::new(Report(pods)).map_request(as_v1);
+    crate::node::plugin_manager::serve(&root.join(SOCKET), service).await
+}
+
+/// v1alpha1 has only `List`, whose messages are v1's without the later fields.
+fn as_v1(mut request: http::Request<Body>) -> http::Request<Body> {
+    if request.uri().path() == "/v1alpha1.PodResourcesLister/List" {
+        *request.uri_mut() = http::Uri::from_static("/v1.PodResourcesLister/List");
+    }
+    request
 }
 
 fn place(nodes: impl IntoIterator<Item = u32>) -> pb::TopologyInfo {
@@ -134,6 +145,16 @@ impl PodResourcesLister for Report {
 mod tests {
     use super::*;
     use crate::resource_managers::topology_manager::devices::Device;
+
+    #[test]
+    fn only_list_exists_in_v1alpha1() {
+        let served = |path: &str| {
+            let request = http::Request::post(path).body(Body::empty()).expect("a request");
+            as_v1(request).uri().path().to_owned()
+        };
+        assert_eq!(served("/v1alpha1.PodResourcesLister/List"), "/v1.PodResourcesLister/List");
+        assert_eq!(served("/v1alpha1.PodResourcesLister/Get"), "/v1alpha1.PodResourcesLister/Get");
+    }
 
     #[test]
     fn a_device_near_two_nodes_is_told_twice() {
