@@ -9,8 +9,9 @@ Version: %{corten_version}
 Release: 1
 Summary: Kubernetes v1.36 with an embedded Raft store
 License: Apache-2.0
-Requires: systemd >= 247, containerd >= 1.6, runc, (containernetworking-plugins or kubernetes-cni or cni-plugins)
-Requires: nftables, iptables, conntrack-tools, iproute, kmod, util-linux, ca-certificates
+Requires: systemd >= 247, containerd >= 1.6, (runc or crun or containerd.io)
+Requires: nftables >= 1.0.2, iptables, conntrack-tools, iproute, kmod, util-linux, ca-certificates
+Recommends: (containernetworking-plugins or kubernetes-cni or cni-plugins)
 Conflicts: kubeadm, kubelet
 
 %description
@@ -29,6 +30,8 @@ set -- configure
 %include deploy/packaging/prerm
 
 %files
+%dir /etc/kubernetes
+%dir /etc/kubernetes/manifests
 /usr/bin/*
 /usr/lib/corten
 /usr/lib/systemd/system/*
