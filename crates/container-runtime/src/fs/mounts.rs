@@ -76,14 +76,22 @@ pub(crate) fn ensure_shared(path: &Path) -> io::Result<()> {
     Ok(nix::mount::mount(None::<&str>, &point, None::<&str>, nix::mount::MsFlags::MS_SHARED, None::<&str>)?)
 }
 
+/// A path as the mount table spells it: the kubelet's directory is often a link to another disk. The last
+/// component is not accessed, because it may be a hung mount.
+fn resolved(path: &Path) -> PathBuf {
+    let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
+    parent.zip(path.file_name()).map_or_else(|| path.to_owned(), |(parent, name)| parent.join(name))
+}
+
 /// Whether something is mounted there.
 pub fn is_mounted(path: &Path) -> bool {
-    mount_points().iter().any(|point| point == path)
+    mount_points().contains(&resolved(path))
 }
 
 /// Unmounts everything at and below a directory, the latest first.
 pub fn unmount_below(directory: &Path) -> io::Result<()> {
-    let points = mount_points().into_iter().filter(|point| point.starts_with(directory));
+    let directory = resolved(directory);
+    let points = mount_points().into_iter().filter(|point| point.starts_with(&directory));
     for point in points.collect::<Vec<_>>().into_iter().rev() {
         match umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
             // Somebody else was quicker.
@@ -106,6 +114,15 @@ pub fn remove_empty(directory: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mount_is_found_through_a_linked_parent() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        std::os::unix::fs::symlink("/", dir.path().join("root")).expect("link");
+        std::os::unix::fs::symlink("/proc", dir.path().join("proc")).expect("link");
+        assert!(is_mounted(&dir.path().join("root/proc")));
+        assert!(!is_mounted(&dir.path().join("proc")), "the last component is not followed");
+    }
 
     #[test]
     fn strange_names_are_found() {

@@ -236,6 +236,22 @@ async fn a_local_path_directory_is_created_once() {
 }
 
 #[tokio::test]
+async fn a_volume_is_mounted_once_and_unmounted_below_a_linked_root_directory() {
+    let node = Node::start();
+    fs::create_dir(node.path("other-disk")).expect("mkdir");
+    std::os::unix::fs::symlink("other-disk", node.path("kubelet")).expect("link");
+    let (directory, pod) = (node.provision("local"), pod_with("a", claim(false), json!({})));
+    let mounted = node.prepare(&pod).await.expect("mounted");
+    assert!(mounted.starts_with(node.path("kubelet")), "drivers and agents know this path");
+    fs::write(mounted.join("note"), "").expect("write");
+    node.prepare(&pod).await.expect("refreshed");
+    let table = fs::read_to_string("/proc/self/mountinfo").expect("the mount table");
+    assert_eq!(table.matches("other-disk/pods/a/").count(), 1, "{table}");
+    node.volumes.remove_pod("a").await.expect("removed");
+    assert!(directory.join("note").exists());
+}
+
+#[tokio::test]
 async fn a_volume_that_an_older_kubelet_mounted_is_not_created_again() {
     let node = Node::start();
     let directory = node.provision("hostPath");
