@@ -26,7 +26,7 @@ const PROVISIONER: &str = "corten.dev/local-path";
 const DIRECTORY_CREATED: &str = "corten.dev/DirectoryCreated";
 /// The annotation of a cleanup Pod: the directory to delete in the Pod's hostPath volume.
 const DELETE_DIRECTORY: &str = "corten.dev/delete-local-path";
-/// The annotation of a Pod that succeeds if this directory exists in its hostPath volume.
+/// The annotation of a Pod that fails if this directory is known to be absent from its hostPath volume.
 const CHECK_DIRECTORY: &str = "corten.dev/check-local-path";
 /// How the directories of volumes are named.
 const PREFIX: &str = "pvc-";
@@ -197,8 +197,14 @@ fn close_parent(parent: &Path) -> io::Result<bool> {
 /// any other Pod, and the Pod's message if the work failed.
 pub(crate) async fn run_helper(pod: &Pod) -> Option<Result<(), String>> {
     if let Some(directory) = helper_target(pod, CHECK_DIRECTORY) {
-        let found = tokio::fs::metadata(&directory).await;
-        return Some(found.map(drop).map_err(|error| format!("stat {}: {error}", directory.display())));
+        // A failure lets the directory be created. A broken disk, or a link to a disk that is not mounted,
+        // does not show that the volume was never used.
+        return Some(match tokio::fs::symlink_metadata(&directory).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Err(format!("stat {}: {error}", directory.display()))
+            }
+            _ => Ok(()),
+        });
     }
     let directory = helper_target(pod, DELETE_DIRECTORY)?;
     Some(match tokio::fs::remove_dir_all(&directory).await {
@@ -254,19 +260,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_check_pod_fails_without_the_directory_and_changes_nothing() {
+    async fn a_check_pod_fails_only_without_the_directory_and_changes_nothing() {
         let root = tempfile::tempdir().expect("temp dir");
+        let (parent, directory) = (root.path().join("volumes"), root.path().join("volumes/pvc-1_ns_data"));
         let owner = json!({"apiVersion": "v1", "kind": "PersistentVolume", "name": "pvc-1", "uid": "u"});
         let pod: Pod = serde_json::from_value(json!({
             "metadata": {"namespace": "kube-system", "annotations": {CHECK_DIRECTORY: "pvc-1_ns_data"}, "ownerReferences": [owner]},
-            "spec": {"volumes": [{"name": "v", "hostPath": {"path": root.path()}}],
+            "spec": {"volumes": [{"name": "v", "hostPath": {"path": parent}}],
                 "containers": [{"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]},
         }))
         .expect("a pod");
         assert!(matches!(run_helper(&pod).await, Some(Err(_))));
-        fs::create_dir(root.path().join("pvc-1_ns_data")).expect("it did not exist");
+        std::os::unix::fs::symlink("volumes", &parent).expect("it did not exist");
+        assert_eq!(run_helper(&pod).await, Some(Ok(())), "the parent cannot be read");
+        fs::remove_file(&parent).expect("unlink");
+        fs::create_dir(&parent).expect("mkdir");
+        std::os::unix::fs::symlink("unmounted", &directory).expect("link");
+        assert_eq!(run_helper(&pod).await, Some(Ok(())), "the volume was moved to another disk");
+        fs::remove_file(&directory).expect("unlink");
+        fs::create_dir(&directory).expect("mkdir");
         assert_eq!(run_helper(&pod).await, Some(Ok(())));
-        assert!(root.path().join("pvc-1_ns_data").exists());
+        assert!(directory.exists());
     }
 
     #[test]
