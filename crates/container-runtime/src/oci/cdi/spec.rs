@@ -83,15 +83,19 @@ pub(crate) struct Mount {
     pub(crate) r#type: String,
 }
 
-/// Serializes as an OCI hook.
+/// Serializes as an OCI hook. Empty lists are left out: without `env` a hook inherits the runtime's
+/// environment, and with `[]` it gets none.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Hook {
     #[serde(rename = "hookName", skip_serializing)]
     pub(crate) stage: String,
     path: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     args: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     env: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     timeout: Option<i64>,
 }
 

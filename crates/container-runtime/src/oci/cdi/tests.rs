@@ -138,5 +138,5 @@ fn each_file_contributes_its_common_edits_once() {
     let files = [("dynamic/a.yaml", first), ("dynamic/b.json", second.as_str())];
     let edits = resolved(&files, &requested(&container)).unwrap();
     assert_eq!(edits.env, ["FIRST=1", "A=1", "B=1", "SECOND=1"]);
-    assert_eq!(edits.oci_hooks()["poststop"][0]["path"], "/hook");
+    assert_eq!(edits.oci_hooks()["poststop"], [json!({"path": "/hook"})]);
 }
