@@ -19,7 +19,7 @@ use super::hosts::{self, Host, HostsError};
 use super::peer::Peer;
 use super::platform::MAX_INDEX_DEPTH;
 use super::registry_client::{MANIFEST_TYPES, RegistryClient, is_loopback, is_transient};
-use super::store::{Blob, Image, ImageStore, pick};
+use super::store::{Blob, Image, ImageStore, identity, pick};
 use super::{download, resolver};
 use crate::containerd::RuntimeError;
 
@@ -123,8 +123,7 @@ impl Registries {
         let store = &store.leased().await?;
         // Stored manifests are reused only within a repository. Otherwise any registry could hand out
         // a private image on this node by naming its digest.
-        let is_cached =
-            store.lookup(&super::store::identity(&reference.whole(), &resolved.digest)).await?.is_some();
+        let is_cached = store.lookup(&identity(&reference.whole(), &resolved.digest)).await?.is_some();
         let pull = Pull { sources: &resolved.sources, is_cached, reference, store, peers };
         pull.run(&resolved.digest, &credentials.holder(&resolved.login)).boxed().await
     }
@@ -157,8 +156,13 @@ impl Pull<'_> {
     async fn run(&self, digest: &str, holder: &str) -> Result<Arc<Image>, PullError> {
         let (blob, bytes) = self.tree(digest, 0).await?;
         self.write_document(&blob, &bytes).await?;
-        let names = [self.reference.whole()];
-        let image = self.store.finish(&names, &blob.media_type, &bytes, Some(holder)).await?.pop();
+        // As containerd's CRI plugin, also `repository@digest`: Spegel stops advertising an image's layers
+        // only when that record is deleted.
+        let name = self.reference.whole();
+        let mut names = vec![name.clone(), identity(&name, &blob.digest)];
+        names.dedup();
+        let images = self.store.finish(&names, &blob.media_type, &bytes, Some(holder)).await?;
+        let image = images.into_iter().find(|image| image.name == name);
         image.ok_or_else(|| PullError::Unfit(format!("{} was removed during the pull", self.reference)))
     }
 

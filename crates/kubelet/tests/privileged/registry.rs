@@ -106,6 +106,11 @@ async fn names_and_platforms(machine: &Machine) {
         assert!(line.contains("containerd.io/distribution.source.127.0.0.1=team/app"), "{line}");
     }
     assert!(content.contains("containerd.io/distribution.source.registry.example=team/app"), "{content}");
+    let names = ctr(machine, &["images", "ls", "--quiet"]);
+    for name in [format!("{at}/team/app@{list_digest}"), format!("registry.example/team/app@{}", ours.digest)]
+    {
+        assert!(names.lines().any(|line| line == name), "{name} in {names}");
+    }
 
     let whole = |name: &str| format!("failed to pull and unpack image \"{at}/{name}\": ");
     for (name, expected) in [
