@@ -56,9 +56,14 @@ pub mod kms {
     tonic::include_proto!("v2");
 }
 
-/// The read-only calls of the Container Runtime Interface.
+/// [`cri_full`] with only the fields and calls of release 0.2.0.
 pub mod cri {
     tonic::include_proto!("runtime.v1");
+}
+
+/// The read-only calls of the Container Runtime Interface.
+pub mod cri_full {
+    tonic::include_proto!("full/runtime.v1");
 }
 
 /// The node's side of the Container Storage Interface.

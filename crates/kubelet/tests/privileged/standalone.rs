@@ -33,7 +33,7 @@ async fn check_cri(machine: &Machine, id: &str) {
 
 /// Follows a Pod as Falco does: events, then the verbose status.
 async fn events_and_security_fields(machine: &Machine) {
-    use wire::cri::{self, ContainerEventType as Kind, NamespaceMode as Mode};
+    use wire::cri_full::{self as cri, ContainerEventType as Kind, NamespaceMode as Mode};
     let tools = machine.tools(&Arc::new(Fake::default())).await;
     std::fs::create_dir(machine.path("manifests")).expect("mkdir");
     let (kubelet, socket) = (daemon(machine), machine.path("state/cri.sock"));

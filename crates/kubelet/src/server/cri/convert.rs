@@ -6,7 +6,7 @@ use std::path::Path;
 use api::types::core::v1::Pod;
 use container_runtime::runtime::record::{ContainerRecord, DiskUsage, Sandbox, State};
 use container_runtime::{logs, pod, time};
-use wire::cri as pb;
+use wire::cri_full as pb;
 
 use crate::stats::ContainerStats;
 

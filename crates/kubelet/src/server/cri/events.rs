@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::Status;
-use wire::cri as pb;
+use wire::cri_full as pb;
 
 use super::{CriService, convert};
 

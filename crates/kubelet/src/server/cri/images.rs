@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use container_runtime::images::reference;
 use container_runtime::images::store::identity;
 use tonic::{Request, Response, Status};
-use wire::cri as pb;
-use wire::cri::image_service_server::ImageService;
+use wire::cri_full as pb;
+use wire::cri_full::image_service_server::ImageService;
 
 use super::{CriService, Reply, convert, unavailable};
 

@@ -17,9 +17,9 @@ use container_runtime::runtime::record::ContainerRecord;
 use serde_json::json;
 use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
-use wire::cri as pb;
-use wire::cri::image_service_server::ImageServiceServer;
-use wire::cri::runtime_service_server::{RuntimeService, RuntimeServiceServer};
+use wire::cri_full as pb;
+use wire::cri_full::image_service_server::ImageServiceServer;
+use wire::cri_full::runtime_service_server::{RuntimeService, RuntimeServiceServer};
 
 use crate::network::Network;
 use crate::node::plugin_manager;

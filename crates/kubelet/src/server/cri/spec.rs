@@ -8,7 +8,7 @@ use container_runtime::runtime::record::{ContainerRecord, State};
 use oci_spec::runtime::{LinuxResources, Mount, User};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use wire::cri as pb;
+use wire::cri_full as pb;
 
 pub(super) fn mounts(spec: &Value) -> Vec<pb::Mount> {
     Vec::<Mount>::deserialize(&spec["mounts"]).iter().flatten().filter_map(bind_mount).collect()
