@@ -26,6 +26,7 @@ use daemon::shell::Shell;
 use crate::cluster::api_server::ApiServer;
 use crate::cluster::standalone::Standalone;
 use crate::cluster::{Cluster, PodChange, Source};
+use crate::command_line::{CommandLine, Tuning};
 use crate::flags::{Flags, SwapBehavior};
 use crate::metrics::Metrics;
 use crate::network::{self, Network};
@@ -57,19 +58,28 @@ const CONTAINERD_RETRY: Duration = Duration::from_millis(100);
 /// How often volumes are looked for that no pod has any more.
 const SWEEP: Duration = Duration::from_secs(100);
 
+/// [`run_with`] the defaults of the flags that [`Flags`] lacks.
+///
+/// # Errors
+/// As [`run_with`].
+pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
+    run_with(flags.into(), shell).await
+}
+
 /// Runs a kubelet until shutdown. Containers go on without it.
 ///
 /// # Errors
 /// When something that it cannot work without is missing.
-pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
+pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result<()> {
+    let CommandLine { flags, tuning } = command_line;
     prepare_host(&flags)?;
     let name = flags.node_name();
     let addresses = if flags.node_ip.is_empty() { machine_info::addresses() } else { flags.node_ip.clone() };
-    let checkpoint = Checkpoint::open_or_remove(&flags.root_dir, flags.offline_boot)?;
+    let checkpoint = Checkpoint::open_or_remove(&flags.root_dir, tuning.offline_boot)?;
     let cluster = cluster(&flags, &name, checkpoint.clone())?;
 
     let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
-    let cgroups = cgroups(&flags)?;
+    let cgroups = cgroups(&flags, &tuning)?;
     let handlers = runtime_handlers(&flags, &cgroups)?;
     let containerd = containerd
         .with_snapshotter(handlers.config().snapshotter())
@@ -137,13 +147,13 @@ pub async fn run(flags: Flags, shell: Shell) -> anyhow::Result<()> {
         daemon::tasks::spawn("oom", node::oom::follow(name, cluster)),
     ];
     if flags.kubeconfig.is_some() {
-        let node = node::Reporter::new(identity, network, Arc::clone(&pods), signs);
+        let node = node::Reporter::new(identity.with_tuning(&tuning), network, Arc::clone(&pods), signs);
         tasks.push(daemon::tasks::spawn("node", node.run()));
     } else {
         let network = network.with_uplink(&pods.tools().addresses);
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
-    serve_until_shutdown(&flags, figures, shell, tasks, checkpoint).await
+    serve_until_shutdown(&CommandLine { flags, tuning }, figures, shell, tasks, checkpoint).await
 }
 
 fn prepare_host(flags: &Flags) -> anyhow::Result<()> {
@@ -154,13 +164,13 @@ fn prepare_host(flags: &Flags) -> anyhow::Result<()> {
 }
 
 async fn serve_until_shutdown(
-    flags: &Flags,
+    command_line: &CommandLine,
     stats: Arc<StatsProvider>,
     shell: Shell,
     tasks: Vec<tokio::task::JoinHandle<()>>,
     checkpoint: Option<Checkpoint>,
 ) -> anyhow::Result<()> {
-    let served = server::serve(flags, stats, shell.clone()).await?;
+    let served = server::serve_with(command_line, stats, shell.clone()).await?;
     shell.ready();
     shell.shutdown.begun().await;
     for task in tasks {
@@ -176,10 +186,10 @@ async fn serve_until_shutdown(
 }
 
 /// Selects the cgroup driver and creates the cgroups of the QoS classes.
-fn cgroups(flags: &Flags) -> anyhow::Result<Cgroups> {
+fn cgroups(flags: &Flags, tuning: &Tuning) -> anyhow::Result<Cgroups> {
     let cgroups = Cgroups::detect("/sys/fs/cgroup".as_ref(), &flags.cgroup_root)
         .with_pod_pids(Some(flags.pod_max_pids).filter(|most| *most > 0))
-        .with_cfs_quota(flags.cpu_cfs_quota, flags.cpu_cfs_quota_period)
+        .with_cfs_quota(tuning.cpu_cfs_quota, tuning.cpu_cfs_quota_period)
         .with_driver(flags.cgroup_driver, is_systemd_running())?;
     tracing::info!(driver = cgroups.driver_name(), version = ?cgroups.version(), "using cgroups");
     cgroups.ensure_tree().context("create the cgroups of pods")?;

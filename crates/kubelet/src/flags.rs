@@ -79,23 +79,6 @@ pub struct Flags {
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(value_name = "BOOL", help_heading = "Node")]
     pub tune_kernel: bool,
-    /// Save Pods with their ConfigMaps, Secrets and tokens in --root-dir, and run them if the API server
-    /// is unreachable at start. Turning it off deletes the checkpoint.
-    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
-    #[arg(value_name = "BOOL", help_heading = "Node")]
-    pub offline_boot: bool,
-    /// Interval at which the Node's status is computed, and written if it has changed.
-    #[arg(long, default_value = "10s", value_parser = positive_duration)]
-    #[arg(value_name = "DURATION", help_heading = "Node")]
-    pub node_status_update_frequency: Duration,
-    /// Interval at which an unchanged Node status is written.
-    #[arg(long, default_value = "5m", value_parser = positive_duration)]
-    #[arg(value_name = "DURATION", help_heading = "Node")]
-    pub node_status_report_frequency: Duration,
-    /// Duration of the Node's heartbeat Lease, which is renewed four times as often.
-    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(i32).range(1..))]
-    #[arg(value_name = "SECONDS", help_heading = "Node")]
-    pub node_lease_duration_seconds: i32,
     /// Time by which a host shutdown is delayed to terminate Pods. 0s disables graceful node shutdown.
     #[arg(long, default_value = "0s", value_parser = duration)]
     #[arg(value_name = "DURATION", help_heading = "Node")]
@@ -249,14 +232,6 @@ pub struct Flags {
     #[arg(long, value_enum, default_value = "NoSwap")]
     #[arg(value_name = "BEHAVIOR", help_heading = "Reservations and eviction")]
     pub memory_swap_behavior: SwapBehavior,
-    /// Enforce CPU limits with a CFS quota.
-    #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
-    #[arg(value_name = "BOOL", help_heading = "CPU, memory and topology managers")]
-    pub cpu_cfs_quota: bool,
-    /// Period of the CFS quota, from 1ms to 1s.
-    #[arg(long, default_value = "100ms", value_parser = cfs_period)]
-    #[arg(value_name = "DURATION", help_heading = "CPU, memory and topology managers")]
-    pub cpu_cfs_quota_period: Duration,
     /// CPU manager policy. static gives exclusive CPUs to Guaranteed Pods with integer CPU requests.
     #[arg(long, default_value = "none", value_parser = ["none", "static"])]
     #[arg(value_name = "POLICY", help_heading = "CPU, memory and topology managers")]
@@ -355,17 +330,6 @@ fn restart_period(text: &str) -> Result<Duration, String> {
     })
 }
 
-fn positive_duration(text: &str) -> Result<Duration, String> {
-    duration(text).and_then(|value| (!value.is_zero()).then_some(value).ok_or("must be above 0s".to_owned()))
-}
-
-fn cfs_period(text: &str) -> Result<Duration, String> {
-    let range = Duration::from_millis(1)..=Duration::from_secs(1);
-    duration(text).and_then(|period| {
-        range.contains(&period).then_some(period).ok_or("must be from 1ms to 1s".to_owned())
-    })
-}
-
 impl Flags {
     /// The path of containerd's socket.
     #[must_use]
@@ -377,7 +341,7 @@ impl Flags {
     #[must_use]
     pub fn configuration(&self) -> serde_json::Value {
         let text = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let mut configuration = serde_json::json!({
+        serde_json::json!({
             "kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "staticPodPath": text(&self.pod_manifest_path),
             "address": self.address, "port": self.port,
@@ -405,17 +369,7 @@ impl Flags {
             "enableSystemLogQuery": self.enable_system_log_query,
             "allowedUnsafeSysctls": self.allowed_unsafe_sysctls, "seccompDefault": self.seccomp_default,
             "evictionMaxPodGracePeriod": self.eviction_max_pod_grace_period,
-        });
-        configuration["cpuCFSQuota"] = self.cpu_cfs_quota.into();
-        configuration["nodeLeaseDurationSeconds"] = self.node_lease_duration_seconds.into();
-        for (field, value) in [
-            ("cpuCFSQuotaPeriod", self.cpu_cfs_quota_period),
-            ("nodeStatusUpdateFrequency", self.node_status_update_frequency),
-            ("nodeStatusReportFrequency", self.node_status_report_frequency),
-        ] {
-            configuration[field] = container_runtime::time::go_duration(value).into();
-        }
-        configuration
+        })
     }
 
     /// The node's name.
@@ -429,25 +383,6 @@ impl Flags {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tuning_is_checked_and_shown() {
-        let parse = |flags: &str| {
-            Flags::try_parse_from(["kubelet", "--pod-manifest-path=/m"].into_iter().chain(flags.split(' ')))
-        };
-        let shown =
-            parse("--cpu-cfs-quota=false --cpu-cfs-quota-period=10ms").expect("valid").configuration();
-        assert_eq!(shown["cpuCFSQuota"], false);
-        assert_eq!(shown["cpuCFSQuotaPeriod"], "10ms");
-        assert_eq!(shown["nodeStatusReportFrequency"], "5m0s");
-        for flag in [
-            "--cpu-cfs-quota-period=2s",
-            "--node-status-update-frequency=0s",
-            "--node-lease-duration-seconds=0",
-        ] {
-            assert!(parse(flag).is_err(), "{flag}");
-        }
-    }
 
     #[test]
     fn flags() {

@@ -8,6 +8,7 @@
 
 pub mod app;
 pub mod cluster;
+pub mod command_line;
 pub mod flags;
 pub mod metrics;
 pub mod network;

@@ -11,7 +11,7 @@ use container_runtime::images::archive;
 use container_runtime::images::store::ImageStore;
 use container_runtime::runtime::handlers::Handlers;
 use container_runtime::runtime::namespaces;
-use kubelet::flags::Flags;
+use kubelet::command_line::CommandLine;
 
 fn main() -> anyhow::Result<()> {
     #[cfg(target_env = "gnu")]
@@ -22,12 +22,12 @@ fn main() -> anyhow::Result<()> {
         ["import-images", socket, archive] => return import_images(socket.as_ref(), archive.as_ref()),
         _ => {}
     }
-    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
+    let command_line: CommandLine = daemon::config::parse_from(upstream_config::arguments::<CommandLine>()?)?;
     client::observe_requests(daemon::metrics::api_request);
-    let common = flags.common.clone();
+    let common = command_line.flags.common.clone();
     #[cfg(target_env = "gnu")]
     heap::trim_periodically();
-    daemon::shell::run(&common, |shell| kubelet::app::run(flags, shell))
+    daemon::shell::run(&common, |shell| kubelet::app::run_with(command_line, shell))
 }
 
 #[expect(clippy::print_stdout, reason = "the names of the images are its output")]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::flags::Flags;
+use crate::command_line::Tuning;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Heartbeat {
@@ -14,11 +14,11 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    pub(super) fn of(flags: &Flags) -> Self {
+    pub(super) fn of(tuning: &Tuning) -> Self {
         Self {
-            update: flags.node_status_update_frequency,
-            report: flags.node_status_report_frequency,
-            lease_seconds: flags.node_lease_duration_seconds,
+            update: tuning.node_status_update_frequency,
+            report: tuning.node_status_report_frequency,
+            lease_seconds: tuning.node_lease_duration_seconds,
         }
     }
 
@@ -41,9 +41,8 @@ mod tests {
 
     #[test]
     fn intervals_follow_the_flags() {
-        let heartbeat = Heartbeat::of(&Flags::parse_from([
+        let heartbeat = Heartbeat::of(&Tuning::parse_from([
             "kubelet",
-            "--pod-manifest-path=/m",
             "--node-status-update-frequency=4s",
             "--node-status-report-frequency=8s",
             "--node-lease-duration-seconds=10",

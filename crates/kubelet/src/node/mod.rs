@@ -31,6 +31,7 @@ use tokio::sync::{Notify, watch};
 use wire::objects::Target;
 
 use crate::cluster::{Cluster, ClusterError, EventMessage, node_as_owner};
+use crate::command_line::Tuning;
 use crate::flags::Flags;
 use crate::network::{Network, uplink};
 use crate::node::eviction::thresholds::{Condition, Threshold};
@@ -117,8 +118,12 @@ impl Identity {
             containerd,
             reserved: [flags.kube_reserved.clone(), flags.system_reserved.clone()],
             thresholds,
-            heartbeat: heartbeat::Heartbeat::of(flags),
+            heartbeat: heartbeat::Heartbeat::of(&Tuning::default()),
         })
+    }
+
+    pub(crate) fn with_tuning(self, tuning: &Tuning) -> Self {
+        Self { heartbeat: heartbeat::Heartbeat::of(tuning), ..self }
     }
 
     /// The node's labels and taints, as it registers itself.

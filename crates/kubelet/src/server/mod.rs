@@ -41,6 +41,7 @@ use wire::node as pb;
 use wire::node::images_server::ImagesServer;
 use wire::node::node_server::{Node, NodeServer};
 
+use crate::command_line::CommandLine;
 use crate::flags::Flags;
 use crate::pods::worker::manager::PodManager;
 use crate::pods::worker::task::Shown;
@@ -62,6 +63,15 @@ pub async fn serve(
     figures: Arc<StatsProvider>,
     shell: Shell,
 ) -> anyhow::Result<Option<tokio::task::JoinHandle<()>>> {
+    serve_with(&CommandLine::from(flags.clone()), figures, shell).await
+}
+
+pub(crate) async fn serve_with(
+    command_line: &CommandLine,
+    figures: Arc<StatsProvider>,
+    shell: Shell,
+) -> anyhow::Result<Option<tokio::task::JoinHandle<()>>> {
+    let flags = &command_line.flags;
     let (Some(certificate), Some(key)) = (flags.tls_cert_file.clone(), flags.tls_private_key_file.clone())
     else {
         return Ok(None);
@@ -77,7 +87,7 @@ pub async fn serve(
     shell.health.before_scrape(move || {
         crate::metrics::update_certificate_ttls(files.0.as_deref(), files.1.as_deref())
     });
-    let mut configuration = flags.configuration();
+    let mut configuration = command_line.configuration();
     configuration["cgroupDriver"] = figures.pods().tools().runtime.cgroups().driver_name().into();
     let endpoints = Endpoints {
         node: flags.node_name(),
