@@ -9,6 +9,7 @@ use client::{Client, Session};
 use daemon::{Shell, tasks};
 use tokio::task::JoinHandle;
 
+use crate::command_line::CommandLine;
 use crate::flags::Flags;
 use crate::forwarder::Forwarder;
 use crate::handler::{QueryHandler, Responder};
@@ -24,13 +25,22 @@ pub struct Running {
     serving: Vec<JoinHandle<()>>,
 }
 
+/// [`assemble_with`], without offline boot.
+///
+/// # Errors
+/// As [`assemble_with`].
+pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
+    assemble_with(&CommandLine { flags: flags.clone(), offline_boot: false }, shell).await
+}
+
 /// Starts kube-dns.
 ///
 /// # Errors
 /// A file that cannot be used, or an address that cannot be listened on.
-pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<Running> {
+pub async fn assemble_with(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<Running> {
+    let flags = &command_line.flags;
     let session = Session::from_file(&flags.kubeconfig)?;
-    let open = |directory| Checkpoint::open_or_remove(directory, flags.offline_boot);
+    let open = |directory| Checkpoint::open_or_remove(directory, command_line.offline_boot);
     let checkpoint = flags.cache_dir.as_deref().map(open).transpose()?.flatten();
     let client =
         Client::new(&session, "kube-dns").context("connect to the API server")?.with_checkpoint(checkpoint);

@@ -36,10 +36,6 @@ pub struct Flags {
     /// Directory that keeps the last valid ConfigMap across restarts, and the checkpoint of --offline-boot.
     #[arg(long, value_name = "DIR")]
     pub cache_dir: Option<PathBuf>,
-    /// Save the watched objects in --cache-dir, and use them if the API server is unreachable at start.
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true)]
-    #[arg(requires_if("true", "cache_dir"))]
-    pub offline_boot: bool,
     /// IP addresses to listen on.
     #[arg(long, default_value = "127.0.0.1", value_delimiter = ',', value_name = "ADDRESS", help_heading = SERVING)]
     pub bind_address: Vec<IpAddr>,

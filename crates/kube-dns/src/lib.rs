@@ -8,6 +8,7 @@
 
 pub mod app;
 pub mod cache;
+pub mod command_line;
 pub mod config_map;
 pub mod flags;
 pub mod forwarder;

@@ -1,13 +1,12 @@
 //! `kube-dns`.
 
-use kube_dns::flags::Flags;
+use kube_dns::command_line::CommandLine;
 
 fn main() -> anyhow::Result<()> {
-    let flags: Flags = daemon::config::parse_from(upstream_config::arguments::<Flags>()?)?;
+    let command_line: CommandLine = daemon::config::parse_from(upstream_config::arguments::<CommandLine>()?)?;
     client::observe_requests(daemon::metrics::api_request);
-    let common = flags.common.clone();
-    daemon::run(
-        &common,
-        |shell| async move { kube_dns::app::assemble(&flags, &shell).await?.finished().await },
-    )
+    let common = command_line.flags.common.clone();
+    daemon::run(&common, |shell| async move {
+        kube_dns::app::assemble_with(&command_line, &shell).await?.finished().await
+    })
 }

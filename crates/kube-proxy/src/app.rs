@@ -48,13 +48,13 @@ pub async fn assemble(flags: &Flags, shell: &Shell) -> anyhow::Result<()> {
 /// # Errors
 /// The kubeconfig is invalid, a socket cannot be opened, or IP forwarding cannot be enabled.
 pub async fn run(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<()> {
-    let flags = &command_line.flags;
+    let CommandLine { flags, tuning } = command_line;
     if flags.cleanup {
         return cleanup().await;
     }
     let session = Session::from_file(&flags.kubeconfig)?;
-    let open = |directory| Checkpoint::open_or_remove(directory, flags.offline_boot);
-    let checkpoint = flags.cache_dir.as_deref().map(open).transpose()?.flatten();
+    let open = |directory| Checkpoint::open_or_remove(directory, tuning.offline_boot);
+    let checkpoint = tuning.cache_dir.as_deref().map(open).transpose()?.flatten();
     let client =
         Client::new(&session, "kube-proxy").context("connect to the API server")?.with_checkpoint(checkpoint);
     Sysctl::Exactly("net.ipv4.ip_forward", 1).apply()?;

@@ -1,5 +1,6 @@
-//! The whole command line: [`Flags`], and the settings that tune masquerading and conntrack.
+//! The whole command line: [`Flags`], and the settings of offline boot, masquerading and conntrack.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
@@ -28,6 +29,13 @@ pub struct CommandLine {
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Tuning {
+    /// Directory for the checkpoint of --offline-boot.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) cache_dir: Option<PathBuf>,
+    /// Save the watched objects in --cache-dir, and use them if the API server is unreachable at start.
+    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true)]
+    #[arg(requires_if("true", "cache_dir"))]
+    pub(crate) offline_boot: bool,
     /// Masquerade all traffic to cluster IPs, also that of Pods.
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true, help_heading = SERVICES)]
     pub(crate) masquerade_all: bool,

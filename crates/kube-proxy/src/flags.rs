@@ -44,13 +44,6 @@ pub struct Flags {
     /// Ignored; accepted for compatibility with upstream's kube-proxy.
     #[arg(long, default_value = "0.0.0.0", value_name = "ADDRESS")]
     pub bind_address: IpAddr,
-    /// Directory for the checkpoint of --offline-boot.
-    #[arg(long, value_name = "DIR")]
-    pub cache_dir: Option<PathBuf>,
-    /// Save the watched objects in --cache-dir, and use them if the API server is unreachable at start.
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true)]
-    #[arg(requires_if("true", "cache_dir"))]
-    pub offline_boot: bool,
     /// Remove kube-proxy's nftables table, iptables chains, routes and tunnel devices, then exit.
     #[arg(long)]
     pub cleanup: bool,
