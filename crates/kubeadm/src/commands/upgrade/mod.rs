@@ -80,6 +80,7 @@ pub async fn plan(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<Plan> {
     }
     plan.installation.warn_about_root(say);
     host::static_pods::warn_if_ignored(host, &plan.installation.daemons(), say);
+    host::preflight::warn_about_selinux(say);
     Ok(plan)
 }
 

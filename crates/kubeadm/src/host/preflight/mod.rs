@@ -130,6 +130,22 @@ fn has_oci_runtime(configuration: &str, is_installed: impl Fn(&str) -> bool) -> 
     named.chain(["runc", "crun"]).any(is_installed)
 }
 
+/// Kubelets up to 0.2.0 confined containers wherever the kernel had SELinux.
+pub(crate) fn warn_about_selinux(say: &dyn Fn(&str)) {
+    if Path::new("/sys/fs/selinux/enforce").exists()
+        && !enables_selinux(&output("containerd", &["config", "dump"]))
+    {
+        say(
+            "\t[WARNING SELinux]: new containers will not be confined; to confine them, set enable_selinux = true in \
+             /etc/containerd/config.toml before the upgrade",
+        );
+    }
+}
+
+fn enables_selinux(configuration: &str) -> bool {
+    configuration.lines().any(|line| line.trim() == "enable_selinux = true")
+}
+
 fn check_programs(host: &Host, role: &Role, findings: &mut Findings) {
     for (program, package) in
         [("nft", "nftables"), ("ip", "iproute2"), ("mount", "mount"), ("ctr", "containerd")]
@@ -283,6 +299,12 @@ mod tests {
         findings().judge(&["all".to_owned()], &say).expect("ignored");
         assert!(findings().judge(&["Swap".to_owned()], &say).is_err());
         assert_eq!(said.borrow()[1..3], ["\t[WARNING Swap]: on", "\t[WARNING Port-6443]: taken"]);
+    }
+
+    #[test]
+    fn selinux_is_read_from_containerds_dump() {
+        assert!(enables_selinux("[plugins.cri]\n    enable_selinux = true\n"));
+        assert!(!enables_selinux("[plugins.cri]\n    enable_selinux = false\n    enable_cdi = true\n"));
     }
 
     #[test]
