@@ -142,6 +142,7 @@ SLOW_SUITES = [
           "new-pods": "new Pods under a NetworkPolicy",
           "backends": "direct routes, VXLAN and WireGuard",
           "disable": "a foreign CNI plugin",
+          "step-aside": "CNI add-ons that come and go, and an nft that fails",
       }.items()),
     Suite("hosts", "the .deb and a real application on two Debian 13 guests", "tests/hosts", GUESTS),
     Suite("hosts-worker", "a guest that boots without its control plane, and churn with cgroup v2",
