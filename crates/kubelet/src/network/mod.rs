@@ -159,6 +159,13 @@ impl Network {
         fault.map_or(Ok(()), |fault| Err(fault.to_string()))
     }
 
+    /// Restarts kube-proxy's grace period, for it cannot recover while the API server is out of reach.
+    pub(crate) fn reset_proxy_grace(&self) {
+        if let Some(shared) = &self.shared {
+            shared.proxy_health.reset();
+        }
+    }
+
     /// Whether [`Network::check_proxy`] is worth repeating at once, as it is while the node starts.
     pub(crate) fn awaits_proxy(&self) -> bool {
         let now = container_runtime::time::monotonic();

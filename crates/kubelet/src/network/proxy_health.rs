@@ -13,6 +13,8 @@ use super::proxy_sync::ProxyFault;
 
 const FAILED_GRACE: Duration = Duration::from_secs(30);
 const DOWN_GRACE: Duration = Duration::from_secs(120);
+/// Long, because a slow API server delays the kube-proxy of every node.
+const STARTING_GRACE: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
 pub(super) struct ProxyHealth {
@@ -28,11 +30,15 @@ impl ProxyHealth {
         let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let is_ready = conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
         fault.filter(|fault| match fault {
-            // It waits for the API server, whose delays would take all nodes down at once.
-            ProxyFault::Starting => !is_ready,
+            ProxyFault::Starting => !is_ready || lasted >= STARTING_GRACE,
             ProxyFault::Down => !is_ready || lasted >= DOWN_GRACE,
             ProxyFault::Failed(_) => !is_ready || lasted >= FAILED_GRACE,
         })
+    }
+
+    /// Lets the grace period begin again at the next fault.
+    pub(super) fn reset(&self) {
+        *self.faulty_since.lock() = None;
     }
 
     /// Whether there is a fault that may well end at any moment.
@@ -62,13 +68,26 @@ mod tests {
             (90, None, "False", false),
             (100, Some(ProxyFault::Down), "True", false),
             (210, Some(ProxyFault::Down), "True", false),
-            (900, Some(ProxyFault::Starting), "True", false),
-            (910, Some(ProxyFault::Down), "True", true),
+            (390, Some(ProxyFault::Starting), "True", false),
+            (395, Some(ProxyFault::Down), "True", true),
+            (400, Some(ProxyFault::Starting), "True", true),
         ] {
             let node = json!({"status": {"conditions": [{"type": "Ready", "status": ready}]}});
             let node = serde_json::from_value(node).expect("a Node");
             let reported = health.observe(fault, &node, start + Duration::from_secs(second));
             assert_eq!(reported.is_some(), is_reported, "at {second} s");
         }
+    }
+
+    #[test]
+    fn an_outage_of_the_api_server_does_not_use_up_the_grace_period() {
+        let (health, start) = (ProxyHealth::default(), container_runtime::time::monotonic());
+        let node = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        let node: Node = serde_json::from_value(node).expect("a Node");
+        let is_reported = |now: Instant| health.observe(Some(ProxyFault::Starting), &node, now).is_some();
+        assert!(!is_reported(start));
+        health.reset();
+        assert!(!is_reported(start + STARTING_GRACE));
+        assert!(is_reported(start + STARTING_GRACE * 2));
     }
 }

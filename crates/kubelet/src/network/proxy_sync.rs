@@ -105,7 +105,7 @@ impl ProxyDirectory {
             }
         };
         tokio::time::timeout(SYNC_TIMEOUT, confirmed).await.map_err(|_| match self.fault() {
-            Some(fault @ ProxyFault::Failed(_)) => SyncError::Fault(fault),
+            Some(fault @ (ProxyFault::Failed(_) | ProxyFault::Starting)) => SyncError::Fault(fault),
             _ => SyncError::Timeout,
         })
     }

@@ -367,6 +367,7 @@ impl Reporter {
                 }
                 Err(error) => {
                     tracing::warn!(node = self.identity.name, error = %error, "cannot get the Node");
+                    self.network.reset_proxy_grace();
                     ticks.reset_after(Duration::from_secs(1));
                     continue;
                 }
