@@ -105,6 +105,17 @@ pub(super) fn stranded_pods<'a>(
     stranded.map(|connection| connection.pod.as_str()).collect()
 }
 
+/// The built-in network's Pods from an earlier pod CIDR: a Node that is deleted and registers again may
+/// get another. No node routes to them, and they keep the next owner of that CIDR from starting Pods.
+pub(super) fn pods_outside<'a>(pod_cidrs: &[IpNet], connections: &'a [Connection]) -> Vec<&'a str> {
+    let is_outside =
+        |address: &IpAddr| !pod_cidrs.is_empty() && !pod_cidrs.iter().any(|cidr| cidr.contains(address));
+    let outside = connections
+        .iter()
+        .filter(|connection| is_built_in(&connection.network) && connection.addresses.iter().any(is_outside));
+    outside.map(|connection| connection.pod.as_str()).collect()
+}
+
 /// The /24 or /64 around a Pod IP. Nodes publish these, so that few Pod starts change a Node.
 pub(super) fn range_of(address: IpAddr) -> IpNet {
     IpNet::new(address, if address.is_ipv4() { 24 } else { 64 }).map_or(address.into(), |range| range.trunc())

@@ -47,7 +47,7 @@ pub(super) async fn publish(
         }
     }
     set_condition(cluster, node, DEGRADED, observed.degraded()).await?;
-    let changed = observed.changed(name);
+    let changed = observed.changed(node);
     set_condition(cluster, node, CHANGED, changed.clone()).await?;
     if let Some((.., message)) = changed.filter(|_| condition(node, CHANGED).is_none()) {
         cluster.tell_node(name, EventMessage::warning(CHANGED, message));
@@ -65,8 +65,7 @@ impl Observed<'_> {
         let mut networks =
             self.connections.iter().map(|connection| &connection.network).chain(&self.configuration);
         let kept_mtu = annotation(node, MTU_ANNOTATION).filter(|_| networks.any(coexistence::is_built_in));
-        let cidrs = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
-        let cidrs: Vec<IpNet> = cidrs.filter_map(|text| text.parse().ok()).collect();
+        let cidrs = pod_cidrs(node);
         let addresses = self.connections.iter().flat_map(|connection| connection.addresses.iter().copied());
         let outside = addresses.filter(|address| !cidrs.iter().any(|cidr| cidr.contains(address)));
         let ranges = BTreeSet::from_iter(outside.map(coexistence::range_of));
@@ -91,20 +90,26 @@ impl Observed<'_> {
         })
     }
 
-    fn changed(&self, node: &str) -> Option<ConditionState> {
-        let current = self.configuration.as_ref()?;
-        let pods = coexistence::stranded_pods(current, &self.connections, self.bridge_name);
+    fn changed(&self, node: &Node) -> Option<ConditionState> {
+        let (current, name) = (self.configuration.as_ref()?, node.metadata.name.as_deref()?);
+        let mut pods = coexistence::stranded_pods(current, &self.connections, self.bridge_name);
+        pods.extend(coexistence::pods_outside(&pod_cidrs(node), &self.connections));
         let mut named = Vec::from_iter(pods.iter().copied().take(MAX_NAMED_PODS)).join(", ");
         if pods.len() > MAX_NAMED_PODS {
             named = format!("{named} and {} more", pods.len() - MAX_NAMED_PODS);
         }
         let message = format!(
             "new Pods use the CNI network {}, but these are still on the previous one: {named}; recreate them: \
-             kubectl delete pods -A --field-selector spec.nodeName={node},spec.hostNetwork=false,status.phase=Running",
+             kubectl delete pods -A --field-selector spec.nodeName={name},spec.hostNetwork=false,status.phase=Running",
             current.name
         );
         (!pods.is_empty()).then_some(("True", "PodsOnPreviousNetwork", message))
     }
+}
+
+fn pod_cidrs(node: &Node) -> Vec<IpNet> {
+    let cidrs = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
+    cidrs.filter_map(|text| text.parse().ok()).collect()
 }
 
 fn annotation(node: &Node, key: &str) -> Option<String> {

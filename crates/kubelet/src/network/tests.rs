@@ -202,6 +202,22 @@ async fn the_node_names_stranded_pods_and_foreign_ranges_until_the_add_on_is_gon
     assert_eq!(network.attached(), ["old"]);
 }
 
+#[tokio::test]
+async fn the_node_names_the_pods_of_its_earlier_pod_cidr() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let network = switching_node(dir.path());
+    connect(&network, "corten", "old", "10.244.1.2").await.expect("connected");
+    for (cidrs, is_named) in
+        [(json!(["10.244.1.0/24"]), false), (json!([]), false), (json!(["10.244.2.0/24"]), true)]
+    {
+        let cluster = crate::cluster::fake::Objects::default();
+        cluster.put("nodes", json!({"metadata": {"name": "n"}, "spec": {"podCIDRs": cidrs}}));
+        network.publish_status(&cluster, &cluster.node("n").await.expect("the Node")).await;
+        let node = cluster.find("nodes", "", "n").expect("the Node").to_string();
+        assert_eq!(node.contains("previous one: ns/old;"), is_named, "{node}");
+    }
+}
+
 #[test]
 fn multus_is_as_built_in_as_its_delegate() {
     for (plugin, expected) in [
