@@ -286,7 +286,7 @@ async fn a_nodes_network_fault_has_its_own_remedy() {
         (json!([{"type": "Ready", "status": "False", "message": rejected}]), ["no such map", "nft 1.0.2"]),
         (
             json!([{"type": "Ready", "status": "True"}, changed]),
-            ["ns/a", "--field-selector spec.nodeName=n,"],
+            ["ns/a", "spec.nodeName=n,spec.hostNetwork=false,status.phase!=Succeeded,status.phase!=Failed"],
         ),
     ] {
         let mut cluster = Cluster::new("True");

@@ -53,7 +53,10 @@ pub(super) fn advice(message: &str, node: &str) -> Option<String> {
 /// A Node with Pods that a change of the CNI configuration left on the previous network.
 pub(super) fn stranded_pods(node: &Node) -> Option<Finding> {
     let changed = condition!(node, "PodNetworkChanged").filter(|changed| changed.status == "True")?;
-    let selector = format!("spec.nodeName={},spec.hostNetwork=false,status.phase=Running", node.name());
+    let selector = format!(
+        "spec.nodeName={},spec.hostNetwork=false,status.phase!=Succeeded,status.phase!=Failed",
+        node.name()
+    );
     Some(
         Finding::failing("PodNetworkChanged", "has Pods on its previous pod network")
             .details(text(at!(changed.message)).split("; recreate").next())

@@ -100,7 +100,8 @@ impl Observed<'_> {
         }
         let message = format!(
             "new Pods use the CNI network {}, but these are still on the previous one: {named}; recreate them: \
-             kubectl delete pods -A --field-selector spec.nodeName={name},spec.hostNetwork=false,status.phase=Running",
+             kubectl delete pods -A --field-selector spec.nodeName={name},spec.hostNetwork=false,\
+             status.phase!=Succeeded,status.phase!=Failed",
             current.name
         );
         (!pods.is_empty()).then_some(("True", "PodsOnPreviousNetwork", message))

@@ -194,6 +194,10 @@ async fn the_node_names_stranded_pods_and_foreign_ranges_until_the_add_on_is_gon
     assert_eq!(node["metadata"]["annotations"], annotations);
     let message = node["status"]["conditions"][0]["message"].as_str().expect("a condition");
     assert!(message.contains("previous one: ns/old; recreate them: kubectl delete pods"), "{message}");
+    assert!(
+        message.ends_with("=false,status.phase!=Succeeded,status.phase!=Failed"),
+        "Pending Pods have IPs too"
+    );
 
     assert!(network.way_back().ends_with(&format!("rm {}", file.display())));
     assert!(network.detach("new", dir.path(), &pod_id("new")).await.is_err(), "DEL is retried");
