@@ -11,6 +11,7 @@ use client::Stream;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::TcpStream;
 use wire::node::PodRef;
 
@@ -24,6 +25,8 @@ use crate::storage::watch_cache::WatchCache;
 const HEAD_START: Duration = Duration::from_millis(200);
 /// Upstream's dial timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The idle time before TCP keepalive probes, and between them, as in Go's dialer by default.
+const KEEPALIVE_SECONDS: u32 = 15;
 /// How many failed attempts an error names.
 const MAX_ERRORS: usize = 3;
 
@@ -166,14 +169,24 @@ fn check_target(pod: &Object, ip: IpAddr) -> Result<(), String> {
 
 async fn direct(host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
     let stream = TcpStream::connect((host, port)).await?;
+    set_options(&stream)?;
+    Ok(Box::new(stream))
+}
+
+fn set_options(stream: &TcpStream) -> io::Result<()> {
     // A call must not wait for the acknowledgement of its first part.
     stream.set_nodelay(true)?;
-    Ok(Box::new(stream))
+    // A proxied watch only reads, and would otherwise never notice that its Pod's Node is gone.
+    setsockopt(stream, sockopt::KeepAlive, &true)?;
+    setsockopt(stream, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
+    setsockopt(stream, sockopt::TcpKeepInterval, &KEEPALIVE_SECONDS)?;
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use futures::future::{pending, ready};
+    use nix::sys::socket::getsockopt;
     use serde_json::json;
 
     use super::*;
@@ -198,6 +211,15 @@ mod tests {
             Err("refused".to_owned())
         };
         assert_eq!(first_success(vec![slow.boxed(), later.boxed()]).await, Ok(1));
+    }
+
+    #[tokio::test]
+    async fn direct_connections_probe_a_silent_peer() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let stream = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connects");
+        set_options(&stream).expect("set");
+        assert_eq!(getsockopt(&stream, sockopt::KeepAlive), Ok(true));
+        assert_eq!(getsockopt(&stream, sockopt::TcpKeepIdle), Ok(KEEPALIVE_SECONDS));
     }
 
     #[test]
