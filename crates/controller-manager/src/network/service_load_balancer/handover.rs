@@ -16,6 +16,8 @@ use sha2::{Digest as _, Sha256};
 use crate::objects::status;
 
 const CONDITION: &str = "corten.dev/NodeLoadBalancer";
+const PUBLISHED: &str = "Published";
+const REPUBLISHED: &str = "Republished";
 const INSTALLED: &str = "OtherLoadBalancerInstalled";
 const REMOVED: &str = "OtherLoadBalancerRemoved";
 const OVERWRITTEN: &str = "AddressesOverwritten";
@@ -50,7 +52,10 @@ pub(super) fn plan(
     let is_published = current.is_some_and(|condition| condition.message == published_message(&addresses));
     let has_node_address = !addresses.is_disjoint(node_addresses);
     let is_foreign = !is_published && !entries.is_empty() && !has_node_address;
-    let is_overwritten = !is_published && current.is_some_and(|condition| condition.status == "True");
+    // One write that leaves no foreign address is undone at once: the API server clears the addresses
+    // when the type changes, and a controller manager of release 0.2 does not update the condition.
+    let is_overwritten = !is_published
+        && current.is_some_and(|condition| condition.reason == REPUBLISHED && age(condition, now) < PAUSE);
     if let Some(name) = installed {
         // kube-vip would announce the nodes' addresses as its own.
         let withdraws = is_published || (current.is_none() && has_node_address);
@@ -73,8 +78,7 @@ pub(super) fn plan(
                        control plane: kubeadm reconfigure --disable=servicelb";
         return Some(step_aside(service, (OVERWRITTEN, message.to_owned()), false, now));
     }
-    let since = current.filter(|condition| condition.reason == OVERWRITTEN)?.last_transition_time.0;
-    let paused = Duration::try_from(now.duration_since(since)).unwrap_or_default();
+    let paused = age(current.filter(|condition| condition.reason == OVERWRITTEN)?, now);
     let mut graph = ActionGraph::default();
     graph.wake(PAUSE.checked_sub(paused).filter(|left| !left.is_zero())?);
     Some(graph)
@@ -89,9 +93,16 @@ pub(super) fn publish(service: &Service, addresses: &BTreeSet<String>, now: Time
     };
     let present: BTreeSet<String> = ingress(service).iter().filter_map(|entry| entry.ip.clone()).collect();
     let entries = (present != *addresses).then(|| addresses.iter().map(entry).collect::<Vec<_>>());
-    let record = (!addresses.is_empty())
-        .then(|| new_condition(service, "True", ("Published", published_message(addresses)), now));
-    write(service, entries, record)
+    let message = published_message(addresses);
+    let record = match condition(service) {
+        Some(old) if old.message == published_message(&present) => Condition { message, ..old.clone() },
+        Some(old) if old.status == "True" || old.reason == OVERWRITTEN => Condition {
+            last_transition_time: status::time(now),
+            ..new_condition(service, "True", (REPUBLISHED, message), now)
+        },
+        _ => new_condition(service, "True", (PUBLISHED, message), now),
+    };
+    write(service, entries, Some(record).filter(|_| !addresses.is_empty()))
 }
 
 /// The write that only removes the condition.
@@ -101,6 +112,10 @@ pub(super) fn unmark(service: &Service) -> Option<Action> {
 
 fn condition(service: &Service) -> Option<&Condition> {
     service.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == CONDITION)
+}
+
+fn age(condition: &Condition, now: Timestamp) -> Duration {
+    Duration::try_from(now.duration_since(condition.last_transition_time.0)).unwrap_or_default()
 }
 
 /// The addresses of a large cluster would not fit into a message.

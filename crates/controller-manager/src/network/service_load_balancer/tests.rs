@@ -192,6 +192,18 @@ fn the_ports_of_the_cluster_are_never_taken() {
 }
 
 #[test]
+fn addresses_from_a_leader_of_release_0_2_are_corrected_at_once() {
+    let nodes = vec![at("a", "10.0.0.1", json!({})), at("b", "10.0.0.2", json!({}))];
+    let mut current = service("s", json!({}));
+    apply(&plan_of(current.clone(), vec![], nodes.clone()), &mut current);
+    current.status.get_or_insert_default().load_balancer =
+        Some(object(json!({"ingress": [{"ip": "10.0.0.2"}]})));
+    let plan = plan_of(current.clone(), vec![], nodes);
+    assert!(apply(&plan, &mut current).is_empty(), "no Warning");
+    assert_eq!(super::handover::ingress(&current).len(), 2);
+}
+
+#[test]
 fn it_steps_aside_for_another_load_balancer_and_returns() {
     let (mut current, nodes) = (service("s", json!({})), vec![at("a", "10.0.0.1", json!({}))]);
     let metallb = Some("MetalLB");
@@ -202,10 +214,16 @@ fn it_steps_aside_for_another_load_balancer_and_returns() {
         (2, metallb, Some("192.0.2.1"), "192.0.2.1", ""),
         (3, None, None, "192.0.2.1", "OtherLoadBalancerRemoved"),
         (4, None, Some(""), "10.0.0.1", ""),
+        (5, None, Some(""), "10.0.0.1", ""),
         (5, None, Some(""), "", "AddressesOverwritten"),
         (9, None, None, "", ""),
         (10, None, None, "10.0.0.1", ""),
-        (11, None, Some("192.0.2.2"), "192.0.2.2", "AddressesOverwritten"),
+        (10, None, Some(""), "", "AddressesOverwritten"),
+        (15, None, None, "10.0.0.1", ""),
+        (20, None, Some(""), "10.0.0.1", ""),
+        (21, None, Some(""), "", "AddressesOverwritten"),
+        (26, None, None, "10.0.0.1", ""),
+        (40, None, Some("192.0.2.2"), "192.0.2.2", "AddressesOverwritten"),
         (99, None, None, "192.0.2.2", ""),
     ] {
         if let Some(address) = written {
