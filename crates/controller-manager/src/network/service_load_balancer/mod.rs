@@ -124,13 +124,15 @@ impl Reconciler for NodeLoadBalancer {
         let service = self.services.get_key(key);
         let service = service
             .filter(|service| (self.is_wanted && is_balanced(service)) || handover::is_marked(service))?;
+        let nodes = self.nodes.list();
         let other_load_balancer = load_balancer_indexes::NAMES.into_iter().find(|name| {
             let counts = [
                 self.deployments.count_indexed(LOAD_BALANCER, name),
                 self.daemon_sets.count_indexed(LOAD_BALANCER, name),
-                self.pods.count_indexed(LOAD_BALANCER, name),
             ];
+            let pods = self.pods.indexed(LOAD_BALANCER, name);
             counts.into_iter().flatten().any(|count| count > 0)
+                || pods.iter().any(|pod| plan::runs_on_control_plane(pod, &nodes))
         });
         let slices = self.slices.indexed(TIED_TO, &key.to_string());
         let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().flatten());
@@ -139,7 +141,7 @@ impl Reconciler for NodeLoadBalancer {
         Some(Observed {
             service,
             others: self.services.list(),
-            nodes: self.nodes.list(),
+            nodes,
             serving,
             other_load_balancer,
             is_enabled: self.is_wanted,

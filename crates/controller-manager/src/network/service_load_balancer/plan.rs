@@ -1,6 +1,7 @@
 //! Which nodes' addresses a service has.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use api::IntOrString;
 use api::types::core::v1::{Node, Service};
@@ -10,6 +11,7 @@ use reconcile::{Action, ActionGraph, Step};
 
 use super::Observed;
 use super::handover::{self, ingress};
+use crate::informers::trimmed_pod::Pod;
 use crate::network::service_pods;
 use crate::objects::{nodes, owners};
 
@@ -60,6 +62,13 @@ fn ports(service: &Service) -> BTreeSet<(String, i32)> {
 /// Whether a node is a control plane.
 pub(super) fn is_control_plane(node: &Node) -> bool {
     node.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(CONTROL_PLANE))
+}
+
+/// Whether a Pod can stand for an installed load balancer. Any kubelet may create a mirror Pod in
+/// `kube-system`, and a worker must not be able to take the addresses of all Services away.
+pub(super) fn runs_on_control_plane(pod: &Pod, nodes: &[Arc<Node>]) -> bool {
+    let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
+    nodes.iter().any(|node| node.metadata.name.as_ref() == name && is_control_plane(node))
 }
 
 /// The ports that the API server and cluster DNS listen on: the targets of their Services.
@@ -135,7 +144,7 @@ fn addresses(observed: &Observed) -> BTreeSet<String> {
     let local =
         service.spec.as_ref().and_then(|spec| spec.external_traffic_policy.as_deref()) == Some("Local");
     let reserved = control_plane_ports(observed);
-    let forwards = |node: &&std::sync::Arc<Node>| {
+    let forwards = |node: &&Arc<Node>| {
         concern(node).0
             && reserved_port(service, node, reserved).is_none()
             && (!local || observed.serving.contains(owners::name(&***node)))

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Observed, plan};
 use crate::fault_simulation::{Trial, delete, merge};
+use crate::informers::trimmed_pod::Pod;
 use crate::testing::{node, now, object};
 
 fn service(name: &str, changes: Value) -> Service {
@@ -201,6 +202,16 @@ fn addresses_from_a_leader_of_release_0_2_are_corrected_at_once() {
     let plan = plan_of(current.clone(), vec![], nodes);
     assert!(apply(&plan, &mut current).is_empty(), "no Warning");
     assert_eq!(super::handover::ingress(&current).len(), 2);
+}
+
+#[test]
+fn only_a_static_pod_of_a_control_plane_counts_as_a_load_balancer() {
+    let labelled = json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}});
+    let nodes = [at("a", "10.0.0.1", labelled), at("b", "10.0.0.2", json!({}))].map(Arc::new);
+    for (name, expected) in [("a", true), ("b", false), ("gone", false)] {
+        let pod: Pod = object(json!({"metadata": {"name": "kube-vip"}, "spec": {"nodeName": name}}));
+        assert_eq!(plan::runs_on_control_plane(&pod, &nodes), expected, "{name}");
+    }
 }
 
 #[test]
