@@ -84,8 +84,14 @@ pub(super) fn plan(
     Some(graph)
 }
 
-/// The write that gives a Service these addresses, with the condition that records them.
-pub(super) fn publish(service: &Service, addresses: &BTreeSet<String>, now: Timestamp) -> Option<Action> {
+/// The write that gives a Service these addresses, with the condition that records them. A Service that
+/// `is_ours` keeps the condition when it loses its addresses, so that a foreign write still shows.
+pub(super) fn publish(
+    service: &Service,
+    addresses: &BTreeSet<String>,
+    is_ours: bool,
+    now: Timestamp,
+) -> Option<Action> {
     let entry = |address: &String| LoadBalancerIngress {
         ip: Some(address.clone()),
         ip_mode: Some("VIP".to_owned()),
@@ -102,7 +108,8 @@ pub(super) fn publish(service: &Service, addresses: &BTreeSet<String>, now: Time
         },
         _ => new_condition(service, "True", (PUBLISHED, message), now),
     };
-    write(service, entries, Some(record).filter(|_| !addresses.is_empty()))
+    let is_recorded = is_ours && (entries.is_some() || !present.is_empty() || is_marked(service));
+    write(service, entries, is_recorded.then_some(record))
 }
 
 /// The write that only removes the condition.
@@ -120,6 +127,9 @@ fn age(condition: &Condition, now: Timestamp) -> Duration {
 
 /// The addresses of a large cluster would not fit into a message.
 fn published_message(addresses: &BTreeSet<String>) -> String {
+    if addresses.is_empty() {
+        return "no node can forward for the Service".to_owned();
+    }
     let digest = Sha256::digest(Vec::from_iter(addresses.iter().map(String::as_str)).join(",").as_bytes());
     let checksum = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
     format!("the addresses are those of the nodes (checksum {checksum:08x})")

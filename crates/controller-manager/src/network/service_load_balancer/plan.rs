@@ -209,7 +209,7 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     // The Service that loses a port gives its addresses up first.
     let in_use = addresses_in_use(observed);
     wanted.retain(|address| has.contains(address) || !in_use.contains(address.as_str()));
-    let Some(write) = handover::publish(service, &wanted, now) else { return graph };
+    let Some(write) = handover::publish(service, &wanted, is_ours(service), now) else { return graph };
     if !wanted.is_subset(&has) {
         for (protocol, port) in ports(service) {
             graph.lock(format!("load-balancer-port/{protocol}/{port}"));

@@ -215,6 +215,20 @@ fn only_a_static_pod_of_a_control_plane_counts_as_a_load_balancer() {
 }
 
 #[test]
+fn a_node_address_from_another_controller_is_not_removed_for_ever() {
+    // The node has no endpoint, so the built-in load balancer wants no address.
+    let nodes = vec![at("a", "10.0.0.1", json!({}))];
+    let mut current = service("s", json!({"spec": {"externalTrafficPolicy": "Local"}}));
+    for (count, warning) in [(0, ""), (0, ""), (1, "AddressesOverwritten"), (1, "")] {
+        current.status.get_or_insert_default().load_balancer =
+            Some(object(json!({"ingress": [{"ip": "10.0.0.1"}]})));
+        let plan = plan_of(current.clone(), vec![], nodes.clone());
+        assert_eq!(apply(&plan, &mut current).concat(), warning);
+        assert_eq!(super::handover::ingress(&current).len(), count);
+    }
+}
+
+#[test]
 fn it_steps_aside_for_another_load_balancer_and_returns() {
     let (mut current, nodes) = (service("s", json!({})), vec![at("a", "10.0.0.1", json!({}))]);
     let metallb = Some("MetalLB");
