@@ -33,11 +33,11 @@ pub(crate) struct Tuning {
     #[arg(long, value_name = "DIR")]
     pub(crate) cache_dir: Option<PathBuf>,
     /// Save the watched objects in --cache-dir, and use them if the API server is unreachable at start.
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true)]
+    #[arg(long, num_args = 0..=1, value_name = "BOOL", hide_possible_values = true)]
     #[arg(requires_if("true", "cache_dir"))]
     pub(crate) offline_boot: bool,
     /// Masquerade all traffic to cluster IPs, also that of Pods.
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true, help_heading = SERVICES)]
+    #[arg(long, num_args = 0..=1, value_name = "BOOL", hide_possible_values = true, help_heading = SERVICES)]
     pub(crate) masquerade_all: bool,
     /// Conntrack entries per CPU core; 32768 if only --conntrack-min is set. With 0, or without both flags, the kernel's limit stays.
     #[arg(long, value_name = "COUNT", help_heading = SERVICES)]
@@ -46,7 +46,7 @@ pub(crate) struct Tuning {
     #[arg(long, value_name = "COUNT", help_heading = SERVICES)]
     conntrack_min: Option<u32>,
     /// Do not mark TCP packets outside the window as invalid.
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", hide_possible_values = true, help_heading = SERVICES)]
+    #[arg(long, num_args = 0..=1, value_name = "BOOL", hide_possible_values = true, help_heading = SERVICES)]
     conntrack_tcp_be_liberal: bool,
     /// Conntrack idle timeout of UDP flows without a reply; 0 keeps the kernel's value.
     #[arg(long, default_value = "0s", value_parser = api::duration::parse_flag, value_name = "DURATION", help_heading = SERVICES)]
@@ -90,8 +90,9 @@ impl Tuning {
         let scaled = u64::from(per_core) * cores;
         let size =
             if scaled > MAX_SCALED_TABLE_SIZE { MAX_SCALED_TABLE_SIZE } else { scaled.max(minimum.into()) };
-        // Generated configuration files repeat the defaults, which must not undo an operator's sysctl.
-        let limit = if (per_core, minimum) == DEFAULT_TABLE_SIZE {
+        // Generated configuration files repeat the defaults, and release 0.2 ignored those and 0. Neither
+        // may undo an operator's sysctl.
+        let limit = if per_core == DEFAULT_TABLE_SIZE.0 && [0, DEFAULT_TABLE_SIZE.1].contains(&minimum) {
             Sysctl::AtLeast(TABLE_SIZE, size)
         } else {
             Sysctl::Exactly(TABLE_SIZE, size)
@@ -115,6 +116,7 @@ mod tests {
             ("", 8, None),
             ("--conntrack-max-per-core=0 --conntrack-min=500000", 8, None),
             ("--conntrack-min=500000", 8, Some(Sysctl::Exactly(TABLE_SIZE, 500_000))),
+            ("--conntrack-min=0", 2, Some(Sysctl::AtLeast(TABLE_SIZE, 65_536))),
             ("--conntrack-min=1000", 8, Some(Sysctl::Exactly(TABLE_SIZE, 262_144))),
             ("--conntrack-max-per-core=1000", 8, Some(Sysctl::Exactly(TABLE_SIZE, 131_072))),
             ("--conntrack-max-per-core=65536", 64, Some(Sysctl::Exactly(TABLE_SIZE, 1_048_576))),
