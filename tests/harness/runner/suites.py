@@ -106,6 +106,11 @@ TESTS = [
 SLOW_SUITES = [
     Suite("advisories", "cargo-deny: the RustSec advisories of today", "cargo-deny --locked check advisories",
           (COMPILER, tool("cargo-deny")), is_check=True),
+    # A type check needs no C, so `true` stands in for Apple's compiler.
+    Suite("kubectl-macos", "kubectl's type check for macOS",
+          "CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true "
+          "cargo check --locked --package kubectl --target aarch64-apple-darwin",
+          (COMPILER, rust_target("aarch64-apple-darwin")), is_check=True),
     Suite("fuzz", "coverage-guided fuzzing of the parsers", "tests/fuzz/run",
           (COMPILER, tool("cargo-fuzz", COMPILER)), is_check=True),
     Suite("controllers", "the controllers, against recordings of stock Kubernetes",
