@@ -51,7 +51,7 @@ fn running(machine: &Machine, daemon: &str) -> anyhow::Result<String> {
 /// Everything that a cluster leaves on a host, as text.
 fn traces(machine: &Machine) -> anyhow::Result<String> {
     machine.run(
-        "for path in /etc/kubernetes /var/lib/kubelet /var/lib/corten /var/lib/cni /run/kubelet /var/log/pods \
+        "for path in /etc/kubernetes/* /var/lib/kubelet /var/lib/corten /var/lib/cni /run/kubelet /var/log/pods \
            /run/kube-proxy /var/cache/kube-proxy /var/cache/kube-dns /var/cache/private/kube-dns; do \
            [ ! -e $path ] || echo file $path; done; \
          ls /etc/systemd/system /etc/cni/net.d 2>/dev/null | sed 's/^/unit /'; \
@@ -107,7 +107,7 @@ impl Cluster {
         let error = second.refused(&other)?;
         ensure!(error.contains("token is unknown"), "another token: {error}");
         second
-            .run("test ! -e /etc/kubernetes && test ! -e /var/lib/kubelet")
+            .run("test -z \"$(find /etc/kubernetes ! -type d)\" && test ! -e /var/lib/kubelet")
             .context("a join that failed left files")?;
         Ok(())
     }

@@ -42,7 +42,7 @@ fn restore(plane: &Machine) -> anyhow::Result<()> {
         let error = plane.refused(&format!("kubeadm restore {BACKUP} {flag}"))?;
         ensure!(error.contains(expected), "{error}");
     }
-    plane.run("test ! -e /etc/kubernetes")?;
+    plane.run("test -z \"$(find /etc/kubernetes ! -type d)\"")?;
     plane.run(&format!("kubeadm restore {BACKUP} --passphrase-file {PASSPHRASE}")).map(drop)
 }
 

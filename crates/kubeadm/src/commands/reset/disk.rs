@@ -63,10 +63,8 @@ pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMu
     for file in files(host).into_iter().filter(|file| file.exists()) {
         step(&format!("Deleting {}", file.display()), remove(&file));
     }
-    let manifests = static_pods::directory(host);
-    for directory in
-        [host.pki.as_path(), &manifests, &host.configuration].into_iter().chain(host.data.parent())
-    {
+    // The directory of static Pods belongs to the package, and stays.
+    for directory in [host.pki.as_path(), &host.configuration].into_iter().chain(host.data.parent()) {
         if fs::remove_dir(directory).is_ok() {
             step(&format!("Deleting the empty {}", directory.display()), Ok(()));
         }
