@@ -100,9 +100,7 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
         .with_resolv_conf(flags.resolv_conf.clone())
         .with_seccomp_default(flags.seccomp_default);
     let store = ImageStore::new(containerd);
-    if let Some(directory) = &flags.image_archives {
-        archive::import_directory(&store, directory).await;
-    }
+    import_archives(&flags, &store).await;
     let collector =
         ImageGc::new(store.clone(), image_gc_policy(&flags)?, images.clone(), &name, Arc::clone(&cluster));
     let plugins = Plugins::new(&flags, &name, &cluster);
@@ -154,6 +152,12 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
     serve_until_shutdown(&CommandLine { flags, tuning }, figures, shell, tasks, checkpoint).await
+}
+
+async fn import_archives(flags: &Flags, store: &ImageStore) {
+    if let Some(directory) = &flags.image_archives {
+        archive::import_directory(store, directory).await;
+    }
 }
 
 fn prepare_host(flags: &Flags) -> anyhow::Result<()> {

@@ -242,7 +242,7 @@ mod tests {
             put_frame(&mut wire, *kind, *flags, 1, payload);
         }
         let (mut filter, mut input, mut output) = (AuthorityFilter::new(), BytesMut::new(), Vec::new());
-        for byte in wire.to_vec() {
+        for byte in wire {
             input.put_u8(byte);
             output.extend_from_slice(&filter.decode(&mut input)?.unwrap_or_default());
         }
