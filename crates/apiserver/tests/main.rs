@@ -10,6 +10,7 @@ mod authorization;
 mod cel;
 mod contract;
 mod custom;
+mod dns_handover;
 mod envtest;
 mod evictions;
 mod flow_control;

@@ -5,6 +5,7 @@
 //! [`extension`] tells extension API servers whom to believe.
 
 mod extension;
+mod handover;
 mod roles;
 
 use std::net::IpAddr;
@@ -91,6 +92,9 @@ pub(crate) async fn run(
             }
             if let Err(error) = publish_endpoints(&api_service, &endpoint).await {
                 tracing::warn!(error = format!("{error:#}"), "cannot publish the API server's endpoints");
+            }
+            if let Err(error) = handover::reconcile(&api_service).await {
+                tracing::warn!(error = format!("{error:#}"), "cannot hand a Service over to its Pods");
             }
         }
     });
@@ -239,7 +243,8 @@ fn slices_on_control_planes(
     let mut slices = Vec::new();
     for service in api_service.registry().cache().resource("", "services").list(&selected, 0, None).0 {
         let service = service.object().context("cannot read a service")?;
-        if service.at(&["metadata", "annotations", annotation]).is_none() {
+        if service.at(&["metadata", "annotations", annotation]).is_none() || handover::has_selector(&service)
+        {
             continue;
         }
         let ports = service.at(&["spec", "ports"]).and_then(Value::as_array).into_iter().flatten();

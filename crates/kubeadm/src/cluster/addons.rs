@@ -80,10 +80,8 @@ pub(crate) async fn publish_dns_on_port(
 /// Deletes the Service of the built-in DNS, unless an add-on has taken it over.
 pub(crate) async fn withdraw_dns(client: &Client) -> anyhow::Result<()> {
     let Some(service) = client.find::<Service>("kube-system", NAME).await? else { return Ok(()) };
-    if service.spec.is_some_and(|spec| spec.selector.is_some()) {
-        let patch = Patch::Merge(json!({"metadata": {"annotations": {ON_CONTROL_PLANES: null}}}));
-        client.patch::<Service>("kube-system", NAME, &patch).await?;
-    } else {
+    // With a selector, the API server completes the handover, and needs the annotation for that.
+    if service.spec.is_none_or(|spec| spec.selector.is_none()) {
         client.delete::<Service>("kube-system", NAME, &DeleteOptions::default()).await?;
     }
     match client.delete::<EndpointSlice>("kube-system", NAME, &DeleteOptions::default()).await {
