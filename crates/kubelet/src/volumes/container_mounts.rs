@@ -55,7 +55,7 @@ impl VolumeManager {
             }
             if let Some(sub_path) = &one.sub_path {
                 subpath::bind(&one.volume_path, sub_path, &one.mount.source)
-                    .map_err(|error| one.error(error))?;
+                    .map_err(|error| one.error(sub_path_error(&error)))?;
             }
         }
         Ok(planned.into_iter().map(|one| one.mount).collect())
@@ -148,8 +148,23 @@ async fn prepare_source(planned: &PlannedMount<'_>) -> io::Result<()> {
     let (base, target) = (planned.volume_path.clone(), planned.mount.source.clone());
     let path = base.join(&sub_path);
     // Two steps, so that a lookup that returns after its timeout mounts nothing.
-    let source = blocking::with_timeout(&path, move || subpath::resolve(&base, &sub_path)).await?;
-    blocking::with_timeout(&planned.mount.source, move || subpath::attach(&source, &target)).await
+    let source = blocking::with_timeout(&path, move || subpath::resolve(&base, &sub_path)).await;
+    let source = source.map_err(|error| sub_path_error(&error))?;
+    let attached =
+        blocking::with_timeout(&planned.mount.source, move || subpath::attach(&source, &target)).await;
+    attached.map_err(|error| sub_path_error(&error))
+}
+
+/// Names the `subPath`, as upstream's message does. A container's symbolic link can point anywhere, so the
+/// message does not tell whether its target exists on the host.
+fn sub_path_error(error: &io::Error) -> io::Error {
+    let cause = match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::InvalidInput => {
+            "it leads outside the volume, or cannot be resolved".to_owned()
+        }
+        _ => error.to_string(),
+    };
+    io::Error::other(format!("failed to prepare subPath: {cause}"))
 }
 
 fn ensure_host_path(source: &HostPathVolumeSource) -> io::Result<()> {
@@ -270,6 +285,23 @@ mod tests {
         assert!(volumes.prepare_mounts(&typed, container, &ready, &[]).await.is_err() && !path.exists());
         volumes.prepare_mounts(&pod, container, &ready, &[]).await.expect("prepared");
         assert!(path.is_dir());
+    }
+
+    #[tokio::test]
+    async fn links_out_of_a_volume_fail_alike_and_name_the_sub_path() {
+        let (dir, cluster) = (tempfile::tempdir().expect("temp dir"), Arc::new(Objects::default()));
+        let (volumes, path) = (manager(&dir.path().join("kubelet"), &cluster), dir.path().join("volume"));
+        std::fs::create_dir(&path).expect("created");
+        std::fs::write(dir.path().join("file"), "").expect("written");
+        for (link, target) in [("existing", "file"), ("missing", "missing"), ("below", "file/below")] {
+            std::os::unix::fs::symlink(dir.path().join(target), path.join(link)).expect("linked");
+            let pod = pod_with(json!({"hostPath": {"path": path}}), link);
+            let ready = volumes.prepare(&pod).await.expect("ready");
+            let mounts = volumes.prepare_mounts(&pod, &pod::spec(&pod).containers[0], &ready, &[]).await;
+            let message = mounts.map(drop).expect_err("refused").to_string();
+            let wanted = "failed to prepare subPath: it leads outside the volume, or cannot be resolved";
+            assert!(message.ends_with(wanted), "{link}: {message}");
+        }
     }
 
     #[test]

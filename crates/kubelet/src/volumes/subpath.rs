@@ -85,8 +85,9 @@ pub(super) fn resolve(base: &Path, sub_path: &str) -> io::Result<File> {
     let root = File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(&base)?;
     // No link is followed here, so one that was swapped in since the evaluation cannot lead out.
     let open = |path: &Path| -> io::Result<File> {
-        let inside =
-            path.strip_prefix(&base).map_err(|_| io::Error::other("subPath leads outside the volume"))?;
+        let inside = path
+            .strip_prefix(&base)
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "subPath leads outside the volume"))?;
         if inside.as_os_str().is_empty() {
             return root.try_clone();
         }
