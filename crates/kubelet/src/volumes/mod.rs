@@ -160,6 +160,8 @@ pub struct VolumeManager {
     local_paths: Arc<Mutex<HashMap<(String, String), PathBuf>>>,
     /// By `UID/VOLUME`: a refresh and a container start may both write a volume.
     projecting: KeyedLocks,
+    /// By PersistentVolume: held while a `ReadWriteOncePod` volume is checked and mounted.
+    exclusive: KeyedLocks,
 }
 
 /// The names of the volumes that containers of a pod use: others are never made.
@@ -184,6 +186,7 @@ impl VolumeManager {
             claimed: Arc::default(),
             local_paths: Arc::default(),
             projecting: KeyedLocks::default(),
+            exclusive: KeyedLocks::default(),
         }
     }
 

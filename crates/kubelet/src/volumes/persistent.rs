@@ -14,7 +14,7 @@ use nix::mount::{MsFlags, mount};
 use super::claims::Claimed;
 use super::csi::plan::MountRequest;
 use super::{
-    Ready, VolumeError, VolumeManager, blocking, disks, fs_group, give, host_path, kernel, local_path,
+    Ready, VolumeError, VolumeManager, blocking, csi, disks, fs_group, give, host_path, kernel, local_path,
     unsupported,
 };
 use crate::cluster::{self, EventMessage};
@@ -31,9 +31,13 @@ impl VolumeManager {
         let io = |source| VolumeError::Io { volume: name.clone(), source };
         let is_read_only = claimed.is_read_only;
         let options = spec.mount_options.clone().unwrap_or_default();
+        let is_for_one_pod = spec.access_modes.as_ref().is_some_and(|modes| *modes == ["ReadWriteOncePod"]);
+        let _alone = if is_for_one_pod { Some(self.exclusive.take(&name).await) } else { None };
+        if is_for_one_pod {
+            self.check_unused(&uid, &name).map_err(io)?;
+        }
         if let Some(source) = &spec.csi {
             let mut wanted = MountRequest::claimed(claimed, source);
-            let is_for_one_pod = wanted.access_modes == ["ReadWriteOncePod"];
             if is_for_one_pod && self.allocations.node().has_selinux {
                 let unfit = |why| VolumeError::Unfit { volume: name.clone(), why };
                 wanted.label = security_modules::mount_label(pod, &volume.name).map_err(unfit)?;
@@ -64,6 +68,25 @@ impl VolumeManager {
             return self.disk(pod, &name, &wanted, claimed.is_block(), &options).await;
         }
         Err(unsupported(&volume.name))
+    }
+
+    /// Enforces `ReadWriteOncePod` for a Pod that has bypassed the scheduler. A Pod that has the volume keeps it.
+    fn check_unused(&self, uid: &str, volume: &str) -> io::Result<()> {
+        let has_volume = |pod: &str| {
+            let is_mounted = |kind: &str| {
+                let path = self.directory(pod, kind, volume);
+                path.parent().is_some_and(Path::exists) && mounts::is_mounted(&path)
+            };
+            csi::may_be_published(&self.directory(pod, "csi", volume))
+                || is_mounted("local-volume")
+                || is_mounted("nfs")
+        };
+        if has_volume(uid) || !self.pods().iter().any(|other| has_volume(other)) {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "volume uses the ReadWriteOncePod access mode and is already in use by another pod",
+        ))
     }
 
     /// A volume of the local-path provisioner. One of type `hostPath` has no bind mount and no `fsGroup`.

@@ -59,6 +59,11 @@ fn rpc_error(status: &tonic::Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
+/// Whether the record in a Pod's volume directory says that the driver has, or may have, published it.
+pub(super) fn may_be_published(directory: &Path) -> bool {
+    TrackedMount::load(directory).is_ok_and(|mount| mount.is_some_and(|mount| !mount.is_unmounted()))
+}
+
 impl Csi {
     /// CSI below a kubelet's directory.
     #[must_use]

@@ -251,6 +251,27 @@ fn pod(uid: &str, volume: Value) -> Pod {
 }
 
 #[tokio::test]
+async fn a_read_write_once_pod_volume_is_published_to_one_pod_at_a_time() {
+    let world = World::new().await;
+    world.claim(true);
+    let mut volume = world.cluster.find("persistentvolumes", "", "pv").expect("the volume");
+    volume["spec"]["accessModes"] = json!(["ReadWriteOncePod"]);
+    world.cluster.put("persistentvolumes", volume);
+    let claim = json!({"persistentVolumeClaim": {"claimName": "c"}});
+    let (a, b) = (pod("a", claim.clone()), pod("b", claim));
+    let (first, second) = tokio::join!(world.volumes.prepare(&a), world.volumes.prepare(&b));
+    assert_ne!(first.is_ok(), second.is_ok());
+    let (holder, uid, waiting) = if first.is_ok() { (&a, "a", &b) } else { (&b, "b", &a) };
+
+    let volumes = world.restarted();
+    let error = volumes.prepare(waiting).await.expect_err("in use").to_string();
+    assert!(error.ends_with("ReadWriteOncePod access mode and is already in use by another pod"), "{error}");
+    volumes.prepare(holder).await.expect("the holder keeps it");
+    volumes.remove(uid).await.expect("removed");
+    volumes.prepare(waiting).await.expect("free again");
+}
+
+#[tokio::test]
 async fn a_volume_is_staged_once_and_unstaged_after_the_last() {
     let world = World::new().await;
     world.claim(false);
