@@ -215,6 +215,7 @@ async fn only_unused_volumes_are_opened_and_only_dedicated_parents_are_closed() 
 async fn a_local_path_directory_is_created_once() {
     for kind in ["local", "hostPath"] {
         let node = Node::start();
+        fs::create_dir(node.path("kubelet")).expect("mkdir");
         let directory = node.provision(kind);
         let ready = node.volumes.prepare(&pod_with("a", claim(false), json!({}))).await.expect("created");
         assert!(ready["v"].takes_label, "{kind}");
