@@ -3,4 +3,5 @@
 
 pub mod allocation;
 pub mod devices;
+mod extended_resources;
 pub mod topology_manager;

@@ -12,6 +12,7 @@ use container_runtime::pod::resources::{Amounts, QosClass, qos_class, requests};
 use container_runtime::runtime::namespaces::sysctl_name;
 
 use crate::pods::worker::stage::Verdict;
+use crate::resource_managers::extended_resources::is_backed_by_claim;
 
 /// What a node is, as far as pods depend on it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -310,7 +311,7 @@ pub fn shortages(pod: &Pod, others: &[&Pod], allocatable: &Amounts) -> Vec<Short
         let (name, requested) = ("pods".to_owned(), Quantity::from_units(1));
         short.push(Shortage { name, requested, used: pods, capacity: *capacity });
     }
-    let wanted: Vec<(String, Quantity)> = requests(pod)
+    let wanted: Vec<(String, Quantity)> = node_requests(pod)
         .into_iter()
         // A resource that this node does not know is the cluster's, or a device claim's; but huge
         // pages are the kernel's.
@@ -321,7 +322,7 @@ pub fn shortages(pod: &Pod, others: &[&Pod], allocatable: &Amounts) -> Vec<Short
     if wanted.is_empty() {
         return short;
     }
-    let taken: Vec<Amounts> = others.iter().map(|other| requests(other)).collect();
+    let taken: Vec<Amounts> = others.iter().map(|other| node_requests(other)).collect();
     for (name, requested) in wanted {
         let mut used = Quantity::ZERO;
         taken.iter().filter_map(|one| one.get(&name)).for_each(|amount| used += *amount);
@@ -331,4 +332,11 @@ pub fn shortages(pod: &Pod, others: &[&Pod], allocatable: &Amounts) -> Vec<Short
         }
     }
     short
+}
+
+/// The requests that the Node's allocatable resources must cover.
+fn node_requests(pod: &Pod) -> Amounts {
+    let mut amounts = requests(pod);
+    amounts.retain(|name, _| !is_backed_by_claim(pod, name));
+    amounts
 }

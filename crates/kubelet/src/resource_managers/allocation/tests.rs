@@ -36,6 +36,19 @@ fn node() -> NodeFacts {
 const TOLERANT: &str = r#"[{"operator": "Exists"}]"#;
 
 #[test]
+fn a_resource_that_a_claim_provides_needs_no_allocatable_amount() {
+    let node =
+        NodeFacts { allocatable: [("a.com/card".to_owned(), Quantity::ZERO)].into(), ..NodeFacts::default() };
+    let spec = json!({"containers": [{"name": "c", "resources": {"requests": {"a.com/card": "1"}}}]});
+    let mut pod = Arc::unwrap_or_clone(a_pod("p", spec));
+    assert!(matches!(admit(&pod, &[], &node), Answer::Short(..)));
+    let mapping = json!({"containerName": "c", "resourceName": "a.com/card", "requestName": "r"});
+    let claim = json!({"resourceClaimName": "made", "requestMappings": [mapping]});
+    pod.status = serde_json::from_value(json!({"extendedResourceClaimStatus": claim})).expect("a status");
+    assert_eq!(admit(&pod, &[], &node), Answer::Admitted);
+}
+
+#[test]
 fn who_is_taken_on() {
     let tolerations: Value = serde_json::from_str(TOLERANT).expect("json");
     let with = |mut spec: Value| {

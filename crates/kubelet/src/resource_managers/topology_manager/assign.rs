@@ -16,6 +16,7 @@ use super::memory_manager::{Held, Memory};
 use super::options::{CpuOptions, TopologyOptions};
 use super::topology::{Cpus, Distances, Sizes, Topology};
 use crate::pods::worker::stage::Verdict;
+use crate::resource_managers::extended_resources::is_backed_by_claim;
 
 /// For whom resources are near to each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -116,7 +117,7 @@ impl Scene<'_> {
         amounts.retain(|name, amount| match name.as_str() {
             "cpu" => is_guaranteed && self.machine.reserved.is_some() && amount.is_whole(),
             name if is_memory(name) => is_guaranteed && self.machine.memory.is_some(),
-            name => self.inventory.contains_key(name),
+            name => self.inventory.contains_key(name) && !is_backed_by_claim(pod, name),
         });
         amounts
     }

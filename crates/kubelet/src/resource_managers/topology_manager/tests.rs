@@ -207,6 +207,18 @@ fn plugins_choose_among_near_devices() {
 }
 
 #[test]
+fn a_resource_that_a_claim_provides_takes_no_device_of_a_plugin() {
+    let all = TopologyManager::new(Machine::default()).expect("a machine");
+    let mut pod = a_pod("p", Vec::new(), vec![container("c", "1", "1Gi", 3)]);
+    assert!(all.admit(&pod, &cards()).is_err());
+    let mapping = json!({"containerName": "c", "resourceName": "a.com/card", "requestName": "r"});
+    let claim = json!({"resourceClaimName": "made", "requestMappings": [mapping]});
+    pod.status = serde_json::from_value(json!({"extendedResourceClaimStatus": claim})).expect("a status");
+    assert_eq!(all.admit(&pod, &cards()), Ok(()));
+    assert_eq!(shown(&all, "p"), [""; 0]);
+}
+
+#[test]
 fn a_preference_moves_the_devices_of_later_containers() {
     let all = TopologyManager::new(Machine::default()).expect("a machine");
     let [init, first, second] = ["i", "a", "b"].map(|name| container(name, "1", "1Gi", 1));
