@@ -14,6 +14,12 @@ pub(super) async fn set_up(source: &HostPathVolumeSource) -> io::Result<PathBuf>
     blocking::with_timeout(Path::new(&source.path), move || prepare(&owned)).await
 }
 
+/// [`create_if_missing`], off the event loop.
+pub(crate) async fn ensure_exists(path: &Path) -> io::Result<()> {
+    let owned = path.to_owned();
+    blocking::with_timeout(path, move || create_if_missing(&owned)).await
+}
+
 /// Creates a directory for a container that is about to start, as upstream's runtime does.
 pub(super) fn create_if_missing(path: &Path) -> io::Result<()> {
     if path.try_exists()? {

@@ -15,7 +15,7 @@ mod device_links;
 mod disks;
 mod empty_dir;
 pub mod fs_group;
-mod host_path;
+pub(crate) mod host_path;
 mod kernel;
 pub(crate) mod local_path;
 mod metrics;

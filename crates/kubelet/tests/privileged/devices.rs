@@ -24,6 +24,8 @@ const RESOURCE: &str = "example.com/card";
 #[derive(Clone, Default)]
 struct Cards {
     allocated: Arc<Mutex<Vec<String>>>,
+    /// Mounted into each container, and never created by the plugin.
+    host_path: String,
 }
 
 #[tonic::async_trait]
@@ -62,7 +64,12 @@ impl DevicePlugin for Cards {
             return Err(Status::unknown("no Pod is pending"));
         }
         let envs = [("CARD".to_owned(), format!("{id}{}", allocated.len()))].into();
-        let container_responses = vec![pb::ContainerAllocateResponse { envs, ..Default::default() }];
+        let mounts = vec![pb::Mount {
+            container_path: "/card".to_owned(),
+            host_path: self.host_path.clone(),
+            read_only: false,
+        }];
+        let container_responses = vec![pb::ContainerAllocateResponse { envs, mounts, ..Default::default() }];
         Ok(Response::new(pb::AllocateResponse { container_responses }))
     }
 
@@ -117,7 +124,8 @@ async fn start(tools: &Arc<Dependencies>) -> Kubelet {
 }
 
 async fn allocations_last(machine: &Machine) {
-    let (cluster, cards) = (Arc::new(Fake::default()), Cards::default());
+    let host_path = machine.path("missing/card").display().to_string();
+    let (cluster, cards) = (Arc::new(Fake::default()), Cards { host_path, ..Cards::default() });
     let (socket, server) = (machine.path("cards.sock"), DevicePluginServer::new(cards.clone()));
     let plugin = daemon::tasks::spawn("plugin", async move { plugin_manager::serve(&socket, server).await });
     let tools = machine.tools(&cluster).await;

@@ -22,6 +22,7 @@ use crate::pods::environment::{self, Surroundings};
 use crate::pods::images::Obtained;
 use crate::pods::probes::target::Target;
 use crate::resource_managers::topology_manager::topology::format;
+use crate::volumes::host_path;
 
 const CONFIG_RETRY: Duration = Duration::from_secs(5);
 const RUNTIME_RETRY: Duration = Duration::from_secs(1);
@@ -176,6 +177,11 @@ impl PodContext {
         let allocated = tools.devices.allocate(&self.id.uid, &assignments, &container.name, edits).await;
         allocated.map_err(|error| api::text::chain(&error))?;
         tools.devices.pre_start(&own.devices).await.map_err(|error| api::text::chain(&error))?;
+        // Upstream's runtime creates the missing source of a device plugin's mount, as of a hostPath.
+        for mount in &edits.mounts {
+            let created = host_path::ensure_exists(&mount.source).await;
+            created.map_err(|error| format!("cannot create {}: {error}", mount.source.display()))?;
+        }
         tools.claims.give(pod, container, edits)?;
         let shared = || tools.placement.shared().borrow().clone();
         edits.cpu_limit = self.cpu_limit(Some(&container.name));
