@@ -141,15 +141,18 @@ impl DeviceManager {
         let mut ask = tonic::Request::new(pb::Empty {});
         ask.set_timeout(LIMIT);
         let options = client.get_device_plugin_options(ask).await;
-        let options = options.map_err(|status| status.message().to_owned())?.into_inner();
-        let list = client.list_and_watch(pb::Empty {}).await.map_err(|status| status.message().to_owned())?;
+        let options = options
+            .map_err(|status| format!("failed to get device plugin options: {}", status.message()))?
+            .into_inner();
         {
             // The task's first update must wait until the resource exists.
             let mut resources = self.resources.lock();
             let shared = (Arc::clone(&self.resources), Arc::clone(&self.known));
-            let following = follow(name.to_owned(), list.into_inner(), shared, self.counts.clone());
+            let following = follow(name.to_owned(), client, shared, self.counts.clone());
             let task = daemon::tasks::spawn("devices", following).abort_handle();
-            let resource = Resource { channel, options, devices: All::new(), task };
+            // The devices of a replaced plugin stay until the new one has listed its own.
+            let devices = resources.get(name).map(|old| old.devices.clone()).unwrap_or_default();
+            let resource = Resource { channel, options, devices, task };
             if let Some(old) = resources.insert(name.to_owned(), resource) {
                 old.task.abort();
             }
@@ -243,12 +246,16 @@ fn validate(name: &str, versions: &[String]) -> Result<(), String> {
 /// Takes over a plugin's list of devices until it leaves; then none of them works.
 async fn follow(
     name: String,
-    mut list: tonic::Streaming<pb::ListAndWatchResponse>,
+    mut client: DevicePluginClient<Channel>,
     (resources, known): (Arc<Mutex<Resources>>, Arc<BTreeSet<String>>),
     counts: watch::Sender<Vec<(String, Count)>>,
 ) {
+    let mut list = client.list_and_watch(pb::Empty {}).await.map(tonic::Response::into_inner);
     loop {
-        let next = list.message().await;
+        let next = match &mut list {
+            Ok(list) => list.message().await,
+            Err(status) => Err(status.clone()),
+        };
         let mut resources = resources.lock();
         let Some(resource) = resources.get_mut(&name) else { return };
         match &next {
@@ -264,7 +271,8 @@ async fn follow(
         }
         counts.send_replace(count(&resources, &known));
         if !matches!(next, Ok(Some(_))) {
-            tracing::warn!(resource = name, "device plugin disconnected");
+            let error = next.as_ref().err().map(tonic::Status::message);
+            tracing::warn!(resource = name, error, "device plugin disconnected");
             break;
         }
     }
@@ -306,24 +314,18 @@ impl Registration for Front {
         }
         let versions = [request.version];
         validate(&request.resource_name, &versions).map_err(tonic::Status::unknown)?;
-        let devices = Arc::clone(&self.0);
-        // The plugin answers our questions only once its own was answered.
-        daemon::tasks::spawn("register-devices", async move {
-            let endpoint = devices.directory.join(&request.endpoint);
-            for _ in 0..DIAL_ATTEMPTS {
-                if connect(&endpoint).await.is_ok() {
-                    break;
-                }
-                tokio::time::sleep(DIAL_INTERVAL).await;
+        let endpoint = self.0.directory.join(&request.endpoint);
+        for _ in 0..DIAL_ATTEMPTS {
+            if connect(&endpoint).await.is_ok() {
+                break;
             }
-            if let Err(why) = devices.take(&request.resource_name, &endpoint, &versions).await {
-                tracing::warn!(
-                    resource = request.resource_name,
-                    error = why,
-                    "cannot register a device plugin"
-                );
-            }
-        });
+            tokio::time::sleep(DIAL_INTERVAL).await;
+        }
+        // As upstream, the plugin learns of a failure, so that it can try again.
+        if let Err(why) = self.0.take(&request.resource_name, &endpoint, &versions).await {
+            tracing::warn!(resource = request.resource_name, error = why, "cannot register a device plugin");
+            return Err(tonic::Status::unknown(why));
+        }
         Ok(tonic::Response::new(pb::Empty {}))
     }
 }
@@ -400,6 +402,25 @@ mod tests {
         assert!(api::text::chain(&newer).contains("has version 2"));
         devices.release("u").expect("removed");
         assert!(!devices.is_checkpointed("u"));
+    }
+
+    #[tokio::test]
+    async fn a_plugin_learns_that_its_registration_failed() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let devices = DeviceManager::new(root.path());
+        // The kubelet's own socket stands in for a plugin that does not implement the API.
+        let server = daemon::tasks::spawn("registration", Arc::clone(&devices).serve());
+        let request = pb::RegisterRequest {
+            version: "v1beta1".to_owned(),
+            endpoint: "kubelet.sock".to_owned(),
+            resource_name: "a.com/x".to_owned(),
+            options: None,
+        };
+        let front = Front(Arc::clone(&devices));
+        let status = front.register(tonic::Request::new(request)).await.expect_err("refused");
+        assert!(status.message().starts_with("failed to get device plugin options"), "{status}");
+        assert!(devices.inventory().is_empty());
+        server.abort();
     }
 
     #[test]
