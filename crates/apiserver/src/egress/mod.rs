@@ -6,6 +6,7 @@
 pub(crate) mod dial;
 pub(crate) mod endpoints;
 mod kubelet;
+pub(crate) mod relay;
 mod route;
 pub(crate) mod tunnel;
 pub(crate) mod webhook_client;

@@ -2,6 +2,7 @@
 
 use api::Status;
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
@@ -24,6 +25,11 @@ pub fn full(bytes: impl Into<Bytes>) -> HttpResponse {
 /// A body that comes in pieces.
 pub fn pieces(stream: impl Stream<Item = Bytes> + Send + 'static) -> HttpResponse {
     StreamBody::new(stream.map(|bytes| Ok(Frame::data(bytes)))).boxed_unsync()
+}
+
+/// The body of another server's response. An error aborts it, so that the client sees that it was cut.
+pub(crate) fn relayed(body: BoxStream<'static, Result<Bytes, outbound::Error>>) -> HttpResponse {
+    StreamBody::new(body.map(|piece| piece.map(Frame::data).map_err(BodyError::from))).boxed_unsync()
 }
 
 /// Reads a body of bounded size.

@@ -3,17 +3,13 @@
 use api::text::chain;
 use api::{Reason, Status};
 use bytes::Bytes;
-use daemon::tasks;
-use futures::stream;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
-use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
-use hyper_util::rt::TokioIo;
-use outbound::{Alpn, Sender};
 
 use super::{Aggregation, EXTRA, GROUPS, Remote, UID, USER};
+use crate::egress::relay::{self, Upgrade};
 use crate::filters::authn::User;
-use crate::request::body::{HttpResponse, full, pieces};
+use crate::request::body::{HttpResponse, full, relayed};
 
 /// Headers that concern one connection only (RFC 9110), and credentials.
 const OWN: [HeaderName; 6] = [
@@ -48,53 +44,25 @@ impl Aggregation {
             Status::new(Reason::ServiceUnavailable, format!("error trying to reach service: {why}"))
         };
         let to = remote.to.as_ref().map_err(|why| failed(why.clone()))?;
-        let upgrade = request.headers().get(header::UPGRADE).cloned();
-        let client = upgrade.is_some().then(|| hyper::upgrade::on(&mut request));
-        let alpn = if upgrade.is_some() { Alpn::Http1 } else { Alpn::Any };
+        let (alpn, upgrade) = (relay::alpn(&request), Upgrade::take(&mut request));
         let connection =
             self.outward.open(to, self.identity.clone(), remote.trust, alpn).await.map_err(failed)?;
-        let mut sender =
-            Sender::<ProxiedRequest>::handshake(connection).await.map_err(|error| failed(chain(&error)))?;
         let (mut parts, body) = request.into_parts();
         speak_for(user, &mut parts.headers)?;
-        if let Some(upgrade) = upgrade {
-            parts.headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-            parts.headers.insert(header::UPGRADE, upgrade);
-        }
         let host = HeaderValue::try_from(to.authority()).map_err(Status::internal)?;
         parts.headers.insert(header::HOST, host);
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         parts.uri = path.parse().map_err(Status::internal)?;
-        parts.version = http::Version::HTTP_11;
-        let answered = sender.send(Request::from_parts(parts, body)).await;
-        let mut response = answered.map_err(|error| failed(chain(&error)))?;
-        *response.version_mut() = http::Version::HTTP_11;
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS
-            && let Some(client) = client
-        {
-            let server = hyper::upgrade::on(&mut response);
-            tasks::spawn_contained("aggregated-upgrade", async move {
-                if let (Ok(client), Ok(server)) = tokio::join!(client, server) {
-                    let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
-                    if let Err(error) = tokio::io::copy_bidirectional(&mut client, &mut server).await {
-                        tracing::debug!(%error, "an upgraded connection to an extension API server ended");
-                    }
-                }
-            });
-            return Ok(response.map(|_| full(Bytes::new())));
+        let answered = relay::send(connection, Request::from_parts(parts, body), upgrade).await;
+        let outbound::Response { status, headers, body } = answered.map_err(|error| failed(chain(&error)))?;
+        let (mut parts, ()) = Response::new(()).into_parts();
+        parts.status = status;
+        parts.headers = headers;
+        if status == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(Response::from_parts(parts, full(Bytes::new())));
         }
-        let (mut parts, body) = response.into_parts();
         OWN.iter().chain(&[header::TRANSFER_ENCODING]).for_each(|name| drop(parts.headers.remove(name)));
-        // The sender must live as long as the body.
-        let data = stream::unfold((body, sender), |(mut body, sender)| async {
-            loop {
-                // Trailers are not passed on.
-                if let Ok(data) = body.frame().await?.ok()?.into_data() {
-                    return Some((data, (body, sender)));
-                }
-            }
-        });
-        Ok(Response::from_parts(parts, pieces(data)))
+        Ok(Response::from_parts(parts, relayed(body)))
     }
 }
 

@@ -9,7 +9,7 @@ use api::{Object, Reason, Status};
 use client::Stream;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use outbound::{Alpn, Connection, TlsConfig, round_trip};
 use serde_json::Value;
 use wire::node::HttpRequest;
@@ -19,7 +19,8 @@ use super::links::Links;
 use crate::egress::NodeClient;
 use crate::egress::dial::{Attempt, Dialer, first_success, is_allowed, pod_ips};
 use crate::egress::endpoints::{Endpoints, port_name};
-use crate::request::body::{HttpResponse, pieces, read_body};
+use crate::egress::relay::{self, Upgrade};
+use crate::request::body::{HttpResponse, MAX_BODY, full, pieces, read_body, relayed};
 use crate::request::{Address, Target};
 use crate::service::ApiService;
 
@@ -93,10 +94,11 @@ pub(super) async fn answer(
     }
     let object = api_service.registry().get(&address, "").await?.object().map_err(Status::internal)?;
     let dialer = Dialer { cache, kubelets: connector.kubelets(), is_proxy: true };
+    let tls = (scheme == "https").then(|| relay::alpn(&request));
     let (host, connection) = if target.resource == "services" {
-        connect_to_service(dialer, &object, port, scheme == "https").await?
+        connect_to_service(dialer, &object, port, tls).await?
     } else {
-        connect_to_pod(dialer, &object, port, scheme == "https").await?
+        connect_to_pod(dialer, &object, port, tls).await?
     };
     to_pod(connection, host, ProxyRequest { path, prefix }, request).await
 }
@@ -106,13 +108,13 @@ async fn connect_to_pod(
     dialer: Dialer<'_>,
     pod: &Object,
     port: &str,
-    is_tls: bool,
+    tls: Option<Alpn>,
 ) -> Result<(String, Connection), Status> {
     let ip = pod_ips(pod).next().filter(|ip| is_allowed(*ip));
     let ip = ip.ok_or_else(|| Status::bad_request("address not allowed"))?;
-    let port = pod_port(pod, port, is_tls)?;
+    let port = pod_port(pod, port, tls.is_some())?;
     let stream = dialer.dial_pod(pod, SocketAddr::new(ip, port)).await.map_err(refused)?;
-    Ok((format!("{}:{port}", pod.name()), handshake(stream, is_tls).await.map_err(refused)?))
+    Ok((format!("{}:{port}", pod.name()), handshake(stream, tls).await.map_err(refused)?))
 }
 
 fn pod_port(pod: &Object, port: &str, is_tls: bool) -> Result<u16, Status> {
@@ -134,7 +136,7 @@ async fn connect_to_service(
     dialer: Dialer<'_>,
     service: &Object,
     port: &str,
-    is_tls: bool,
+    tls: Option<Alpn>,
 ) -> Result<(String, Connection), Status> {
     let endpoints = Endpoints::of_service(dialer.cache, service, service_port(service, port)?);
     let mut attempts: Vec<Attempt<'_, (String, Connection)>> = Vec::new();
@@ -142,7 +144,7 @@ async fn connect_to_service(
         let Some(pod) = &endpoint.pod else { continue };
         let attempt = async move {
             let stream = dialer.dial(endpoint).await?;
-            let connected = handshake(stream, is_tls).await;
+            let connected = handshake(stream, tls).await;
             connected.map(|connection| (format!("{}:{}", pod.name, endpoint.port), connection))
         };
         attempts.push(attempt.boxed());
@@ -166,12 +168,10 @@ fn service_port<'a>(service: &'a Object, port: &'a str) -> Result<&'a str, Statu
     })
 }
 
-async fn handshake(stream: Box<dyn Stream>, is_tls: bool) -> Result<Connection, String> {
-    if !is_tls {
-        return Ok(Connection::plain(stream));
-    }
+async fn handshake(stream: Box<dyn Stream>, tls: Option<Alpn>) -> Result<Connection, String> {
+    let Some(alpn) = tls else { return Ok(Connection::plain(stream)) };
     // Upstream dials the Pod's IP, so it sends no server name either.
-    TlsConfig::insecure().connect(stream, "", Alpn::Any).await.map_err(|error| chain(&error))
+    TlsConfig::insecure().connect(stream, "", alpn).await.map_err(|error| chain(&error))
 }
 
 fn refused(error: String) -> Status {
@@ -205,6 +205,32 @@ async fn to_kubelet(
     Ok(response)
 }
 
+async fn send_to_pod(
+    connection: Connection,
+    host: &str,
+    path: &str,
+    mut request: Request<Incoming>,
+) -> Result<outbound::Response, Status> {
+    let upgrade = Upgrade::take(&mut request);
+    let (mut parts, body) = request.into_parts();
+    HOP.iter().for_each(|name| drop(parts.headers.remove(name)));
+    // Links could not be found in what is compressed.
+    parts.headers.remove(header::ACCEPT_ENCODING);
+    parts.uri = path.parse().map_err(|error| Status::bad_request(format!("path {path:?}: {error}")))?;
+    // `round_trip` accepts more of the responses that Go accepts, but needs the whole body.
+    let is_small = body.size_hint().upper().is_some_and(|size| size <= MAX_BODY as u64);
+    let answered = if is_small && upgrade.is_none() {
+        let body = read_body(body).await?;
+        let (host, target) = (host.to_owned(), parts.uri.to_string());
+        let request = outbound::Request { method: parts.method, host, target, headers: parts.headers, body };
+        round_trip(connection, request).await
+    } else {
+        parts.headers.insert(header::HOST, HeaderValue::try_from(host).map_err(Status::internal)?);
+        relay::send(connection, Request::from_parts(parts, body), upgrade).await
+    };
+    answered.map_err(|error| refused(chain(&error)))
+}
+
 async fn to_pod(
     connection: Connection,
     host: String,
@@ -212,26 +238,14 @@ async fn to_pod(
     request: Request<Incoming>,
 ) -> Result<Response<HttpResponse>, Status> {
     let failed = |error: outbound::Error| refused(chain(&error));
-    let (mut parts, body) = request.into_parts();
-    let body = read_body(body).await?;
-    HOP.iter().for_each(|name| drop(parts.headers.remove(name)));
-    // Links could not be found in what is compressed.
-    parts.headers.remove(header::ACCEPT_ENCODING);
-    let path = &onward.path;
-    let uri: http::Uri =
-        path.parse().map_err(|error| Status::bad_request(format!("path {path:?}: {error}")))?;
-    let request = outbound::Request {
-        method: parts.method,
-        host: host.clone(),
-        target: uri.to_string(),
-        headers: parts.headers,
-        body,
-    };
     let outbound::Response { status, headers, mut body } =
-        round_trip(connection, request).await.map_err(failed)?;
+        send_to_pod(connection, &host, &onward.path, request).await?;
     let (mut parts, ()) = Response::new(()).into_parts();
     parts.status = status;
     parts.headers = headers;
+    if status == StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(Response::from_parts(parts, full(bytes::Bytes::new())));
+    }
     HOP.iter().for_each(|name| drop(parts.headers.remove(name)));
     let links = Links { prefix: &onward.prefix, host: &host };
     let text = |name: HeaderName| parts.headers.get(name).and_then(|value| value.to_str().ok());
@@ -256,18 +270,95 @@ async fn to_pod(
         parts.headers.remove(header::CONTENT_LENGTH);
         return Ok(Response::from_parts(parts, pieces(stream::iter([page]))));
     }
-    let data = stream::unfold(body, |mut body| async move {
-        let data = body.next().await?.ok()?;
-        Some((data, body))
-    });
-    Ok(Response::from_parts(parts, pieces(data)))
+    Ok(Response::from_parts(parts, relayed(body)))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::io;
+
+    use hyper_util::rt::TokioIo;
     use serde_json::json;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
     use super::*;
+
+    /// Proxies one request. Returns the client's connection and the Pod's.
+    fn proxied() -> (DuplexStream, DuplexStream) {
+        let ((client, front), (back, pod)) = (duplex(1 << 16), duplex(1 << 16));
+        let back = Cell::new(Some(back));
+        let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+            let connection = Connection::plain(back.take().expect("one request"));
+            let onward = ProxyRequest { path: "/".to_owned(), prefix: String::new() };
+            let response = to_pod(connection, "p:80".to_owned(), onward, request);
+            response.map(|response| response.map_err(|status| io::Error::other(status.message))).boxed()
+        });
+        let server = hyper::server::conn::http1::Builder::new();
+        let served = server.serve_connection(TokioIo::new(front), service).with_upgrades();
+        daemon::tasks::spawn_contained("proxy", served);
+        (client, pod)
+    }
+
+    /// Reads up to and including `end`, in lower case.
+    async fn read_until(stream: &mut DuplexStream, end: &str) -> String {
+        let mut text = String::new();
+        while !text.ends_with(end) {
+            text.push(char::from(stream.read_u8().await.expect("more data")));
+        }
+        text.to_lowercase()
+    }
+
+    async fn write(stream: &mut DuplexStream, text: &str) {
+        stream.write_all(text.as_bytes()).await.expect("written");
+    }
+
+    #[tokio::test]
+    async fn an_upgrade_joins_the_client_to_the_pod() {
+        const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
+        let (mut client, mut pod) = proxied();
+        write(&mut client, &format!("GET / HTTP/1.1\r\nAuthorization: Bearer secret\r\n{UPGRADE}")).await;
+        let request = read_until(&mut pod, "\r\n\r\n").await;
+        assert!(request.contains("upgrade: websocket") && !request.contains("secret"), "{request}");
+        write(&mut pod, &format!("HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}")).await;
+        let response = read_until(&mut client, "\r\n\r\n").await;
+        assert!(
+            response.starts_with("http/1.1 101") && response.contains("upgrade: websocket"),
+            "{response}"
+        );
+        write(&mut client, "ping.").await;
+        assert_eq!(read_until(&mut pod, ".").await, "ping.");
+        write(&mut pod, "pong.").await;
+        assert_eq!(read_until(&mut client, ".").await, "pong.");
+    }
+
+    #[tokio::test]
+    async fn an_upload_is_not_limited_like_an_object() {
+        let ((mut client, mut pod), size) = (proxied(), MAX_BODY + 1);
+        let request = format!("PUT / HTTP/1.1\r\nContent-Length: {size}\r\n\r\n{}", "x".repeat(size));
+        let receive = async {
+            let head = read_until(&mut pod, "\r\n\r\n").await;
+            assert!(head.contains(&format!("content-length: {size}")), "{head}");
+            let mut body = vec![0_u8; size];
+            pod.read_exact(&mut body).await.expect("the whole body");
+            write(&mut pod, "HTTP/1.1 204 No Content\r\n\r\n").await;
+        };
+        tokio::join!(write(&mut client, &request), receive);
+        assert!(read_until(&mut client, "\r\n\r\n").await.starts_with("http/1.1 204"));
+    }
+
+    #[tokio::test]
+    async fn a_response_that_the_pod_cuts_does_not_look_complete() {
+        let (mut client, mut pod) = proxied();
+        write(&mut client, "GET / HTTP/1.1\r\nConnection: close\r\n\r\n").await;
+        read_until(&mut pod, "\r\n\r\n").await;
+        write(&mut pod, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npart\r\n").await;
+        read_until(&mut client, "part\r\n").await;
+        drop(pod);
+        let mut rest = String::new();
+        client.read_to_string(&mut rest).await.expect("the connection ends");
+        assert_eq!(rest, "");
+    }
 
     #[test]
     fn a_service_port_is_found_by_name_or_number() {
