@@ -71,9 +71,11 @@ impl Document {
         }
         let value_of =
             |field: &str| settings.iter().find(|(name, _)| name == field).map(|(_, value)| value.clone());
-        // Upstream applies this default to the file only, and not to the flag.
+        // Upstream applies this default to the file only, and not to the flag. Release 0.2.0
+        // accepted 10s and reported every five minutes, which an upgrade must not change.
         if let (Some(update), None) =
             (value_of("nodeStatusUpdateFrequency"), value_of("nodeStatusReportFrequency"))
+            && update != "10s"
         {
             settings.push(("nodeStatusReportFrequency".to_owned(), update));
         }

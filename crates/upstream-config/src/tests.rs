@@ -44,6 +44,7 @@ fn the_status_report_frequency_defaults_to_the_files_update_frequency() {
         of("nodeStatusReportFrequency: 1m\nnodeStatusUpdateFrequency: 4s"),
         "--node-status-report-frequency=1m --node-status-update-frequency=4s"
     );
+    assert_eq!(of("nodeStatusUpdateFrequency: 10s"), "--node-status-update-frequency=10s");
     assert_eq!(of("nodeStatusReportFrequency: 0s\nnodeStatusUpdateFrequency: 0s"), "");
 }
 
