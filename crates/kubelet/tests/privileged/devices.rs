@@ -1,15 +1,19 @@
 //! A device plugin's allocations across restarts of containers, the kubelet and the plugin.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use kubelet::cluster::PodChange;
 use kubelet::node::plugin_manager::{self, Plugin, Registrar as _};
 use kubelet::pods::worker::task::Dependencies;
+use kubelet::resource_managers::devices::pod_resources;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
+use wire::plugins::assignments::ListPodResourcesRequest;
+use wire::plugins::assignments::pod_resources_lister_client::PodResourcesListerClient;
 use wire::plugins::devices as pb;
 use wire::plugins::devices::device_plugin_server::{DevicePlugin, DevicePluginServer};
 
@@ -123,6 +127,25 @@ async fn start(tools: &Arc<Dependencies>) -> Kubelet {
     kubelet
 }
 
+/// Checks that a PodResources request from before the Pods are known is answered with their devices.
+async fn start_with_early_request(machine: &Machine, tools: &Arc<Dependencies>) -> Kubelet {
+    let kubelet = Kubelet::start(tools);
+    let (pods, root) = (Arc::clone(&kubelet.pods), machine.path("kubelet"));
+    let server =
+        daemon::tasks::spawn("pod-resources", async move { pod_resources::serve(pods, &root).await });
+    let socket = machine.path("kubelet/pod-resources/kubelet.sock");
+    let channel = until("the socket", async || plugin_manager::connect(&socket).await.ok()).await;
+    let mut client = PodResourcesListerClient::new(channel);
+    let mut list = std::pin::pin!(client.list(ListPodResourcesRequest {}));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut list).await.is_err(), "answered too early");
+    kubelet.send(PodChange::Set(pod(user("first")))).await;
+    kubelet.synced().await;
+    let listed = list.await.expect("a list").into_inner().pod_resources;
+    assert_eq!(listed[0].containers[0].devices[0].device_ids, ["b"]);
+    server.abort();
+    kubelet
+}
+
 async fn allocations_last(machine: &Machine) {
     let host_path = machine.path("missing/card").display().to_string();
     let (cluster, cards) = (Arc::new(Fake::default()), Cards { host_path, ..Cards::default() });
@@ -137,7 +160,7 @@ async fn allocations_last(machine: &Machine) {
     // The plugin does not register with the next kubelet.
     kubelet.crash().await;
     let tools = machine.tools(&cluster).await;
-    let kubelet = start(&tools).await;
+    let kubelet = start_with_early_request(machine, &tools).await;
     tools.runtime.force_stop(&id).await.expect("kill");
     let (id, card) = running(&tools, 1).await;
     assert_eq!(card, "b2");

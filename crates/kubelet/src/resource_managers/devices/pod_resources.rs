@@ -2,10 +2,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::types::core::v1::{Container, Pod};
 use container_runtime::pod::numa_mask::NumaMask;
 use container_runtime::pod::{self, Role};
+use tokio::sync::OnceCell;
 use tonic::body::Body;
 use tonic::{Request, Response, Status};
 use tower::ServiceExt as _;
@@ -18,16 +20,22 @@ use crate::resource_managers::topology_manager::topology::Sizes;
 
 /// Where the socket is, below the kubelet's directory.
 const SOCKET: &str = "pod-resources/kubelet.sock";
+/// How long the first request waits for the list of Pods. The API server may be unreachable.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+const SYNC_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Answers for the node's pods.
-struct Report(Arc<PodManager>);
+struct Report {
+    pods: Arc<PodManager>,
+    synced: OnceCell<()>,
+}
 
 /// Serves for ever.
 ///
 /// # Errors
 /// When the socket cannot be made.
 pub async fn serve(pods: Arc<PodManager>, root: &Path) -> std::io::Result<()> {
-    let service = PodResourcesListerServer::new(Report(pods)).map_request(as_v1);
+    let service = PodResourcesListerServer::new(Report { pods, synced: OnceCell::new() }).map_request(as_v1);
     crate::node::plugin_manager::serve(&root.join(SOCKET), service).await
 }
 
@@ -73,8 +81,21 @@ fn memory(sizes: &Sizes, nodes: NumaMask) -> impl Iterator<Item = pb::ContainerM
 }
 
 impl Report {
+    /// Right after a restart, a list without the running Pods would tell an agent that their devices are free.
+    async fn wait_for_pods(&self) {
+        let known = async {
+            while !self.pods.are_known() {
+                tokio::time::sleep(SYNC_INTERVAL).await;
+            }
+        };
+        let bounded = async {
+            let _known_pods_will_do = tokio::time::timeout(SYNC_TIMEOUT, known).await;
+        };
+        self.synced.get_or_init(|| bounded).await;
+    }
+
     fn container(&self, pod: &Pod, container: &Container) -> pb::ContainerResources {
-        let tools = self.0.tools();
+        let tools = self.pods.tools();
         let uid = pod::id(pod).uid;
         let own = tools.placement.of(&uid, &container.name);
         pb::ContainerResources {
@@ -101,8 +122,10 @@ impl PodResourcesLister for Report {
         &self,
         _: Request<pb::ListPodResourcesRequest>,
     ) -> Result<Response<pb::ListPodResourcesResponse>, Status> {
+        self.wait_for_pods().await;
         let is_over = |phase: Option<&str>| matches!(phase, Some("Succeeded" | "Failed"));
-        let active = self.0.list().into_iter().filter(|(_, shown)| !is_over(shown.status.phase.as_deref()));
+        let active =
+            self.pods.list().into_iter().filter(|(_, shown)| !is_over(shown.status.phase.as_deref()));
         let pod_resources = active.map(|(pod, _)| self.pod(&pod)).collect();
         Ok(Response::new(pb::ListPodResourcesResponse { pod_resources }))
     }
@@ -111,7 +134,7 @@ impl PodResourcesLister for Report {
         &self,
         _: Request<pb::AllocatableResourcesRequest>,
     ) -> Result<Response<pb::AllocatableResourcesResponse>, Status> {
-        let tools = self.0.tools();
+        let tools = self.pods.tools();
         let machine = tools.placement.machine();
         let alone = machine.reserved.as_ref().map(|reserved| &machine.topology.all() - reserved);
         let nodes = machine.memory.iter().flat_map(|memory| &memory.0);
@@ -133,7 +156,8 @@ impl PodResourcesLister for Report {
         request: Request<pb::GetPodResourcesRequest>,
     ) -> Result<Response<pb::GetPodResourcesResponse>, Status> {
         let pb::GetPodResourcesRequest { pod_name, pod_namespace } = request.into_inner();
-        let found = self.0.find(&pod_namespace, &pod_name, "");
+        self.wait_for_pods().await;
+        let found = self.pods.find(&pod_namespace, &pod_name, "");
         let (pod, _) = found.ok_or_else(|| {
             Status::unknown(format!("pod {pod_name} in namespace {pod_namespace} not found"))
         })?;
