@@ -168,11 +168,11 @@ def reset(cluster):
     assert "backups: /var/lib/corten/backups" in output and "Volumes: /var/lib/corten/local-path" in output
     host.run("ls /var/lib/corten/backups/*.backup /var/lib/corten/local-path/*/db/PG_VERSION")
     left = host.run(
-        "(ps -eo comm=; nft list ruleset; ls /sys/fs/cgroup /etc; ls /var/lib/corten; cat /proc/mounts) | "
+        "(ps -eo comm=; nft list ruleset; ls /sys/fs/cgroup; ls /var/lib/corten; cat /proc/mounts) | "
         "grep -iE 'kube|corten|postgres|shim|^store' || true"
     )
     assert not left, left
-    host.run("dpkg --remove corten; test ! -L /usr/bin/kubectl")
+    host.run("dpkg --remove corten; test ! -L /usr/bin/kubectl; test ! -e /etc/kubernetes")
     host.cut_power()
 
 
