@@ -28,6 +28,8 @@ use crate::objects::{nodes, owners, pods};
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 /// How long a Node that is not Ready has to unmount a volume that no Pod needs.
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(360);
+/// How long an attacher may be silent before the waiting Pods get a Warning.
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often a disk is checked that a deleted Node may hold, as no event tells of its release.
 const DISK_RECHECK: Duration = Duration::from_secs(30);
 
@@ -48,7 +50,7 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> ActionGraph {
     if let Some(node) = observed.node.as_deref().filter(|node| is_managed(node)) {
         attached.extend(disks(observed, node, now, &mut graph));
         graph.extend(report_attached(observed, node, &attached));
-        observed.uses.values().for_each(|wanted| attach(observed, wanted, &mut graph));
+        observed.uses.values().for_each(|wanted| attach(observed, wanted, now, &mut graph));
     }
     if observed.node.is_none() && observed.holds_disks {
         graph.wake(DISK_RECHECK);
@@ -232,15 +234,13 @@ fn report_attached(observed: &Observed, node: &Node, attached: &BTreeSet<String>
     Some(Step::sequence(actions))
 }
 
-fn attach(observed: &Observed, wanted: &Use, graph: &mut ActionGraph) {
+fn attach(observed: &Observed, wanted: &Use, now: Timestamp, graph: &mut ActionGraph) {
     let Some(id) = VolumeId::of(&wanted.volume) else { return };
     let (volume, name) = (owners::name(&*wanted.volume), id.attachment_name(&observed.name));
     let failure = |why: &str| format!("AttachVolume.Attach failed for volume {volume:?} : {why}");
     if let Some((present, _)) = observed.attachments.iter().find(|(one, _)| owners::name(&**one) == name) {
-        let error =
-            present.status.as_ref().and_then(|status| status.attach_error.as_ref()?.message.as_deref());
-        if let Some(why) = error {
-            graph.extend(waiting_pods(wanted).map(|pod| attach_failed(pod, failure(why))));
+        if let Some(why) = attach_error(present, id, now, graph) {
+            graph.extend(waiting_pods(wanted).map(|pod| attach_failed(pod, failure(&why))));
         }
         return;
     }
@@ -259,6 +259,30 @@ fn attach(observed: &Observed, wanted: &Use, graph: &mut ActionGraph) {
         },
         status: None,
     }));
+}
+
+/// The attacher's error, or a timeout if no attacher answers.
+fn attach_error(
+    attachment: &VolumeAttachment,
+    id: VolumeId<'_>,
+    now: Timestamp,
+    graph: &mut ActionGraph,
+) -> Option<String> {
+    let status = attachment.status.as_ref();
+    if let Some(error) = status.and_then(|status| status.attach_error.as_ref()?.message.clone()) {
+        return Some(error);
+    }
+    if status.is_some_and(|status| status.attached) || attachment.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let age = now.duration_since(attachment.metadata.creation_timestamp.as_ref()?.0);
+    let time_left = ATTACH_TIMEOUT.saturating_sub(Duration::try_from(age).unwrap_or_default());
+    if !time_left.is_zero() {
+        graph.wake(time_left);
+        return None;
+    }
+    let (driver, handle) = (id.driver, id.handle);
+    Some(format!("timed out waiting for external-attacher of {driver} CSI driver to attach volume {handle}"))
 }
 
 fn waiting_pods(wanted: &Use) -> impl Iterator<Item = &Pod> {

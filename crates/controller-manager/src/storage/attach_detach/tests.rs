@@ -130,6 +130,18 @@ fn a_volume_is_attached_where_a_pod_uses_it() {
 }
 
 #[test]
+fn a_pod_is_warned_when_no_attacher_answers() {
+    let caches = caches();
+    schedule(&caches, "ns", "v", "a");
+    let created = json!({"metadata": {"creationTimestamp": now().to_string()}});
+    caches.attachments.insert(attachment("a", created.clone()));
+    assert!(!mentions(&plan_after(&caches, 1), "FailedAttachVolume"));
+    assert!(mentions(&plan_after(&caches, 2), "external-attacher of d CSI driver to attach volume h-v"));
+    caches.attachments.insert(attachment("a", merged(created, attached())));
+    assert!(!mentions(&plan_after(&caches, 2), "FailedAttachVolume"));
+}
+
+#[test]
 fn nothing_is_attached_to_an_unmanaged_node_or_for_a_foreign_ephemeral_claim() {
     let unmanaged = caches();
     schedule(&unmanaged, "ns", "v", "a");

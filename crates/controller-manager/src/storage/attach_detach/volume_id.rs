@@ -13,7 +13,7 @@ const PLUGIN_PREFIX: &str = "kubernetes.io/csi/";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct VolumeId<'a> {
     pub(super) driver: &'a str,
-    handle: &'a str,
+    pub(super) handle: &'a str,
 }
 
 impl<'a> VolumeId<'a> {
