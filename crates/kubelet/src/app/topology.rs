@@ -15,7 +15,7 @@ use crate::resource_managers::topology_manager::options::TopologyOptions;
 use crate::resource_managers::topology_manager::topology::{Cpus, Distances, Topology};
 use crate::resource_managers::topology_manager::{self, TopologyManager};
 
-/// What containers can have alone of the machine.
+/// Builds the topology manager, which assigns exclusive CPUs, memory and devices.
 pub(super) fn placement(flags: &Flags, identity: &node::Identity) -> anyhow::Result<TopologyManager> {
     let system = Path::new("/sys/devices/system");
     let (topology, memory) = (Topology::read(system), topology_manager::topology::memory(system));
