@@ -300,3 +300,16 @@ async fn a_survivor_goes_on_alone_with_every_write_of_its_disk() {
     cluster.open(leader).await;
     assert_eq!(cluster.get(leader).status().cluster, alone, "it is told once");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_that_never_answers_gets_no_vote() {
+    let (dir, network) = (tempfile::tempdir().unwrap(), Network::default());
+    let alone = Config { peers: Vec::new(), ..config(dir.path(), 1) };
+    let store = Embedded::open_with(alone, SystemClock::shared(), network.transport(1)).await.unwrap();
+    store.add_member(2, "absent", "member-2").await.unwrap();
+    let steps = store.raft_steps();
+    while store.raft_steps() < steps + 50 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(store.members().voters().count(), 1);
+}

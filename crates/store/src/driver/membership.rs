@@ -110,7 +110,9 @@ impl Driver {
         let learners = self.members.list.iter().filter(|member| member.role == Role::Learner);
         learners.map(|member| member.id).find(|id| {
             let progress = self.raw.raft.prs().get(*id);
-            progress.is_some_and(|progress| progress.recent_active && progress.matched + CAUGHT_UP >= last)
+            // Raft takes a new learner for active before it has answered, and a restored store's log is short.
+            let answered = progress.filter(|progress| progress.recent_active && progress.matched > 0);
+            answered.is_some_and(|progress| progress.matched + CAUGHT_UP >= last)
         })
     }
 
