@@ -13,7 +13,7 @@ use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::mvcc::{MEMBERS_KEY, META_KEY, Meta, Pointer, RECORD};
 use crate::snapshot::{self, Dumped, MAGIC};
-use crate::{Embedded, StoreError};
+use crate::{Embedded, Members, StoreError};
 use bytes::Bytes;
 use daemon::{Clock as _, SystemClock};
 use futures::{Stream, stream};
@@ -146,6 +146,19 @@ pub fn restore(
     until: Until,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, StoreError> {
+    restore_with_members(backup, data_dir, until, progress).map(|(restored, _)| restored)
+}
+
+/// Like [`restore`], and also returns the members that the backup's cluster had.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_with_members(
+    backup: &Path,
+    data_dir: &Path,
+    until: Until,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<(Restored, Members), StoreError> {
     let disk: Arc<dyn Disk> = Arc::new(FileSystem);
     let is_used = disk.list(data_dir).is_ok_and(|files| !files.is_empty());
     if is_used {
@@ -162,12 +175,17 @@ pub fn restore(
     let mut done = 0;
     let mut records = 0;
     let mut kept = None;
+    let mut members = None;
     let mut import = Import::new(&engine);
     let mut size = 0;
     while let Some((key, value)) = next(&mut reader)? {
         done += (key.len() + value.len() + 8) as u64;
         if key == META_KEY {
             kept = Meta::decode(value.into());
+            continue;
+        }
+        if key == MEMBERS_KEY {
+            members = Members::decode(value.into());
             continue;
         }
         if !belongs(&key, &value, revision) {
@@ -190,7 +208,7 @@ pub fn restore(
     import.finish(Some((META_KEY, meta.encode())))?;
     std::fs::remove_file(&snapshot).map_err(failed)?;
     progress(total, total);
-    Ok(Restored { revision, records })
+    Ok((Restored { revision, records }, members.unwrap_or_default()))
 }
 
 /// Takes the snapshot out of a backup, after comparing its checksum.
@@ -286,7 +304,7 @@ fn belongs(key: &[u8], value: &[u8], revision: u64) -> bool {
         PARTS => at(&key[1..]).is_some_and(|at| at <= revision),
         crate::apply::ORIGIN => false,
         crate::apply::MARK => mark(key, value).is_some_and(|(_, marked)| marked <= revision),
-        _ => key != MEMBERS_KEY,
+        _ => true,
     }
 }
 

@@ -54,13 +54,13 @@ pub mod transport;
 mod types;
 mod watch;
 
-pub use backup::{Backup, Restored, Until, restore};
+pub use backup::{Backup, Restored, Until, restore, restore_with_members};
 pub use config::{Config, FreeSpace, MemberId, Peer};
 pub use embedded::Embedded;
 pub use error::StoreError;
 pub use external::External;
 pub use identity::Identity;
-pub use members::{Member, Members, Role};
+pub use members::{Member, Members, Role, successor_id};
 pub use status::{MemberStatus, Progress};
 pub use types::{
     Compare, Event, EventKind, KeyValue, LeaseId, LeaseStatus, Operation, OperationResult, RangeRequest,

@@ -46,6 +46,16 @@ pub struct Members {
 /// How many removed members are remembered.
 const MOST_GONE: usize = 100;
 
+/// The ID of a cluster that replaces `cluster`. It keeps the upper 32 bits, by which the members of both
+/// recognize each other, and is never 0 or `cluster`.
+#[must_use]
+pub fn successor_id(cluster: u64, random: u64) -> u64 {
+    let mask = u64::from(u32::MAX);
+    let lower = (random & mask).max(1);
+    let lower = if lower == cluster & mask { lower % mask + 1 } else { lower };
+    (cluster & !mask) | lower
+}
+
 /// A change of the members, one at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberChange {
@@ -268,6 +278,16 @@ mod tests {
         let members = grown(&[add(2), MemberChange::Remove { id: 2 }]);
         assert!(members.after(&add(2)).is_err());
         assert_eq!(Members::decode(members.encode().into()), Some(members));
+    }
+
+    #[test]
+    fn a_successor_has_another_id_with_the_same_upper_half() {
+        for (cluster, random) in
+            [(0, 0), (1, 0), (0x7_0000_0005, 0x9_0000_0005), (u64::MAX, u64::MAX), (9, 4)]
+        {
+            let id = successor_id(cluster, random);
+            assert!(id != 0 && id != cluster && id >> 32 == cluster >> 32, "{cluster:x}: {id:x}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::engine::{Batch, Engine};
 use crate::host::Host;
 use crate::identity::Identity;
 use crate::log::{Log, LogOptions};
-use crate::members::{Member, Members, Role};
+use crate::members::{Member, Members, Role, successor_id};
 use crate::mvcc::{Files, MEMBERS_KEY, META_KEY, Meta};
 use crate::snapshot;
 use crate::{Peer, StoreError};
@@ -82,7 +82,11 @@ pub(super) fn open_files(config: &Config, host: &Host) -> Result<Opened, StoreEr
     let meta = open_state(config, host, &log, &engine)?;
     let recovery = recovery_file(dir);
     if host.disk.open(&recovery).is_ok() {
-        recover(config, host, &mut log, (&engine, meta))?;
+        if meta.applied == 0 {
+            tracing::error!("not recovering: this member was still joining, and has no data");
+        } else {
+            recover(config, host, &mut log, (&engine, meta))?;
+        }
         let removed = host.disk.remove(&recovery);
         removed.map_err(|source| StoreError::io("remove", &recovery, source))?;
         crate::disk::sync_dir(&*host.disk, dir)?;
@@ -189,7 +193,8 @@ fn recover(
     let mut hard = log.hard_state().clone();
     hard.commit = last;
     log.append(&mut Vec::new(), Some(&hard))?;
-    let cluster = (host.random)().max(1);
+    let before = engine.get(MEMBERS_KEY)?.and_then(Members::decode).map_or(0, |members| members.cluster);
+    let cluster = successor_id(before, (host.random)());
     let members = Members { cluster, list: vec![own_member(config)], ..Members::default() };
     let mut batch = Batch::default();
     batch.put(MEMBERS_KEY, members.encode());
