@@ -12,7 +12,8 @@
 //!           extension: {file: /var/lib/kubelet/api-servers}
 //! ```
 //!
-//! Like certificates, the file is read at each new connection. The kubelet keeps it ([`keep`]).
+//! Like certificates, the file is read at each new connection. The kubelet keeps it ([`keep`]). Servers
+//! that have left the cluster follow after an empty line: one of them may come back with the restored store.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -27,6 +28,8 @@ use crate::verbs::Client;
 
 /// The service whose endpoints are the API servers, and its namespace.
 const SERVICE: (&str, &str) = ("kubernetes", "default");
+/// How many servers that have left the cluster stay in the file.
+const MAX_FORMER_SERVERS: usize = 8;
 
 /// Watches the URLs of the ready API servers; empty until the first list.
 #[must_use]
@@ -62,12 +65,21 @@ pub fn follow(client: &Client) -> latest::Receiver<Vec<String>> {
 pub async fn keep(client: &Client, file: &Path) {
     let mut receiver = follow(client);
     while receiver.changed().await.is_ok() {
-        let servers: String =
-            receiver.borrow_and_update().iter().map(|server| format!("{server}\n")).collect();
+        let known = std::fs::read_to_string(file).unwrap_or_default();
+        let servers = with_former_servers(&receiver.borrow_and_update(), &known);
         if let Err(error) = replace(file, &servers) {
             tracing::warn!(file = %file.display(), %error, "cannot write the API server list");
         }
     }
+}
+
+/// The file's text: the `current` servers, then the others of the `known` text, the latest to leave first.
+fn with_former_servers(current: &[String], known: &str) -> String {
+    let has_left = |line: &&str| line.starts_with("https://") && !current.iter().any(|server| server == line);
+    let former: Vec<&str> = known.lines().map(str::trim).filter(has_left).take(MAX_FORMER_SERVERS).collect();
+    let separator = (!former.is_empty()).then_some("");
+    let lines = current.iter().map(String::as_str).chain(separator).chain(former);
+    lines.map(|line| format!("{line}\n")).collect()
 }
 
 /// The ready servers of a slice.
@@ -116,6 +128,27 @@ mod tests {
         let mut servers: Vec<_> = read(&path).iter().map(ToString::to_string).collect();
         servers.sort_unstable();
         assert_eq!(servers, ["https://10.0.0.1:6443/", "https://[fd00::3]:6443/"]);
+    }
+
+    #[test]
+    fn servers_that_left_are_remembered_and_tried_last() {
+        let urls = |hosts: &[u8]| -> Vec<String> {
+            hosts.iter().map(|host| format!("https://10.0.0.{host}:6443/")).collect()
+        };
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("api-servers");
+        let mut text = String::new();
+        let mut servers_after = |hosts: &[u8]| -> Vec<String> {
+            text = with_former_servers(&urls(hosts), &text);
+            replace(&path, &text).expect("writes");
+            read(&path).iter().map(ToString::to_string).collect()
+        };
+        assert_eq!(servers_after(&[1]), urls(&[1]));
+        assert_eq!(servers_after(&[2]), urls(&[2, 1]));
+        assert_eq!(servers_after(&[3]), urls(&[3, 2, 1]));
+        assert_eq!(servers_after(&[1]), urls(&[1, 3, 2]));
+        let longest = (4..30).map(|host| servers_after(&[host]).len()).max();
+        assert_eq!(longest, Some(1 + MAX_FORMER_SERVERS));
     }
 
     #[test]
