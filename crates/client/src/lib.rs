@@ -14,6 +14,7 @@ pub mod kubeconfig;
 pub mod leader_election;
 mod material;
 pub mod members;
+pub mod membership;
 mod metrics;
 pub mod proxy;
 pub mod reflector;
