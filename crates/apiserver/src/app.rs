@@ -135,7 +135,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     if let Some(flow) = &flow {
         flow_control::start(flow, &api_service, shell.shutdown.clone()).await?;
     }
-    backend.maintain(&cache, flags, shell, &startup);
+    backend.maintain(&cache, flags, shell, &startup).await?;
     history.start_expiry(shell.shutdown.clone());
     crate::health_checks::register(shell);
     startup.open(Arc::new(router.with_goaway_chance(options.goaway_chance)));

@@ -29,4 +29,5 @@ mod persistence;
 mod protobuf;
 mod registry;
 mod stored_objects;
+mod succession;
 mod webhooks;

@@ -226,6 +226,10 @@ impl Rest {
             "metrics" if path == "/metrics/slis" => Ok(response::text(200, self.health.slis_text())),
             "metrics" => Ok(response::text(200, self.health.metrics_text())),
             "version" => Ok(json(200, &crate::server::discovery::version())),
+            _ if path == client::membership::REPORT_PATH => {
+                let page = self.health.page_at(path).ok_or_else(Status::no_such_resource)?;
+                Ok(response::respond(200, response::JSON, crate::request::body::full(page().1)))
+            }
             _ if path == change_history::CHANGES_PATH => {
                 Ok(json(200, &Box::pin(history::changes(&self.api_service, incoming)).await?))
             }

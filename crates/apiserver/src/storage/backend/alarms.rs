@@ -74,8 +74,8 @@ impl Seen {
         for (id, (name, answers)) in &self.others {
             let answered = before.others.get(id).is_none_or(|(_, answered)| *answered);
             if answered && !answers {
-                let message = "this control plane's store member is unreachable; if the host is lost, run: kubeadm \
-            members remove";
+                let message = "this control plane's store member is unreachable; if the host is lost, delete \
+            its Node, or run: kubeadm members remove";
                 alarms.push(alarm(name, true, "StoreMemberLost", message));
             } else if !answered && *answers {
                 alarms.push(alarm(name, false, "StoreMemberBack", "the store member is reachable again"));

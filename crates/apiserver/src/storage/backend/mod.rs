@@ -9,6 +9,7 @@ pub mod flags;
 mod health;
 mod history;
 mod join;
+mod membership;
 mod prefixed;
 mod restore;
 mod startup_listener;
@@ -35,6 +36,7 @@ use crate::storage::watch_cache::WatchCache;
 use etcd::EtcdHandler;
 pub use etcd::EtcdServices;
 pub use history::HistoryHandler;
+use membership::Membership;
 pub use restore::RestoreFlags;
 pub(crate) use startup_listener::StartupListener;
 
@@ -68,11 +70,20 @@ impl StorageBackend {
         config.page_cache = 32 << 20;
         config.history = flags.history;
         config.history_max_size = flags.store.history_max_size - flags.store.user_history_size();
-        config.cluster = 0;
         config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);
         config.address =
             SocketAddr::new(flags.store.store_advertise_address.unwrap_or(flags.advertise_address), port)
                 .to_string();
+        let membership = Membership::load(&config, peer_files(flags), shell)?;
+        doorway.serve_reports(Arc::clone(&membership));
+        if membership.is_superseded() {
+            doorway.port_needed.notify_one();
+            tokio::select! {
+                () = shell.shutdown.begun() => bail!("stopped before this member had joined its cluster's successor"),
+                joined = membership.rejoin(&config, flags.store.store_member_name.is_some()) => joined?,
+            }
+        }
+        config.cluster = membership.new_cluster_id().await;
         if let Some(server) = &flags.store.store_join {
             ensure!(given(&flags.client_ca_file).is_some(), "--store-join needs --client-ca-file");
             join::ensure(server, &config, peer_files(flags)).await?;
@@ -93,6 +104,7 @@ impl StorageBackend {
             doorway.port_needed.notify_one();
         }
         shell.health.metrics(|registry| embedded.register(registry));
+        membership.start(&embedded, shell).await;
         let (leaving, shutdown) = (Arc::clone(&embedded), shell.shutdown.clone());
         tasks::spawn("store-leaving", async move {
             shutdown.begun().await;
@@ -110,16 +122,18 @@ impl StorageBackend {
         Ok(Self::Embedded(embedded))
     }
 
-    /// Starts the health checks and the expiry of Events.
-    pub(crate) fn maintain(
+    /// Checks that the cluster has no successor, then starts the health checks and the expiry of Events.
+    pub(crate) async fn maintain(
         &self,
         cache: &Arc<WatchCache>,
         flags: &Flags,
         shell: &Shell,
         doorway: &StartupListener,
-    ) {
+    ) -> anyhow::Result<()> {
+        doorway.announce(cache).await?;
         doorway.guard_with(health::StoreHealth::start(self.store(), self.member(), Arc::clone(cache), shell));
         event_ttl::start(self.clone(), cache, flags.store.event_ttl, shell);
+        Ok(())
     }
 
     /// Tells of what is wrong with it, until shutdown.

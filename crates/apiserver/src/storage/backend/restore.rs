@@ -4,8 +4,11 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Parser;
+use client::membership::{MemberFile, StoreCluster};
 use jiff::Timestamp;
 use store::Until;
+
+use super::membership::listed;
 
 const EXAMPLES: &str = r"Examples:
   kube-apiserver restore --backup=cluster.backup --data-dir=/var/lib/restored";
@@ -56,8 +59,14 @@ impl RestoreFlags {
                 println!("{percent} %");
             }
         };
-        let restored = store::restore(&self.backup, &self.data_dir, until, &mut progress)
-            .with_context(|| format!("restore {}", self.backup.display()))?;
+        let (restored, members) =
+            store::restore_with_members(&self.backup, &self.data_dir, until, &mut progress)
+                .with_context(|| format!("restore {}", self.backup.display()))?;
+        // kubeadm checks these members. Unless it marks the file, the store starts as an unrelated cluster.
+        let cluster =
+            StoreCluster { id: members.cluster, members: listed(&members), ..StoreCluster::default() };
+        let file = MemberFile { cluster, ..MemberFile::default() };
+        file.write(&self.data_dir).context("cannot record the backup's members")?;
         println!("restored revision {}, with {} changes of history", restored.revision, restored.records);
         Ok(())
     }

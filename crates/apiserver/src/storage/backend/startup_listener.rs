@@ -1,12 +1,13 @@
 //! Serves Raft peers on the API port until the store has quorum and the API server starts.
 //!
 //! A member needs its peers before it can read the store, so a server with peers opens the port early.
-//! Raft messages pass at once; other requests wait until the server is ready.
+//! Raft messages and members' reports pass at once; other requests wait until the server is ready.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::Status;
+use client::membership::{EXCHANGE_PATH, REPORT_PATH, Report};
 use client::to_grpc;
 use daemon::Shutdown;
 use daemon::server::{Peer, Service};
@@ -19,10 +20,12 @@ use tower_service::Service as _;
 use wire::raft::raft_transport_server::RaftTransportServer;
 
 use super::health::StoreHealth;
+use super::membership::Membership;
 use super::{EtcdServices, MEMBERS};
 use crate::filters::authn::is_certified_for;
-use crate::request::body::HttpResponse;
+use crate::request::body::{HttpResponse, full, read_body};
 use crate::server::Router;
+use crate::storage::watch_cache::WatchCache;
 
 /// Where members send to.
 const RAFT: &str = "/corten.raft.v1.RaftTransport/";
@@ -34,6 +37,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// What stands behind the port.
 pub(crate) struct StartupListener {
     members: OnceLock<RaftTransportServer<RaftService>>,
+    membership: OnceLock<Arc<Membership>>,
     front: watch::Sender<Option<Arc<Router>>>,
     health: OnceLock<Arc<StoreHealth>>,
     /// Notified when the store has a peer or the server is ready.
@@ -45,6 +49,7 @@ impl StartupListener {
     pub(crate) fn new(shutdown: Shutdown) -> Arc<Self> {
         Arc::new(Self {
             members: OnceLock::new(),
+            membership: OnceLock::new(),
             front: watch::Sender::new(None),
             health: OnceLock::new(),
             port_needed: Arc::default(),
@@ -56,6 +61,19 @@ impl StartupListener {
     pub(super) fn serve_members(&self, service: RaftTransportServer<RaftService>) {
         // There is one store.
         let _ = self.members.set(service);
+    }
+
+    /// Answers members' reports, and refuses API requests once the cluster has a successor.
+    pub(super) fn serve_reports(&self, membership: Arc<Membership>) {
+        self.membership.get_or_init(|| membership);
+    }
+
+    /// See [`Membership::announce`].
+    pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<()> {
+        let Some(membership) = self.membership.get() else { return Ok(()) };
+        // Superseded members connect to join as soon as they have heard of this one.
+        self.port_needed.notify_one();
+        membership.announce(cache).await
     }
 
     /// Refuses API requests whenever `health` says so.
@@ -86,8 +104,11 @@ impl StartupListener {
         if !is_certified_for(peer, MEMBERS) {
             return refused(&Status::unauthorized());
         }
+        if let Some(membership) = self.membership.get().filter(|_| request.uri().path() == EXCHANGE_PATH) {
+            return exchange(membership, request.into_body()).await.unwrap_or_else(|status| refused(&status));
+        }
         let Some(service) = self.members.get() else {
-            return refused(&Status::unavailable("this API server uses an external etcd"));
+            return refused(&Status::unavailable("this API server has no open store member"));
         };
         // The generated services never fail: errors are answers.
         let mut service = service.clone();
@@ -102,6 +123,14 @@ impl StartupListener {
     }
 }
 
+async fn exchange(membership: &Membership, body: Incoming) -> Result<Response<HttpResponse>, Status> {
+    let body = read_body(body).await?;
+    let other: Report =
+        serde_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
+    let own = membership.receive(&other).await;
+    Ok(Response::new(full(serde_json::to_vec(&own).map_err(Status::internal)?)))
+}
+
 fn refused(status: &Status) -> Response<HttpResponse> {
     to_grpc(status).into_http::<tonic::body::Body>().map(|body| body.map_err(Into::into).boxed_unsync())
 }
@@ -110,6 +139,7 @@ fn refused(status: &Status) -> Response<HttpResponse> {
 fn works_without_quorum(path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
     ["livez", "readyz", "healthz", "metrics", "version"].contains(&first)
+        || path == REPORT_PATH
         || EtcdServices::is_administration(path)
 }
 
@@ -142,6 +172,12 @@ impl Service for StartupListener {
     async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Arc<Peer>) -> Response<HttpResponse> {
         if request.uri().path().starts_with(RAFT) {
             return Box::pin(self.member(request, &peer)).await;
+        }
+        if self.membership.get().is_some_and(|membership| membership.is_superseded()) {
+            peer.go_away();
+            let why =
+                "a restore or a recovery has replaced this API server's cluster; it is joining the successor";
+            return unavailable(request.headers(), &Status::unavailable(why));
         }
         let patience = if request.uri().path() == "/readyz" { Duration::ZERO } else { PATIENCE };
         let Ok(Some(front)) = tokio::time::timeout(patience, self.standing()).await else {

@@ -54,6 +54,11 @@ impl WatchCache {
         self.steps.load(Ordering::Relaxed)
     }
 
+    /// Ends all watches with 410 Gone, so that their clients list again. For a server that is about to stop.
+    pub(crate) fn expire_watches(&self) {
+        self.resources.read().values().for_each(|resource| resource.expire_watches());
+    }
+
     fn count_step(&self) {
         self.steps.fetch_add(1, Ordering::Relaxed);
     }

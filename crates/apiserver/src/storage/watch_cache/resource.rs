@@ -41,6 +41,8 @@ struct State {
     /// Every change after this revision is in `changes`.
     complete_after: u64,
     topics: Topics,
+    /// No watch may go on, whatever its revision.
+    is_expired: bool,
 }
 
 /// The objects of one resource.
@@ -62,6 +64,7 @@ impl Resource {
             bytes: 0,
             complete_after,
             topics: Topics::default(),
+            is_expired: false,
         };
         Self {
             state: RwLock::new(state),
@@ -200,6 +203,9 @@ impl Resource {
         most: usize,
     ) -> Result<(Vec<Transition>, u64), u64> {
         let state = self.state.read();
+        if state.is_expired {
+            return Err(state.newest());
+        }
         if let Some(topic) = topic_of(selected)
             && let Some(revisions) = state.topics.after(&topic, revision)
         {
@@ -267,6 +273,16 @@ impl Resource {
         state.complete_after = revision;
         self.touched.lock().extend(state.topics.expire(revision));
         self.last.store(revision, Ordering::Release);
+    }
+
+    /// Makes every watch fail as too old, and wakes it.
+    pub(super) fn expire_watches(&self) {
+        let mut state = self.state.write();
+        state.is_expired = true;
+        let newest = state.newest();
+        self.touched.lock().extend(state.topics.expire(newest));
+        drop(state);
+        self.notify(newest);
     }
 
     /// Tells those who watch of the changes up to a revision.

@@ -1,0 +1,322 @@
+//! Store membership outside Raft: probes the other members, and ends this one when its cluster has a
+//! successor.
+//!
+//! Only a *request* proves a succession, because it carries a member's client certificate. A response
+//! could come from any holder of a serving certificate, such as a kubelet at a former member's address.
+//! So a successor that hears from a predecessor sends its own report before it responds.
+
+mod node_deletion;
+mod rejoin;
+mod view;
+
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use client::ClientFiles;
+use client::membership::{self, Answer, MemberFile, MemberHealth, REPORT_PATH, Report, StoreMember};
+use daemon::metrics::Gauges;
+use daemon::{Clock, Shell, Shutdown, tasks};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use store::{Embedded, MemberId, Members, Role};
+use tokio::time::Instant;
+
+use crate::storage::watch_cache::WatchCache;
+
+const PROBE_PERIOD: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long watchers get to receive their 410 before a superseded server stops.
+const EXPIRY_DELAY: Duration = Duration::from_millis(500);
+
+static REACHABLE: Gauges<2> = Gauges::new(
+    "store_member_reachable",
+    "Whether this API server reaches a store member",
+    ["member", "name"],
+);
+static VOTERS: Gauges<0> = Gauges::new("store_voters", "Number of store members that vote", []);
+static FAULT_TOLERANCE: Gauges<0> = Gauges::new(
+    "store_fault_tolerance",
+    "How many more voters may fail; -1 if too few are reachable for a quorum",
+    [],
+);
+
+/// The recent probes of one member.
+#[derive(Clone, Copy, Default)]
+struct Probe {
+    health: MemberHealth,
+    failing_since: Option<Instant>,
+}
+
+impl Probe {
+    /// One failure does not make a member that has answered unreachable.
+    fn record(&mut self, health: Option<MemberHealth>) {
+        let is_confirmed = self.failing_since.is_some() || self.health == MemberHealth::Unknown;
+        self.health = health.unwrap_or(if is_confirmed { MemberHealth::Unreachable } else { self.health });
+        self.failing_since = health.is_none().then(|| self.failing_since.unwrap_or_else(Instant::now));
+    }
+}
+
+/// This member's relation to the others.
+pub(super) struct Membership {
+    data_dir: PathBuf,
+    name: String,
+    address: String,
+    files: ClientFiles,
+    clock: Arc<dyn Clock>,
+    file: Mutex<MemberFile>,
+    /// The file's content on disk. The lock orders the writes.
+    saved: tokio::sync::Mutex<MemberFile>,
+    probes: Mutex<HashMap<MemberId, Probe>>,
+    store: OnceLock<Weak<Embedded>>,
+    /// Set when the API server has started.
+    cache: OnceLock<Weak<WatchCache>>,
+    /// Whether `file` has a successor, for the request path.
+    is_superseded: AtomicBool,
+    /// Begins when this process learns of a successor.
+    met_successor: Shutdown,
+}
+
+impl Membership {
+    /// Reads the member's file, before the store is opened.
+    pub(super) fn load(
+        config: &store::Config,
+        files: ClientFiles,
+        shell: &Shell,
+    ) -> anyhow::Result<Arc<Self>> {
+        let dir = &config.data_dir;
+        membership::finish_swap(dir).context("cannot move the restored store into place")?;
+        let saved = match MemberFile::read(dir) {
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                tracing::warn!(%error, file = MemberFile::NAME, "ignoring a damaged file of the store");
+                None
+            }
+            read => read.with_context(|| format!("cannot read {}", dir.join(MemberFile::NAME).display()))?,
+        };
+        let saved = saved.unwrap_or_default();
+        // An empty directory must never replace a cluster.
+        let is_founding = (saved.is_founding || dir.join("recover").exists()) && dir.join("state").exists();
+        let this = Arc::new(Self {
+            data_dir: dir.clone(),
+            name: config.name.clone(),
+            address: config.address.clone(),
+            files,
+            clock: Arc::clone(&shell.clock),
+            is_superseded: AtomicBool::new(saved.successor.is_some()),
+            file: Mutex::new(MemberFile { is_founding, ..saved.clone() }),
+            saved: tokio::sync::Mutex::new(saved),
+            probes: Mutex::default(),
+            store: OnceLock::new(),
+            cache: OnceLock::new(),
+            met_successor: Shutdown::new(),
+        });
+        tasks::spawn("store-succession", Arc::clone(&this).stop_for_successor(shell.shutdown.clone()));
+        Ok(this)
+    }
+
+    /// Whether the cluster of this member's data has been replaced.
+    pub(super) fn is_superseded(&self) -> bool {
+        self.is_superseded.load(Ordering::Acquire)
+    }
+
+    /// The cluster ID for a store that has none yet; 0 lets the store choose.
+    pub(super) async fn new_cluster_id(&self) -> u64 {
+        // The store deletes the request to recover, so the file must have it first.
+        self.save_or_warn().await;
+        let file = self.file.lock();
+        if file.is_founding { store::successor_id(file.cluster.id, rand::random()) } else { 0 }
+    }
+
+    /// Follows the opened store, probes its members and publishes their health, until shutdown.
+    pub(super) async fn start(self: &Arc<Self>, store: &Arc<Embedded>, shell: &Shell) {
+        self.follow(store.status().cluster, &store.members());
+        self.store.get_or_init(|| Arc::downgrade(store));
+        self.save_or_warn().await;
+        let this = Arc::clone(self);
+        shell.health.before_scrape(move || export(&this.report()));
+        let this = Arc::clone(self);
+        shell
+            .health
+            .page(REPORT_PATH, move || (true, serde_json::to_string(&this.report()).unwrap_or_default()));
+        let (this, shutdown) = (Arc::clone(self), shell.shutdown.clone());
+        tasks::spawn("store-membership", async move {
+            tokio::select! {
+                biased;
+                () = shutdown.begun() => {}
+                () = this.run() => {}
+            }
+        });
+    }
+
+    /// The last step before requests are served: predecessors stop, and a successor can stop this server.
+    pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<()> {
+        self.cache.get_or_init(|| Arc::downgrade(cache));
+        self.probe_all().await;
+        self.save_or_warn().await;
+        ensure!(
+            !self.is_superseded(),
+            "this member's cluster was replaced; the next start joins its successor"
+        );
+        Ok(())
+    }
+
+    /// Handles the report of an authenticated member, and returns this one's.
+    pub(super) async fn receive(&self, other: &Report) -> Report {
+        let relation = view::merge(&mut self.file.lock(), other);
+        match relation {
+            view::Relation::Successor => {
+                self.is_superseded.store(true, Ordering::Release);
+                self.met_successor.begin();
+            }
+            view::Relation::Behind if self.cache.get().is_some() => {
+                // The periodic probe repeats it.
+                drop(membership::exchange(&other.address, &self.files, &self.report(), PROBE_TIMEOUT).await);
+            }
+            view::Relation::Behind | view::Relation::Other => {}
+        }
+        self.report()
+    }
+
+    fn store(&self) -> Option<Arc<Embedded>> {
+        self.store.get()?.upgrade()
+    }
+
+    fn follow(&self, cluster: u64, members: &Members) {
+        let now = u64::try_from(self.clock.now().as_millisecond()).unwrap_or(0);
+        view::follow(&mut self.file.lock(), cluster, listed(members), now);
+    }
+
+    fn report(&self) -> Report {
+        let store = self.store();
+        // A closed store knows neither its members nor its cluster.
+        let members = store.as_ref().map(|store| store.members()).unwrap_or_default();
+        if !members.list.is_empty() {
+            self.follow(members.cluster, &members);
+        }
+        let status = store.map(|store| store.status()).unwrap_or_default();
+        let cluster = self.file.lock().cluster.clone();
+        let probes = self.probes.lock();
+        let health = |id: MemberId| {
+            if id == status.member {
+                health_with(status.leader)
+            } else {
+                probes.get(&id).map_or(MemberHealth::Unknown, |probe| probe.health)
+            }
+        };
+        Report {
+            member: status.member,
+            name: self.name.clone(),
+            address: self.address.clone(),
+            leader: status.leader,
+            applied: status.applied,
+            is_serving: self.cache.get().is_some() && !self.is_superseded(),
+            health: cluster.members.iter().map(|member| (member.id, health(member.id))).collect(),
+            cluster,
+        }
+    }
+
+    async fn run(&self) {
+        loop {
+            self.probe_all().await;
+            self.save_or_warn().await;
+            self.remove_member_of_deleted_node().await;
+            tokio::time::sleep(PROBE_PERIOD).await;
+        }
+    }
+
+    /// Sends this member's report to all others, and to those of its predecessors.
+    async fn probe_all(&self) {
+        let own = self.report();
+        let mut probes = Vec::new();
+        for member in own.cluster.members.iter().filter(|member| member.id != own.member) {
+            probes.push(self.probe(&own, &member.address, Some(member.id)));
+        }
+        for address in own.cluster.former_addresses.iter().filter(|address| **address != own.address) {
+            probes.push(self.probe(&own, address, None));
+        }
+        join_all(probes).await;
+        self.probes.lock().retain(|id, _| own.health.contains_key(id));
+    }
+
+    async fn probe(&self, own: &Report, address: &str, member: Option<MemberId>) {
+        let answer = membership::exchange(address, &self.files, own, PROBE_TIMEOUT).await;
+        let Some(id) = member else { return };
+        let health = match answer {
+            Ok(Answer::EarlierRelease) => Some(MemberHealth::Healthy),
+            // Member 0 is still opening its store, which can take long.
+            Ok(Answer::Report(other))
+                if other.cluster.id == own.cluster.id && [0, id].contains(&other.member) =>
+            {
+                Some(health_with(other.leader))
+            }
+            Ok(Answer::Report(_)) | Err(_) => None,
+        };
+        self.probes.lock().entry(id).or_default().record(health);
+    }
+
+    /// Stops the server when it meets a successor. Its next start joins that cluster.
+    async fn stop_for_successor(self: Arc<Self>, shutdown: Shutdown) {
+        tokio::select! {
+            () = shutdown.begun() => return,
+            () = self.met_successor.begun() => {}
+        }
+        tracing::error!(
+            "a restore or a recovery has replaced this member's cluster; stopping, to join the successor"
+        );
+        // The successor may use the same revisions for other changes, so no watch may resume there.
+        if let Some(cache) = self.cache.get().and_then(Weak::upgrade) {
+            cache.expire_watches();
+        }
+        tokio::join!(self.save_or_warn(), tokio::time::sleep(EXPIRY_DELAY));
+        shutdown.begin();
+    }
+
+    /// Writes the file if it has changed.
+    async fn save(&self) -> std::io::Result<()> {
+        let mut saved = self.saved.lock().await;
+        let current = self.file.lock().clone();
+        if *saved != current {
+            let dir = self.data_dir.clone();
+            *saved = tokio::task::spawn_blocking(move || current.write(&dir).map(|()| current)).await??;
+        }
+        Ok(())
+    }
+
+    /// A full disk must not stop the server; the next probe tries again.
+    async fn save_or_warn(&self) {
+        if let Err(error) = self.save().await {
+            tracing::warn!(%error, file = MemberFile::NAME, "cannot write a file of the store");
+        }
+    }
+}
+
+/// The store's members in the form of a report.
+pub(super) fn listed(members: &Members) -> Vec<StoreMember> {
+    let convert = |member: &store::Member| StoreMember {
+        id: member.id,
+        name: member.name.clone(),
+        address: member.address.clone(),
+        is_learner: member.role == Role::Learner,
+    };
+    members.list.iter().map(convert).collect()
+}
+
+const fn health_with(leader: MemberId) -> MemberHealth {
+    if leader == 0 { MemberHealth::NoLeader } else { MemberHealth::Healthy }
+}
+
+fn export(report: &Report) {
+    let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    REACHABLE.clear();
+    for member in &report.cluster.members {
+        let is_reachable = report.health_of(member.id) != MemberHealth::Unreachable;
+        let id = format!("{:x}", member.id);
+        REACHABLE.with([id.as_str(), member.name.as_str()]).set(i64::from(is_reachable));
+    }
+    VOTERS.with([]).set(signed(report.cluster.voters().count()));
+    FAULT_TOLERANCE.with([]).set(report.fault_tolerance().map_or(-1, signed));
+}

@@ -1,0 +1,166 @@
+//! A restored or recovered store replaces its predecessor, and members report each other's health.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use api::types::core::v1::ConfigMap;
+use client::membership::{self, Answer, MemberFile, MemberHealth, Report, StoreCluster};
+use client::{Client, ListOptions};
+use serde_json::json;
+use testkit::{ControlPlane, holds, poll};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+async fn named(name: &str, through: Option<&ControlPlane>) -> anyhow::Result<ControlPlane> {
+    let name = format!("--store-member-name={name}");
+    let Some(other) = through else { return ControlPlane::start_with(|_| vec![name]).await };
+    let flags = vec![name, format!("--store-join={}", address(other))];
+    ControlPlane::start_in(other.folder_beside()?, |_| flags).await
+}
+
+fn address(plane: &ControlPlane) -> &str {
+    plane.server().trim_start_matches("https://")
+}
+
+async fn have_voters(plane: &ControlPlane, count: usize) -> anyhow::Result<()> {
+    let client = plane.admin()?;
+    poll("the members vote", TIMEOUT, async || {
+        holds(client.store_report().await?.cluster.voters().count() == count)
+    })
+    .await
+}
+
+async fn create(client: &Client, name: &str) -> anyhow::Result<()> {
+    let map: ConfigMap = serde_json::from_value(json!({"metadata": {"name": name, "namespace": "default"}}))?;
+    client.create(&map).await?;
+    Ok(())
+}
+
+async fn names(plane: &ControlPlane) -> anyhow::Result<Vec<String>> {
+    let options = ListOptions { namespace: "default".to_owned(), ..ListOptions::default() };
+    let maps = plane.admin()?.list::<ConfigMap>(&options).await?.items;
+    Ok(maps.into_iter().filter_map(|map| map.metadata.name).collect())
+}
+
+fn kept_stores(plane: &ControlPlane) -> anyhow::Result<Vec<PathBuf>> {
+    let mut paths: Vec<PathBuf> =
+        std::fs::read_dir(plane.folder())?.flatten().map(|entry| entry.path()).collect();
+    paths.retain(|path| path.to_string_lossy().contains("store.before-") && path.join("state").exists());
+    Ok(paths)
+}
+
+async fn is_superseded(plane: &ControlPlane) -> anyhow::Result<()> {
+    let data = plane.folder().join("store");
+    poll("the member records its successor", TIMEOUT, async || {
+        holds(MemberFile::read(&data)?.is_some_and(|file| file.successor.is_some()))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_on_another_host_rolls_the_members_back() -> anyhow::Result<()> {
+    let mut first = named("first", None).await?;
+    let mut second = named("second", Some(&first)).await?;
+    have_voters(&first, 2).await?;
+    let client = first.admin()?;
+    create(&client, "before").await?;
+    let mut bytes = Vec::new();
+    client.backup(|part, _| std::io::Write::write_all(&mut bytes, &part)).await?;
+    create(&client, "lost").await?;
+
+    let folder = first.folder_beside()?;
+    let (backup, data) = (folder.path().join("backup"), folder.path().join("store"));
+    std::fs::write(&backup, bytes)?;
+    store::restore(&backup, &data, store::Until::End, &mut |_, _| ())?;
+    let cluster = client.store_report().await?.cluster;
+    MemberFile { cluster, is_founding: true, ..MemberFile::default() }.write(&data)?;
+    let restored = ControlPlane::start_in(folder, |_| vec!["--store-member-name=third".to_owned()]).await?;
+
+    is_superseded(&first).await?;
+    is_superseded(&second).await?;
+    ensure!(create(&client, "diverged").await.is_err(), "the old cluster took a write");
+    for plane in [&mut first, &mut second] {
+        plane.restart().await?;
+        assert_eq!(names(plane).await?, ["before"]);
+        assert_eq!(kept_stores(plane)?.len(), 1);
+    }
+    have_voters(&restored, 3).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_left_behind_follows_the_recovered_one() -> anyhow::Result<()> {
+    let mut first = named("first", None).await?;
+    let mut second = named("second", Some(&first)).await?;
+    have_voters(&second, 2).await?;
+    create(&first.admin()?, "before").await?;
+    first.stop().await?;
+
+    let client = second.admin()?;
+    let report = poll("the lost member is reported", TIMEOUT, async || {
+        let report = client.store_report().await?;
+        holds(report.fault_tolerance().is_none() && report.leader == 0).map(|()| report)
+    })
+    .await?;
+    assert_eq!(report.health_of(report.member), MemberHealth::NoLeader);
+    let metrics = second.rest()?.get("/metrics").await?;
+    assert!(String::from_utf8_lossy(&metrics.body).contains("store_fault_tolerance"));
+
+    std::fs::write(first.folder().join("store/recover"), "")?;
+    first.restart().await?;
+    create(&first.admin()?, "recovered").await?;
+    is_superseded(&second).await?;
+    second.restart().await?;
+    assert_eq!(names(&second).await?, ["before", "recovered"]);
+    assert_eq!(kept_stores(&second)?.len(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_member_of_a_related_cluster_can_be_a_successor() -> anyhow::Result<()> {
+    let plane = ControlPlane::start().await?;
+    let id = plane.admin()?.store_report().await?.cluster.id;
+    let claim = |id: u64| Report {
+        is_serving: true,
+        cluster: StoreCluster { id, epoch: 1, ..StoreCluster::default() },
+        ..Report::default()
+    };
+    for group in ["system:masters", "system:nodes"] {
+        let files = plane.session("jane", &[group])?.files();
+        let answer = membership::exchange(address(&plane), &files, &claim(id ^ 1), TIMEOUT).await;
+        ensure!(answer.is_err(), "{group} got {answer:?}");
+    }
+    let member = plane.session("member", &["corten:store-members"])?.files();
+    for (id, keeps_serving) in [(id ^ (1 << 40), true), (id ^ 1, false)] {
+        let answer = membership::exchange(address(&plane), &member, &claim(id), TIMEOUT).await?;
+        assert!(
+            matches!(&answer, Answer::Report(report) if report.is_serving == keeps_serving),
+            "{answer:?}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_superseded_member_expires_its_watches() -> anyhow::Result<()> {
+    let plane = ControlPlane::start().await?;
+    let client = plane.admin()?;
+    let id = client.store_report().await?.cluster.id ^ 1;
+    let request = wire::objects::WatchRequest {
+        target: Some(client::verbs::target::<ConfigMap>("default", "")),
+        ..Default::default()
+    };
+    let mut events = client.objects().watch(request).await?.into_inner();
+    let cluster = StoreCluster { id, epoch: 1, ..StoreCluster::default() };
+    let claim = Report { is_serving: true, cluster, ..Report::default() };
+    let member = plane.session("member", &["corten:store-members"])?.files();
+    membership::exchange(address(&plane), &member, &claim, TIMEOUT).await?;
+    let status = loop {
+        match events.message().await {
+            Ok(batch) => _ = batch.context("the watch ended without an error")?,
+            Err(status) => break client::of_grpc(&status),
+        }
+    };
+    assert_eq!(status.reason, api::Reason::Expired, "{status:?}");
+    Ok(())
+}
