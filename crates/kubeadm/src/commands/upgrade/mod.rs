@@ -4,6 +4,7 @@
 //! ones. The units are rewritten and the daemons restarted, the API server first; pods keep running. If a
 //! daemon does not become ready, every replaced file is restored.
 
+mod quorum;
 mod transaction;
 
 use std::path::{Path, PathBuf};
@@ -74,7 +75,7 @@ pub async fn plan(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<Plan> {
     let client =
         if installation.control_plane.is_some() { init::admin(host)? } else { join::own_client(host)? };
     let plan = Plan { installation, installed, release, client };
-    plan.check().await?;
+    plan.check(say).await?;
     for daemon in plan.installation.daemons() {
         say(&format!("[upgrade] {} gets the program and the unit of release {OWN}", daemon.name));
     }
@@ -91,9 +92,9 @@ fn release_of(version: &str) -> Option<Vec<u64>> {
 }
 
 impl Plan {
-    async fn check(&self) -> anyhow::Result<()> {
+    async fn check(&self, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         if self.installation.control_plane.is_some() {
-            return self.check_members().await;
+            return self.check_members(say).await;
         }
         let version = self.client.server_version().await.context("cannot get the API server's version")?;
         ensure!(
@@ -103,27 +104,22 @@ impl Plan {
         Ok(())
     }
 
-    /// The store must go on while this host's member is away.
-    async fn check_members(&self) -> anyhow::Result<()> {
+    /// No other member may be down if the store needs it while this one restarts.
+    async fn check_members(&self, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         let session = Session::from_file(&self.installation.host.kubeconfig("super-admin.conf"))?;
         let members = self.client.members().await.context("cannot list the members of the store")?;
         let own = self.client.member_status().await.context("cannot get this member's ID")?.member;
         let voters: Vec<_> = members.iter().filter(|member| !member.is_learner).collect();
-        let mut living = 0;
         let mut silent = Vec::new();
         for other in voters.iter().filter(|member| member.id != own) {
             let session = Session { server: format!("https://{}", other.address), ..session.clone() };
             let asked = Client::new(&session, "kubeadm")?;
             match tokio::time::timeout(ANSWER, asked.member_status()).await {
-                Ok(Ok(status)) if status.leader != 0 => living += 1,
+                Ok(Ok(status)) if status.leader != 0 => {}
                 _ => silent.push(other.name.as_str()),
             }
         }
-        ensure!(
-            voters.len() == 1 || living > voters.len() / 2,
-            "without this host the store would lose quorum: {} is unreachable",
-            silent.join(", ")
-        );
+        quorum::check(voters.len(), &silent)?.into_iter().for_each(say);
         Ok(())
     }
 
