@@ -8,6 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
 use kubeadm::commands::backup::{self, Moment, Passphrase, RestoreOptions};
 
+use super::confirm::ForceFlag;
 use super::{HostFlags, NodeFlags, block_on, say};
 
 #[derive(Args)]
@@ -55,6 +56,8 @@ pub(crate) struct RestoreFlags {
     apiserver_advertise_address: Option<std::net::IpAddr>,
     #[command(flatten)]
     node: NodeFlags,
+    #[command(flatten)]
+    force: ForceFlag,
 }
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
@@ -102,5 +105,6 @@ pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
         ignored: flags.node.ignore_preflight_errors,
     };
     let host = flags.host.host()?;
-    block_on(backup::restore_with(&host, &flags.file, &options, SystemClock.now(), &say))
+    let confirm = |question: &kubeadm::commands::members::Question| flags.force.confirm(question);
+    block_on(backup::restore_confirmed(&host, &flags.file, &options, SystemClock.now(), &confirm, &say))
 }

@@ -5,16 +5,25 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use kubeadm::commands::{members, token};
 
+use super::confirm::ForceFlag;
 use super::{HostFlags, block_on, say};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// List the members and show the leader.
+    /// List the members, with their roles and health.
     List(Admin),
     /// Remove the member of a lost host.
     Remove(Remove),
     /// Recover from lost quorum by making this host the only member.
-    Recover(HostFlags),
+    Recover(Recover),
+}
+
+#[derive(Args)]
+pub(crate) struct Recover {
+    #[command(flatten)]
+    host: HostFlags,
+    #[command(flatten)]
+    force: ForceFlag,
 }
 
 #[derive(Args)]
@@ -35,13 +44,20 @@ pub(crate) struct Remove {
 pub(crate) fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::List(admin) => {
-            println!("{}", block_on(async { members::list(&token::client(&admin.kubeconfig)?).await })?);
+            let report = block_on(async { members::report(&token::client(&admin.kubeconfig)?).await })?;
+            println!("{}", members::table(&report));
+            if let Some(warning) = members::warning(&report) {
+                eprintln!("warning: {warning}");
+            }
         }
         Command::Remove(flags) => {
             let client = || token::client(&flags.admin.kubeconfig);
             println!("{}", block_on(async { members::remove(&client()?, &flags.member).await })?);
         }
-        Command::Recover(flags) => block_on(members::recover(&flags.host()?, &say))?,
+        Command::Recover(flags) => {
+            let confirm = |question: &members::Question| flags.force.confirm(question);
+            block_on(members::recover_with(&flags.host.host()?, &confirm, &say))?;
+        }
     }
     Ok(())
 }

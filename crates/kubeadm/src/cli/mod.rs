@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod config;
+mod confirm;
 pub(crate) mod dev;
 pub(crate) mod examples;
 mod extra_args;

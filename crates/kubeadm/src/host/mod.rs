@@ -31,6 +31,8 @@ pub const CONTROL_PLANE_KUBECONFIGS: [&str; 5] =
 pub const NODE_KUBECONFIGS: [&str; 2] = ["kubelet.conf", "kube-proxy.conf"];
 /// The kubeconfig of kube-dns on a worker.
 pub(crate) const WORKER_DNS_KUBECONFIG: &str = "kube-dns-worker.conf";
+/// The file in the configuration directory that exists while `kubeadm restore` rebuilds a control plane.
+pub(crate) const REBUILDING_FILE: &str = "rebuilding";
 /// The programs of the .deb, and the .rpm's links to its programs. Units name this directory.
 pub const PACKAGE_DIRECTORY: &str = "/usr/lib/corten";
 /// The programs of the .rpm. SELinux labels them `bin_t`, which systemd may start as a service.

@@ -7,6 +7,7 @@
 mod archive;
 mod manifest;
 mod restore;
+mod rollback;
 mod trailer;
 
 use std::fs::{self, File};
@@ -27,7 +28,7 @@ use crate::pki::certificate::Digest;
 
 pub use archive::Passphrase;
 use manifest::Manifest;
-pub use restore::{Moment, RestoreOptions, restore, restore_with};
+pub use restore::{Moment, RestoreOptions, restore, restore_confirmed, restore_with};
 
 /// How the names of backups begin, and end.
 const PREFIX: &str = "corten-";

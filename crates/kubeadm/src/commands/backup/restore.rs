@@ -7,10 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use client::membership;
 use jiff::Timestamp;
 
 use super::archive::{self, Passphrase};
 use super::manifest::{ControlPlane, Manifest};
+use super::rollback::{self, Rollback};
 use super::trailer;
 use crate::cluster::bootstrap_token::Token;
 use crate::cluster::configuration::Cluster;
@@ -18,6 +20,7 @@ use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::Feature;
 use crate::cluster::network::NetworkConfig;
 use crate::commands::init;
+use crate::commands::members::{Confirm, unattended};
 use crate::host::installation::{self, Installation};
 use crate::host::preflight::fit_network;
 use crate::host::{self, Host};
@@ -75,8 +78,8 @@ pub async fn restore(
 /// Restores a backup. On a host without a cluster, an encrypted backup also brings back the control plane.
 ///
 /// # Errors
-/// The backup is damaged, the passphrase is wrong or the host is not fit: then nothing has changed. Or a
-/// daemon does not start.
+/// The backup is damaged, the passphrase is wrong, the host is not fit or another control plane runs: then
+/// nothing has changed. Or a daemon does not start.
 pub async fn restore_with(
     host: &Host,
     backup: &Path,
@@ -84,21 +87,39 @@ pub async fn restore_with(
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
+    restore_confirmed(host, backup, options, now, &unattended, say).await
+}
+
+/// Like [`restore_with`], and rolls the other control planes back too if `confirm` agrees.
+///
+/// # Errors
+/// As [`restore_with`], or `confirm` refuses.
+pub async fn restore_confirmed(
+    host: &Host,
+    backup: &Path,
+    options: &RestoreOptions,
+    now: Timestamp,
+    confirm: Confirm<'_>,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
     ensure!(backup.exists(), "{} does not exist", backup.display());
     say(&format!("[restore] Reading {}", backup.display()));
     let parent = host.data.parent().context("the data directory has no parent")?;
     fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
-    let staging = tempfile::TempDir::with_prefix_in("restoring-", parent)?;
+    let _lock = rollback::lock(parent)?;
+    let staging = tempfile::TempDir::with_prefix_in(rollback::STAGING_PREFIX, parent)?;
     let store = staging.path().join("store");
     let manifest =
         unpack(host, backup, options, &store).context("the backup was not restored; nothing was changed")?;
     let is_installed = host.units.join(UNIT).exists();
+    ensure!(
+        manifest.control_plane.is_none() || manifest.has_ca_of(host) != Some(false),
+        "this host has the CA of another cluster in {}; nothing was changed. Run kubeadm reset, then restore again",
+        host.pki.display()
+    );
+    let others = Rollback::confirm(host, &manifest, &store, confirm, say).await?;
     match (&manifest.control_plane, manifest.has_ca_of(host)) {
-        (Some(_), Some(false)) => anyhow::bail!(
-            "this host has the CA of another cluster in {}; nothing was changed. Run kubeadm reset, then restore again",
-            host.pki.display()
-        ),
-        (Some(lost), _) if !is_installed => {
+        (Some(lost), _) if !is_installed || rollback::rebuilding_file(host).exists() => {
             rebuild(host, (&manifest, lost), &store, options, now, say).await?;
         }
         (_, same_ca) => {
@@ -110,14 +131,15 @@ pub async fn restore_with(
                      again, and kubeconfigs and ServiceAccount tokens are invalid"
                 ));
             }
-            manifest.add_encryption_keys(host)?;
+            others.add_encryption_keys(host, &manifest)?;
             match is_installed {
                 true => restart_with(host, &manifest, &store, now, say).await?,
                 false => swap_store(host, &store, now, say)?,
             }
         }
     }
-    say("[restore] Done. On the hosts of other control planes: kubeadm reset, then join again");
+    others.finish(host, say).await?;
+    say("[restore] Done.");
     Ok(())
 }
 
@@ -145,15 +167,21 @@ fn unpack(host: &Host, backup: &Path, options: &RestoreOptions, store: &Path) ->
     )
 }
 
+/// Once the data directory is aside, the API server or the next restore can finish the swap.
 fn swap_store(host: &Host, store: &Path, now: Timestamp, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let incoming = membership::incoming_directory(&host.data);
+    if incoming.exists() {
+        fs::remove_dir_all(&incoming).with_context(|| format!("cannot remove {}", incoming.display()))?;
+    }
+    fs::rename(store, &incoming)
+        .and_then(|()| files::sync_parent(&incoming))
+        .with_context(|| format!("cannot move {}", store.display()))?;
     if host.data.exists() {
         let old = host.data.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
         fs::rename(&host.data, &old).with_context(|| format!("cannot move {}", host.data.display()))?;
         say(&format!("[restore] The previous data is in {}", old.display()));
     }
-    fs::rename(store, &host.data)
-        .and_then(|()| files::sync_parent(&host.data))
-        .with_context(|| format!("cannot move {}", store.display()))
+    membership::finish_swap(&host.data).with_context(|| format!("cannot move {}", incoming.display()))
 }
 
 /// Replaces the store of an installed control plane.
@@ -212,7 +240,13 @@ async fn rebuild(
     };
     let installation = options.installation(host, &setup);
     installation.check(&setup.extra_args)?;
-    init::check(host, &options, say)?;
+    let unfinished = rollback::rebuilding_file(host);
+    if !unfinished.exists() {
+        init::check(host, &options, say)?;
+        files::write(&unfinished, "", 0o600)?;
+    } else if host.units.join(UNIT).exists() {
+        systemd::systemctl(&["stop", UNIT])?;
+    }
     say(&format!("[restore] Rebuilding the control plane {} at {}", options.node_name, options.address));
     manifest.install(host)?;
     init::make_credentials(host, &options, now, say)?;
@@ -221,6 +255,7 @@ async fn rebuild(
     let client = init::admin(host)?;
     init::ensure_roles(&client).await?;
     init::start_node(&installation, &client, false, say).await?;
+    fs::remove_file(&unfinished).with_context(|| format!("cannot remove {}", unfinished.display()))?;
     if options.address != lost.address {
         let remedy = match options.cluster.shared_endpoint() {
             Some(endpoint) => format!("point {endpoint} at this host"),

@@ -11,6 +11,7 @@ use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::{self, Feature};
 use crate::cluster::network::NetworkConfig;
+use crate::commands::members::replace::{Joining, replace_dead_members};
 use crate::host::Host;
 use crate::host::preflight::fit_network;
 
@@ -50,6 +51,7 @@ pub(crate) async fn join_with(
         &Setup { features: features::of_config_map(&map), pins_address, network, extra_args },
     );
     installation.check(&installation.extra_args)?;
+    check_members(host, options, stranger, key, say).await?;
     say("[download-certs] Downloading the shared control plane certificates and keys");
     let encrypts = upload_certs::download(host, stranger, key).await?;
     credentials::make(host, options, clock.now(), say)?;
@@ -58,6 +60,23 @@ pub(crate) async fn join_with(
     installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));
     start_control_plane(&installation, say).await?;
     start_node(&installation, &admin(host)?, options.taint, say).await
+}
+
+/// Takes the CA from a temporary directory, so that a refused host keeps no key.
+async fn check_members(
+    host: &Host,
+    options: &Options,
+    stranger: &Client,
+    key: &CertificateKey,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let Some(endpoint) = options.joins.as_deref() else { return Ok(()) };
+    let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let keys = Host { pki: directory.path().to_owned(), ..host.clone() };
+    upload_certs::download(&keys, stranger, key).await?;
+    let joining =
+        Joining { endpoint, node_name: &options.node_name, pki: &keys.pki, ignored: &options.ignored };
+    replace_dead_members(&joining, stranger, say).await
 }
 
 /// The options of a host that joins `cluster` through `endpoint`.

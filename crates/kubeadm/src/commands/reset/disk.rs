@@ -48,8 +48,17 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
 /// Deletes the cluster's state and credentials, and reports each step.
 pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
     let proxy_state = host.kubelet_state.with_file_name("kube-proxy");
-    let directories =
-        [&host.data, &proxy_state, &host.kubelet, &host.kubelet_state, &host.pod_logs, &host.cni_cache];
+    // The next cluster on this host would start with the store of an interrupted restore.
+    let incoming = client::membership::incoming_directory(&host.data);
+    let directories = [
+        &incoming,
+        &host.data,
+        &proxy_state,
+        &host.kubelet,
+        &host.kubelet_state,
+        &host.pod_logs,
+        &host.cni_cache,
+    ];
     for directory in directories.into_iter().filter(|directory| directory.exists()) {
         step(&format!("Deleting {}", directory.display()), clear_directory(directory));
     }
@@ -99,6 +108,7 @@ fn files(host: &Host) -> Vec<PathBuf> {
         [crate::host::WORKER_DNS_KUBECONFIG, crate::cluster::network::FILE, crate::cluster::extra_args::FILE]
             .map(|name| host.configuration.join(name)),
     );
+    files.push(host.configuration.join(crate::host::REBUILDING_FILE));
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
     let policy = host.configuration.join(AUDIT_POLICY_FILE);
     // An edited policy is the operator's work.
