@@ -118,7 +118,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     let api_service = Arc::new(ApiService::new(registry, authenticator, authorizer, filters));
     // It is set once, here.
     let _ = parts.registrar.set(Arc::downgrade(&api_service));
-    let connector = Arc::new(Connector::new(kubelets));
+    let connector = Arc::new(Connector::new(Arc::clone(&kubelets)));
     let rest = Rest::new(
         Arc::clone(&api_service),
         shell.health.clone(),
@@ -135,7 +135,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     if let Some(flow) = &flow {
         flow_control::start(flow, &api_service, shell.shutdown.clone()).await?;
     }
-    backend.maintain(&cache, flags, shell, &startup).await?;
+    backend.maintain(&cache, kubelets, (flags, address.port()), shell, &startup).await?;
     history.start_expiry(shell.shutdown.clone());
     crate::health_checks::register(shell);
     startup.open(Arc::new(router.with_goaway_chance(options.goaway_chance)));

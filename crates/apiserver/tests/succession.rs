@@ -155,12 +155,13 @@ async fn a_superseded_member_expires_its_watches() -> anyhow::Result<()> {
     let claim = Report { is_serving: true, cluster, ..Report::default() };
     let member = plane.session("member", &["corten:store-members"])?.files();
     membership::exchange(address(&plane), &member, &claim, TIMEOUT).await?;
-    let status = loop {
-        match events.message().await {
-            Ok(batch) => _ = batch.context("the watch ended without an error")?,
-            Err(status) => break client::of_grpc(&status),
+    loop {
+        let batch = events.message().await?.context("the watch ended without an error")?;
+        let is_error =
+            |event: &&wire::objects::WatchEvent| event.r#type() == wire::objects::watch_event::Type::Error;
+        if let Some(error) = batch.events.iter().find(is_error) {
+            assert_eq!(serde_json::from_slice::<serde_json::Value>(&error.json)?["code"], 410);
+            return Ok(());
         }
-    };
-    assert_eq!(status.reason, api::Reason::Expired, "{status:?}");
-    Ok(())
+    }
 }

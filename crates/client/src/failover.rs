@@ -14,6 +14,7 @@
 //!
 //! Like certificates, the file is read at each new connection. The kubelet keeps it ([`keep`]). Servers
 //! that have left the cluster follow after an empty line: one of them may come back with the restored store.
+//! So do servers that [`announce`] themselves to the kubelet.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 
 use api::types::discovery::v1::EndpointSlice;
 use tokio::sync::watch as latest;
+use tonic::transport::Channel;
+use tower::ServiceExt as _;
 
 use crate::informer::{Informer, Scope};
 pub use crate::server_list::EXTENSION;
@@ -28,6 +31,10 @@ use crate::verbs::Client;
 
 /// The service whose endpoints are the API servers, and its namespace.
 const SERVICE: (&str, &str) = ("kubernetes", "default");
+/// The kubelet's gRPC method for [`announce`]. It has no messages.
+pub const ANNOUNCE_PATH: &str = "/corten.node.v1.Failover/Announce";
+/// The metadata key with the announced `ADDRESS:PORT`.
+const ANNOUNCED_SERVER: &str = "corten-api-server";
 /// How many servers that have left the cluster stay in the file.
 const MAX_FORMER_SERVERS: usize = 8;
 
@@ -71,6 +78,39 @@ pub async fn keep(client: &Client, file: &Path) {
             tracing::warn!(file = %file.display(), %error, "cannot write the API server list");
         }
     }
+}
+
+/// Asks a kubelet to add `server` to its list. One of release 0.2 answers `Unimplemented`.
+///
+/// # Errors
+/// The kubelet cannot be reached, or refuses.
+pub async fn announce(kubelet: Channel, server: SocketAddr) -> Result<(), tonic::Status> {
+    let request = http::Request::post(ANNOUNCE_PATH)
+        .header(http::header::CONTENT_TYPE, "application/grpc")
+        .header(ANNOUNCED_SERVER, server.to_string())
+        .body(tonic::body::Body::empty())
+        .map_err(|error| tonic::Status::internal(error.to_string()))?;
+    let response =
+        kubelet.oneshot(request).await.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
+    let status = tonic::Status::from_header_map(response.headers());
+    status.filter(|status| status.code() != tonic::Code::Ok).map_or(Ok(()), Err)
+}
+
+/// Adds the server of an [`announce`] request to `file`. The caller has checked that an API server sent it.
+///
+/// # Errors
+/// The request has no valid address, or the file cannot be written.
+pub fn accept_announcement(headers: &http::HeaderMap, file: &Path) -> std::io::Result<()> {
+    let server =
+        headers.get(ANNOUNCED_SERVER).and_then(|value| value.to_str().ok()?.parse::<SocketAddr>().ok());
+    let server = server.ok_or_else(|| std::io::Error::other("the request has no valid address"))?;
+    let (url, known) = (format!("https://{server}"), std::fs::read_to_string(file).unwrap_or_default());
+    if known.lines().any(|line| line == url) {
+        return Ok(());
+    }
+    let (current, former) = known.split_once("\n\n").unwrap_or((known.as_str(), ""));
+    let current: Vec<String> = current.split_whitespace().map(str::to_owned).collect();
+    replace(file, &with_former_servers(&current, &format!("{url}\n{former}")))
 }
 
 /// The file's text: the `current` servers, then the others of the `known` text, the latest to leave first.
@@ -149,6 +189,21 @@ mod tests {
         assert_eq!(servers_after(&[1]), urls(&[1, 3, 2]));
         let longest = (4..30).map(|host| servers_after(&[host]).len()).max();
         assert_eq!(longest, Some(1 + MAX_FORMER_SERVERS));
+    }
+
+    #[test]
+    fn an_announced_server_is_added_once() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("api-servers");
+        replace(&path, "https://10.0.0.1:6443\n\nhttps://10.0.0.2:6443\n").expect("writes");
+        for (server, is_valid) in [("10.0.0.3:6443", true), ("10.0.0.3:6443", true), ("example.com/a", false)]
+        {
+            let mut headers = http::HeaderMap::new();
+            headers.insert(ANNOUNCED_SERVER, http::HeaderValue::from_static(server));
+            assert_eq!(accept_announcement(&headers, &path).is_ok(), is_valid, "{server}");
+        }
+        let text = std::fs::read_to_string(&path).expect("reads");
+        assert_eq!(text, "https://10.0.0.1:6443\n\nhttps://10.0.0.3:6443\nhttps://10.0.0.2:6443\n");
     }
 
     #[test]

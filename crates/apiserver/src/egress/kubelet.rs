@@ -51,7 +51,12 @@ impl Kubelets {
     /// The streams of a connection share one HTTP/2 flow-control window, so a few stalled ones would
     /// block every other session and webhook call to the node.
     pub(crate) fn dedicated(&self, cache: &WatchCache, name: &str) -> Result<NodeClient, Status> {
-        self.channel(name, &uri_of(cache, name)?).map(client_over)
+        self.new_channel(cache, name).map(client_over)
+    }
+
+    /// A channel to a node that is not kept.
+    pub(crate) fn new_channel(&self, cache: &WatchCache, name: &str) -> Result<Channel, Status> {
+        self.channel(name, &uri_of(cache, name)?)
     }
 
     fn channel(&self, name: &str, uri: &str) -> Result<Channel, Status> {

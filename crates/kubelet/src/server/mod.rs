@@ -101,6 +101,7 @@ pub(crate) async fn serve_with(
     let shared = (flags.share_images != "none").then(|| store.clone());
     let front = Arc::new(Front {
         client_name: flags.client_name.clone(),
+        kubeconfig: flags.kubeconfig.clone(),
         access: Access::new(Arc::clone(&figures.pods().tools().cluster), &flags.node_name()),
         node: NodeServer::new(NodeService::of(endpoints.clone())),
         images: ImagesServer::new(Sharing::new(shared)),
@@ -113,6 +114,7 @@ pub(crate) async fn serve_with(
 /// Lets the right clients in.
 struct Front {
     client_name: String,
+    kubeconfig: Option<PathBuf>,
     access: Access,
     node: NodeServer<NodeService>,
     images: ImagesServer<Sharing>,
@@ -132,6 +134,9 @@ impl Service for Front {
         if let Err(status) = admitted {
             return status.into_http();
         }
+        if request.uri().path() == client::failover::ANNOUNCE_PATH {
+            return self.accept_announcement(request.headers()).into_http();
+        }
         let request = request
             .map(|body| tonic::body::Body::new(body.map_err(|error| Status::internal(error.to_string()))));
         let answer = if is_about_images {
@@ -147,6 +152,18 @@ impl Service for Front {
 }
 
 impl Front {
+    /// Adds the API server of a restored cluster to this node's failover list.
+    fn accept_announcement(&self, headers: &http::HeaderMap) -> Status {
+        let session = self.kubeconfig.as_ref().and_then(|path| client::Session::from_file(path).ok());
+        let Some(file) = session.and_then(|session| session.servers_file) else {
+            return Status::failed_precondition("this kubelet keeps no list of API servers");
+        };
+        match client::failover::accept_announcement(headers, &file) {
+            Ok(()) => Status::ok(""),
+            Err(error) => Status::internal(error.to_string()),
+        }
+    }
+
     async fn page(&self, request: &Request<Incoming>, peer: &Peer) -> Response<tonic::body::Body> {
         let uri = request.uri();
         let page = match self.access.admit(request.method(), uri.path(), request.headers(), peer).await {

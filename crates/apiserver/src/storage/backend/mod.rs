@@ -3,6 +3,7 @@
 //! Members talk on the API server's own port ([`startup_listener`]), by certificates that only they have.
 
 mod alarms;
+mod announcement;
 mod etcd;
 mod event_ttl;
 pub mod flags;
@@ -29,6 +30,7 @@ use tokio::net::TcpListener;
 use wire::raft::raft_transport_server::RaftTransportServer;
 
 use crate::bootstrap::Servers;
+use crate::egress::Kubelets;
 use crate::flags::{Flags, given};
 use crate::service::ApiService;
 use crate::storage::watch_cache::WatchCache;
@@ -126,11 +128,16 @@ impl StorageBackend {
     pub(crate) async fn maintain(
         &self,
         cache: &Arc<WatchCache>,
-        flags: &Flags,
+        kubelets: Arc<Kubelets>,
+        (flags, port): (&Flags, u16),
         shell: &Shell,
         doorway: &StartupListener,
     ) -> anyhow::Result<()> {
-        doorway.announce(cache).await?;
+        let is_successor = doorway.announce(cache).await?;
+        if is_successor {
+            let own = SocketAddr::new(flags.advertise_address, port);
+            announcement::start(own, Arc::clone(cache), kubelets, shell.shutdown.clone());
+        }
         doorway.guard_with(health::StoreHealth::start(self.store(), self.member(), Arc::clone(cache), shell));
         event_ttl::start(self.clone(), cache, flags.store.event_ttl, shell);
         Ok(())

@@ -69,8 +69,8 @@ impl StartupListener {
     }
 
     /// See [`Membership::announce`].
-    pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<()> {
-        let Some(membership) = self.membership.get() else { return Ok(()) };
+    pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<bool> {
+        let Some(membership) = self.membership.get() else { return Ok(false) };
         // Superseded members connect to join as soon as they have heard of this one.
         self.port_needed.notify_one();
         membership.announce(cache).await

@@ -260,7 +260,10 @@ async fn rebuild(
         let remedy = match options.cluster.shared_endpoint() {
             Some(endpoint) => format!("point {endpoint} at this host"),
             None => {
-                format!("on each worker run: kubeadm reconfigure --api-server {}", options.own_endpoint())
+                let own = options.own_endpoint();
+                format!(
+                    "workers are told the new address. On one that stays NotReady: kubeadm reconfigure --api-server {own}"
+                )
             }
         };
         say(&format!("\t[WARNING Address]: the control plane was at {}; {remedy}", lost.address));

@@ -153,7 +153,8 @@ impl Membership {
     }
 
     /// The last step before requests are served: predecessors stop, and a successor can stop this server.
-    pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<()> {
+    /// Returns whether this member's cluster is a successor itself.
+    pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<bool> {
         self.cache.get_or_init(|| Arc::downgrade(cache));
         self.probe_all().await;
         self.save_or_warn().await;
@@ -161,7 +162,7 @@ impl Membership {
             !self.is_superseded(),
             "this member's cluster was replaced; the next start joins its successor"
         );
-        Ok(())
+        Ok(self.file.lock().cluster.epoch > 0)
     }
 
     /// Handles the report of an authenticated member, and returns this one's.
