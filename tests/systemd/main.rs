@@ -6,6 +6,7 @@
 //! The hosts are those of [`testkit::systemd`], with the real package installed. Needs root.
 
 mod manual;
+mod members;
 mod offline;
 mod package;
 mod planes;

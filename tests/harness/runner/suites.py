@@ -130,6 +130,8 @@ SLOW_SUITES = [
           (CONTAINERS, tool("kubernetes-node"), tool("containerd-1.6")), DEBUG),
     Suite("applications", "PostgreSQL, Redis, nginx, MariaDB, a JVM and systemd in Pods",
           "tests/runtime/run applications", (*RUNTIME, packages("systemd")), DEBUG),
+    Suite("members", "a replacement, a rollback and a recovery of three control planes, with interruptions",
+          'CORTEN_MEMBERS_SUITE=all "$TEST" members::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
     Suite("power-cuts", "200 power cuts under the store", 'tests/power-cuts "$CORTEN_BIN"',
           (LOOP_DEVICES,), DEBUG, is_check=True),
     Suite("store-simulation", "2,000 seeds of the store's simulation",
