@@ -1,6 +1,7 @@
 //! Cluster-wide configuration: daemon flags, features, add-ons, bootstrap tokens and discovery.
 
 pub mod addons;
+pub(crate) mod backup;
 pub mod bootstrap_token;
 pub mod configuration;
 pub mod daemons;

@@ -1,6 +1,7 @@
 //! The local host: file locations (upstream's where they exist), preflight checks and systemd units.
 
 pub(crate) mod address;
+pub(crate) mod calendar;
 pub mod cleanup;
 pub mod files;
 pub mod installation;

@@ -1,0 +1,245 @@
+//! The cluster's backup schedule and its keys: the ConfigMap and the Secret `kube-system/corten-backup`.
+//!
+//! Each control plane also has the passphrase in a file, because a restore cannot ask the API server.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use api::metav1::ObjectMeta;
+use api::openapi::ByteString;
+use api::types::core::v1::{ConfigMap, Secret};
+use api::{Metadata, Reason, Resource};
+use base64::Engine as _;
+use client::Client;
+use jiff::Timestamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::host::{Host, calendar, files};
+
+pub(crate) const NAMESPACE: &str = "kube-system";
+pub(crate) const NAME: &str = "corten-backup";
+/// The passphrase's file in `/etc/kubernetes`.
+pub(crate) const PASSPHRASE_FILE: &str = "backup-passphrase";
+pub(crate) const SHORTEST_PASSPHRASE: usize = 8;
+/// A week of the default schedule.
+pub(crate) const DEFAULT_KEEP: usize = 14;
+const DEFAULT_CALENDAR: &str = "00,12:00";
+const SCHEDULE_KEY: &str = "schedule";
+/// The version of every JSON document that backups store in the API.
+const VERSION: u64 = 1;
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Schedule {
+    /// A systemd calendar expression.
+    pub(crate) calendar: String,
+    /// An absolute path, or `s3://BUCKET/PREFIX`.
+    pub(crate) destination: String,
+    pub(crate) keep: usize,
+    pub(crate) volumes: bool,
+    pub(crate) unencrypted: bool,
+    /// When the first backup is due.
+    pub(crate) first_run: Timestamp,
+}
+
+impl Schedule {
+    pub(crate) fn of(map: &ConfigMap) -> anyhow::Result<Option<Self>> {
+        let text = map.data.as_ref().and_then(|data| data.get(SCHEDULE_KEY));
+        text.map(|text| decode(text.as_bytes(), "the backup schedule")).transpose()
+    }
+
+    pub(crate) async fn load(client: &Client) -> anyhow::Result<Option<Self>> {
+        let map = client.find::<ConfigMap>(NAMESPACE, NAME).await;
+        map.context("cannot read the backup schedule")?.as_ref().map_or(Ok(None), Self::of)
+    }
+
+    /// Replaces the schedule, and drops the records of earlier runs.
+    pub(crate) async fn store(&self, client: &Client) -> anyhow::Result<()> {
+        let data = Some([(SCHEDULE_KEY.to_owned(), encode(self)?)].into());
+        let map = ConfigMap { metadata: metadata(NAME), data, ..ConfigMap::default() };
+        replace(client, &map).await.context("cannot store the backup schedule")
+    }
+
+    /// Whether all hosts see one destination, so that one control plane takes each backup.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.volumes || !self.destination.starts_with('/')
+    }
+}
+
+/// The endpoint of S3-compatible storage, and its credentials.
+#[derive(Clone, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct S3Access {
+    /// A URL without a trailing slash.
+    pub(crate) endpoint: String,
+    pub(crate) region: String,
+    pub(crate) access_key_id: String,
+    pub(crate) secret_access_key: String,
+    pub(crate) session_token: Option<String>,
+    /// A CA bundle in PEM, which replaces the system's.
+    pub(crate) ca: Option<String>,
+}
+
+/// The Secret. It outlives the schedule, because existing backups need it.
+pub(crate) struct Keys {
+    pub(crate) passphrase: Vec<u8>,
+    /// Nodes get this instead of the passphrase, which would give them the CA's key.
+    pub(crate) restic_password: String,
+    pub(crate) s3: Option<S3Access>,
+}
+
+impl Keys {
+    /// New keys. A passphrase that the host has already stays in use.
+    pub(crate) fn generate(host: &Host) -> Self {
+        let random = || base64::engine::general_purpose::STANDARD.encode(rand::random::<[u8; 24]>());
+        let existing = fs::read(passphrase_file(host)).ok();
+        let existing = existing.filter(|bytes| bytes.trim_ascii().len() >= SHORTEST_PASSPHRASE);
+        let passphrase = existing.unwrap_or_else(|| (random() + "\n").into_bytes());
+        Self { passphrase, restic_password: random(), s3: None }
+    }
+
+    pub(crate) async fn load(client: &Client) -> anyhow::Result<Option<Self>> {
+        let what = format!("the Secret {NAMESPACE}/{NAME}");
+        let secret = client.find::<Secret>(NAMESPACE, NAME).await;
+        let Some(secret) = secret.with_context(|| format!("cannot read {what}"))? else { return Ok(None) };
+        let mut data = secret.data.unwrap_or_default();
+        let s3 = data.remove("s3");
+        let mut take =
+            |key: &str| data.remove(key).map(|value| value.0).with_context(|| format!("{what} has no {key}"));
+        check_version(String::from_utf8(take("version")?)?.parse()?, &what)?;
+        Ok(Some(Self {
+            passphrase: take("passphrase")?,
+            restic_password: String::from_utf8(take("restic-password")?)?,
+            s3: s3.map(|json| decode(&json.0, &what)).transpose()?,
+        }))
+    }
+
+    pub(crate) async fn store(&self, client: &Client) -> anyhow::Result<()> {
+        let mut entries = vec![
+            ("version", VERSION.to_string().into_bytes()),
+            ("passphrase", self.passphrase.clone()),
+            ("restic-password", self.restic_password.clone().into_bytes()),
+        ];
+        if let Some(access) = &self.s3 {
+            entries.push(("s3", encode(access)?.into_bytes()));
+        }
+        let data = entries.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value))).collect();
+        let secret = Secret { metadata: metadata(NAME), data: Some(data), ..Secret::default() };
+        replace(client, &secret).await.context("cannot store the backup passphrase")
+    }
+
+    /// Writes the passphrase to the host. Another one is set aside, because older backups need it.
+    pub(crate) fn save_passphrase(&self, host: &Host, now: Timestamp) -> anyhow::Result<()> {
+        let path = passphrase_file(host);
+        match fs::read(&path) {
+            Ok(old) if old == self.passphrase => return Ok(()),
+            Ok(old) => {
+                let aside = path.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
+                files::write(&aside, old, 0o600)?;
+            }
+            Err(_) => {}
+        }
+        files::write(&path, &self.passphrase, 0o600)
+    }
+}
+
+pub(crate) fn passphrase_file(host: &Host) -> PathBuf {
+    host.configuration.join(PASSPHRASE_FILE)
+}
+
+/// The default destination.
+pub(crate) fn directory(host: &Host) -> PathBuf {
+    host.data.with_file_name("backups")
+}
+
+/// The directory of the backups that upgrades take. No schedule counts or deletes them.
+pub(crate) fn upgrade_directory(host: &Host) -> PathBuf {
+    host.data.with_file_name("upgrade-backups")
+}
+
+/// Gives a new cluster its schedule and its passphrase.
+pub(crate) async fn schedule_default(host: &Host, client: &Client, now: Timestamp) -> anyhow::Result<()> {
+    let keys = Keys::load(client).await?.unwrap_or_else(|| Keys::generate(host));
+    keys.save_passphrase(host, now)?;
+    keys.store(client).await?;
+    let schedule = Schedule {
+        calendar: DEFAULT_CALENDAR.to_owned(),
+        destination: directory(host).display().to_string(),
+        keep: DEFAULT_KEEP,
+        volumes: false,
+        unencrypted: false,
+        first_run: calendar::next_elapse(DEFAULT_CALENDAR)?,
+    };
+    schedule.store(client).await
+}
+
+/// The metadata of an object in [`NAMESPACE`].
+pub(crate) fn metadata(name: &str) -> ObjectMeta {
+    ObjectMeta { name: Some(name.to_owned()), namespace: Some(NAMESPACE.to_owned()), ..ObjectMeta::default() }
+}
+
+/// A struct as JSON, with the field `version`.
+pub(crate) fn encode(document: &impl Serialize) -> anyhow::Result<String> {
+    let mut value = serde_json::to_value(document)?;
+    value
+        .as_object_mut()
+        .context("only a struct has a version")?
+        .insert("version".to_owned(), VERSION.into());
+    Ok(value.to_string())
+}
+
+/// Reads the output of [`encode`]; `what` names the document in errors.
+pub(crate) fn decode<T: DeserializeOwned>(json: &[u8], what: &str) -> anyhow::Result<T> {
+    let invalid = || format!("{what} is invalid");
+    let value: Value = serde_json::from_slice(json).with_context(invalid)?;
+    check_version(value["version"].as_u64().with_context(invalid)?, what)?;
+    serde_json::from_value(value).with_context(invalid)
+}
+
+fn check_version(version: u64, what: &str) -> anyhow::Result<()> {
+    ensure!(version <= VERSION, "{what} has format version {version}, which needs a newer release");
+    Ok(())
+}
+
+async fn replace<K>(client: &Client, object: &K) -> anyhow::Result<()>
+where
+    K: Resource + Metadata<Ty = ObjectMeta> + Serialize + DeserializeOwned,
+{
+    match client.update(object).await {
+        Err(status) if status.reason == Reason::NotFound => client.create(object).await?,
+        updated => updated?,
+    };
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn a_newer_format_is_refused_by_name() {
+        let text = encode(&serde_json::json!({"keep": 3})).unwrap();
+        assert_eq!(decode::<Value>(text.as_bytes(), "the schedule").unwrap()["keep"], 3);
+        let error = decode::<Value>(br#"{"version": 2}"#, "the schedule").unwrap_err();
+        assert_eq!(error.to_string(), "the schedule has format version 2, which needs a newer release");
+    }
+
+    #[test]
+    fn a_replaced_passphrase_stays_on_the_host() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let (first, second) = (Keys::generate(&host), Keys::generate(&host));
+        for keys in [&first, &first, &second] {
+            keys.save_passphrase(&host, fixtures::NOW).unwrap();
+        }
+        let saved =
+            fs::read_dir(&host.configuration).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
+        let saved: Vec<_> = saved.collect();
+        assert!(saved.len() == 2 && saved.contains(&first.passphrase));
+        assert_eq!(Keys::generate(&host).passphrase, second.passphrase);
+    }
+}

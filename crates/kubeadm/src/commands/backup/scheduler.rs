@@ -1,0 +1,241 @@
+//! Sets and removes the cluster's backup schedule, and starts its runs on each control plane.
+//!
+//! `kubeadm monitor` claims a run that is due with a conditional write to its record, and then starts
+//! `corten-backup.service`. So any control plane can take a backup, and only one does.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use api::Reason;
+use api::types::core::v1::{ConfigMap, Node};
+use client::{Client, DeleteOptions, Session};
+use daemon::Clock;
+use jiff::Timestamp;
+
+use super::archive::Passphrase;
+use super::destination::Destination;
+use super::location::Location;
+use super::run::{BackupOptions, Console, REQUEST_TIMEOUT, run};
+use super::s3_options::S3Options;
+use super::status::{self, Run};
+use super::{check_own_cluster, volumes};
+use crate::cluster::backup::{self as settings, Keys, NAME, NAMESPACE, Schedule};
+use crate::commands::init;
+use crate::host::units::{self, BACKUP};
+use crate::host::{Host, calendar, installation, node, systemd};
+
+const INTERVAL: Duration = Duration::from_secs(30);
+
+/// Gives the cluster a schedule, and takes its first backup. Unset options keep their values.
+///
+/// # Errors
+/// The expression or the destination is unusable: then nothing has changed. Or the first backup fails.
+pub async fn set_schedule(
+    host: &Host,
+    session: &Session,
+    expression: &str,
+    options: &BackupOptions,
+    clock: &dyn Clock,
+    console: &Console<'_>,
+) -> anyhow::Result<()> {
+    check_own_cluster(host, session).context("--schedule needs root on a control plane of the cluster")?;
+    calendar::next_elapse(expression).context("--schedule")?;
+    let client = Client::new(session, "kubeadm")?.with_timeout(REQUEST_TIMEOUT);
+    let previous = Schedule::load(&client).await?;
+    let mut keys = Keys::load(&client).await?.unwrap_or_else(|| Keys::generate(host));
+    let directory =
+        options.directory.clone().or_else(|| Some(PathBuf::from(&previous.as_ref()?.destination)));
+    let location = match Location::parse(&directory.unwrap_or_else(|| settings::directory(host)))? {
+        Location::Local(path) => {
+            ensure!(options.s3 == S3Options::default(), "the --s3 flags need --dir s3://BUCKET/PREFIX");
+            ensure!(path.to_str().is_some(), "--dir is not valid UTF-8");
+            Location::Local(std::path::absolute(path)?)
+        }
+        other => other,
+    };
+    let schedule = Schedule {
+        calendar: expression.to_owned(),
+        destination: location.to_string(),
+        keep: options.keep.or(previous.as_ref().map(|old| old.keep)).unwrap_or(settings::DEFAULT_KEEP),
+        volumes: options.volumes.or(previous.as_ref().map(|old| old.volumes)).unwrap_or(false),
+        unencrypted: options.unencrypted,
+        first_run: clock.now(),
+    };
+    if let Some(file) = &options.passphrase_file {
+        keys.passphrase = Passphrase::read(file)?.to_line();
+    }
+    if schedule.volumes {
+        volumes::check_restic().await?;
+    }
+    let destination = Destination::open(location, &options.s3, keys.s3.as_ref())?;
+    destination.check_writable().await.context("the schedule was not changed")?;
+    keys.s3 = destination.access.or(keys.s3);
+    keys.save_passphrase(host, clock.now())?;
+    keys.store(&client).await?;
+    schedule.store(&client).await?;
+    install_service(host, console.say)?;
+    describe(host, &schedule, console.say);
+    let first = run(host, session, &BackupOptions::default(), true, clock, console).await;
+    first.context("the schedule is set, but its first backup failed")
+}
+
+/// Removes the cluster's schedule, and this host's timer from an earlier release.
+///
+/// # Errors
+/// The API server refuses, or a unit cannot be removed.
+pub async fn remove_schedule(host: &Host, session: &Session, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let client = Client::new(session, "kubeadm")?.with_timeout(REQUEST_TIMEOUT);
+    match client.delete::<ConfigMap>(NAMESPACE, NAME, &DeleteOptions::default()).await {
+        Err(status) if status.reason == Reason::NotFound => {}
+        deleted => deleted.context("cannot remove the backup schedule")?,
+    }
+    if check_own_cluster(host, session).is_ok() {
+        systemd::remove(&host.units, &[format!("{BACKUP}.timer"), format!("{BACKUP}.service")])?;
+    }
+    say("The cluster has no backup schedule now. Existing backups and the passphrase stay.");
+    Ok(())
+}
+
+/// Starts the runs that are due, until the process ends.
+pub(super) async fn follow(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
+    let (mut installed, mut last_failure) = (None, None);
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        // A restore or an upgrade is at work.
+        if installation::try_lock(host).is_none() {
+            continue;
+        }
+        let failure = check(host, &mut installed, clock.now(), say).await.err();
+        let failure = failure.map(|error| format!("error: {error:#}"));
+        if let Some(text) = failure.as_ref().filter(|_| failure != last_failure) {
+            say(text);
+        }
+        last_failure = failure;
+    }
+}
+
+/// Lets a restored schedule continue at its next time, instead of catching up on a half-restored cluster.
+pub(super) async fn resume(
+    client: &Client,
+    source: Option<&Destination>,
+) -> anyhow::Result<Option<Schedule>> {
+    let Some(mut schedule) = Schedule::load(client).await? else { return Ok(None) };
+    schedule.first_run = calendar::next_elapse(&schedule.calendar)?;
+    schedule.store(client).await?;
+    let location = Location::parse(Path::new(&schedule.destination))?;
+    if let Some(source) = source.filter(|source| source.access.is_some() && source.location == location)
+        && let Some(mut keys) = Keys::load(client).await?
+        && keys.s3 != source.access
+    {
+        // Working credentials stay: those of the restore may be temporary or read-only.
+        let works = match Destination::open(location, &S3Options::default(), keys.s3.as_ref()) {
+            Ok(stored) => stored.backups().await.is_ok(),
+            Err(_) => false,
+        };
+        if !works {
+            keys.s3.clone_from(&source.access);
+            keys.store(client).await?;
+        }
+    }
+    Ok(Some(schedule))
+}
+
+/// `installed` is the schedule for which this host has the passphrase and the service.
+async fn check(
+    host: &Host,
+    installed: &mut Option<Schedule>,
+    now: Timestamp,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let client = init::admin(host)?.with_timeout(REQUEST_TIMEOUT);
+    let found = client.find::<ConfigMap>(NAMESPACE, NAME).await.context("cannot read the backup schedule")?;
+    let Some(mut map) = found else { return Ok(()) };
+    let Some(schedule) = Schedule::of(&map)? else { return Ok(()) };
+    if installed.as_ref() != Some(&schedule) {
+        if let Some(keys) = Keys::load(&client).await? {
+            keys.save_passphrase(host, now)?;
+        }
+        install_service(host, say)?;
+        *installed = Some(schedule.clone());
+    }
+    let (node, service) = (node::installed_name(host)?, format!("{BACKUP}.service"));
+    let key = status::key(&schedule, &node);
+    let mut previous = Run::of(&map, &key);
+    let is_due = previous.as_ref().map_or(schedule.first_run <= now, |run| run.is_followed(&node, now));
+    if !is_due
+        || systemd::systemctl(&["show", "--value", "--property=ActiveState", &service])?.trim()
+            == "activating"
+    {
+        return Ok(());
+    }
+    if let Some(run) = previous.as_mut().filter(|run| run.finished.is_none()) {
+        run.error =
+            Some(format!("the run that started on {} at {:.0} has not finished", run.node, run.started));
+    }
+    let mut run = Run::start(previous, Some(&schedule), &node, now);
+    remove_obsolete_records(&client, &mut map, &schedule).await?;
+    map.data.get_or_insert_default().insert(key.clone(), settings::encode(&run)?);
+    match client.update(&map).await {
+        Err(status) if status.reason == Reason::Conflict => return Ok(()),
+        claimed => claimed.context("cannot claim the scheduled backup")?,
+    };
+    say(&format!("starting the scheduled backup; see journalctl -u {BACKUP}"));
+    let started =
+        install_service(host, say).and_then(|()| systemd::systemctl(&["start", "--no-block", &service]));
+    if let Err(error) = &started {
+        run.fail(error, now);
+        run.store(&client, &key).await?;
+    }
+    started.map(drop)
+}
+
+/// Records of deleted Nodes, or of another kind of destination, would stay overdue for ever.
+async fn remove_obsolete_records(
+    client: &Client,
+    map: &mut ConfigMap,
+    schedule: &Schedule,
+) -> anyhow::Result<()> {
+    let data = map.data.get_or_insert_default();
+    let keys: Vec<String> = data.keys().cloned().collect();
+    for key in keys {
+        let is_obsolete = match key.strip_prefix(status::NODE_PREFIX) {
+            Some(node) => schedule.is_shared() || client.find::<Node>("", node).await?.is_none(),
+            None => key == status::SHARED && !schedule.is_shared(),
+        };
+        if is_obsolete {
+            data.remove(&key);
+        }
+    }
+    Ok(())
+}
+
+/// Writes the service that runs the schedule, in the place of a timer from an earlier release.
+fn install_service(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    // Unlike admin.conf, this file cannot lose its rights.
+    let kubeconfig = format!("--kubeconfig={}", host.kubeconfig("super-admin.conf").display());
+    let arguments = vec!["backup".to_owned(), "--scheduled".to_owned(), kubeconfig];
+    let programs = installation::Installation::require(host)?.host;
+    let [service, timer] = units::backup(&programs.program("kubeadm")?, arguments, "");
+    if host.units.join(&timer.name).exists() {
+        say(&format!("The cluster's schedule replaces this host's {}.", timer.name));
+        systemd::remove(&host.units, &[timer.name])?;
+    }
+    if fs::read_to_string(host.units.join(&service.name)).is_ok_and(|text| text == service.text) {
+        return Ok(());
+    }
+    systemd::write(&host.units, &[service])
+}
+
+fn describe(host: &Host, schedule: &Schedule, say: &dyn Fn(&str)) {
+    let Schedule { calendar, destination, keep, .. } = schedule;
+    let hosts = if schedule.is_shared() { "" } else { " on each control plane" };
+    say(&format!(
+        "Backups are taken {calendar} into {destination}{hosts} from now on; the newest {keep} are kept."
+    ));
+    if !schedule.unencrypted {
+        let file = settings::passphrase_file(host);
+        say(&format!("A restore needs {}; keep a copy away from the cluster.", file.display()));
+    }
+}

@@ -1,0 +1,43 @@
+//! systemd's calendar expressions, such as `daily` and `Mon 03:00`.
+
+use anyhow::Context as _;
+use jiff::Timestamp;
+
+use crate::host::program;
+
+/// The next time that matches an expression, which is read in this host's time zone.
+pub(crate) fn next_elapse(expression: &str) -> anyhow::Result<Timestamp> {
+    let output = program::run("systemd-analyze", &["calendar", "--", expression])
+        .with_context(|| format!("{expression:?} is not a systemd calendar expression"))?;
+    parse(&output).with_context(|| format!("the calendar expression {expression:?} has no future time"))
+}
+
+fn parse(output: &str) -> Option<Timestamp> {
+    output.lines().find_map(|line| {
+        let (label, time) = line.trim().split_once(": ")?;
+        let (_weekday, time) = time.strip_suffix(" UTC")?.split_once(' ')?;
+        let is_elapse = matches!(label, "Next elapse" | "(in UTC)");
+        format!("{}Z", time.replace(' ', "T")).parse().ok().filter(|_| is_elapse)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_elapse_is_read_in_every_time_zone() {
+        let expected = "2026-12-28T02:00:00Z".parse().ok();
+        let form = "Normalized form: Mon 2026-12-21 02:00:00 UTC\n";
+        for (elapse, expected) in [
+            ("    Next elapse: Mon 2026-12-28 02:00:00 UTC\n       From now: 7h left\n", expected),
+            (
+                "    Next elapse: Mon 2026-12-28 03:00:00 CET\n   (in UTC): Mon 2026-12-28 02:00:00 UTC\n",
+                expected,
+            ),
+            ("    Next elapse: never\n", None),
+        ] {
+            assert_eq!(parse(&format!("{form}{elapse}")), expected, "{elapse}");
+        }
+    }
+}
