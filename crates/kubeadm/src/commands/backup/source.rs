@@ -1,0 +1,156 @@
+//! The steps around a restore: fetching the backup before it, and the schedule and the volumes after it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use tempfile::TempDir;
+
+use super::archive::{self, Passphrase};
+use super::destination::Destination;
+use super::location::Location;
+use super::run::REQUEST_TIMEOUT;
+use super::s3_options::S3Options;
+use super::volumes::{self, VolumeOptions};
+use super::{SUFFIX, host_passphrase, scheduler};
+use crate::cluster::backup::{Keys, S3Access};
+use crate::commands::init;
+use crate::host::{Host, systemd};
+
+const DOWNLOAD_PREFIX: &str = "download-";
+
+/// A backup as a local file.
+pub struct Source {
+    path: PathBuf,
+    /// The directory or bucket that it came from.
+    origin: Option<Destination>,
+    _download: Option<TempDir>,
+}
+
+impl Source {
+    /// Fetches a file, `-` or an `s3://` URL. A directory or a prefix stands for its newest backup.
+    ///
+    /// # Errors
+    /// There is no such backup, or it cannot be downloaded.
+    pub async fn fetch(
+        host: &Host,
+        given: &Path,
+        s3: &S3Options,
+        say: &dyn Fn(&str),
+    ) -> anyhow::Result<Self> {
+        let location = Location::parse(given)?;
+        if location == Location::Stream {
+            let (download, path, mut file) = create_download(host)?;
+            io::copy(&mut io::stdin().lock(), &mut file).context("cannot read standard input")?;
+            return Ok(Self { path, origin: None, _download: Some(download) });
+        }
+        let is_remote = matches!(location, Location::S3 { .. });
+        let stored = if is_remote { stored_access(host).await } else { None };
+        let open = |location: Location| Destination::open(location, s3, stored.as_ref());
+        let mut newest = None;
+        if given.is_dir() || is_remote && !given.to_string_lossy().ends_with(SUFFIX) {
+            newest = open(location.clone())?.backups().await?.pop();
+            let is_directory = !is_remote || location.split().is_err();
+            ensure!(newest.is_some() || !is_directory, "{location} holds no backup");
+        }
+        let (directory, name) =
+            newest.map_or_else(|| location.split(), |name| Ok((location.clone(), name)))?;
+        let origin = open(directory)?;
+        if let Location::Local(path) = origin.location.join(&name) {
+            return Ok(Self { path, origin: Some(origin), _download: None });
+        }
+        say(&format!("[restore] Downloading {}", origin.location.join(&name)));
+        let (download, path, file) = create_download(host)?;
+        origin.download(&name, &file).await?;
+        Ok(Self { path, origin: Some(origin), _download: Some(download) })
+    }
+
+    /// The local file.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The cluster's passphrase, if the backup is encrypted and this host has it.
+    ///
+    /// # Errors
+    /// The passphrase cannot be read.
+    pub fn host_passphrase(&self, host: &Host) -> anyhow::Result<Option<Passphrase>> {
+        if archive::is_encrypted(&self.path).unwrap_or(false) { host_passphrase(host) } else { Ok(None) }
+    }
+
+    /// Follows the restore of the store: resumes the schedule, and lists or restores the missing volumes.
+    ///
+    /// # Errors
+    /// A volume was to be restored, and was not.
+    pub async fn finish(
+        self,
+        host: &Host,
+        options: &VolumeOptions,
+        s3: &S3Options,
+        say: &dyn Fn(&str),
+    ) -> anyhow::Result<()> {
+        if !systemd::is_active("kube-apiserver.service") {
+            ensure!(!options.restores, "the volumes were not restored: this host runs no API server");
+            return Ok(());
+        }
+        let client = init::admin(host)?.with_timeout(REQUEST_TIMEOUT);
+        match scheduler::resume(&client, self.origin.as_ref()).await {
+            Ok(Some(schedule)) => {
+                say(&format!(
+                    "[restore] Backups to {} resume at {}",
+                    schedule.destination, schedule.first_run
+                ));
+            }
+            Ok(None) => say("[restore] The cluster has no backup schedule; see kubeadm backup --schedule"),
+            Err(error) => say(&format!("\t[WARNING Schedule]: {error:#}")),
+        }
+        match volumes::restore(host, options, s3, self.origin, say).await {
+            Err(error) if !options.restores => {
+                say(&format!("\t[WARNING Volumes]: {error:#}; run kubeadm restore --list-volumes"));
+                Ok(())
+            }
+            restored => restored.context("the store is restored; to continue, run kubeadm restore --volumes"),
+        }
+    }
+}
+
+/// Lists or restores the missing volumes of a running cluster, and leaves its store alone.
+///
+/// # Errors
+/// A volume was to be restored, and was not.
+pub async fn restore_volumes(
+    host: &Host,
+    options: &VolumeOptions,
+    s3: &S3Options,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    volumes::restore(host, options, s3, None, say).await
+}
+
+/// The schedule's access to S3, if this host has an API server that answers.
+async fn stored_access(host: &Host) -> Option<S3Access> {
+    Keys::load(&init::admin(host).ok()?.with_timeout(REQUEST_TIMEOUT)).await.ok()??.s3
+}
+
+/// An empty file beside the store. The download of an interrupted restore is deleted first.
+fn create_download(host: &Host) -> anyhow::Result<(TempDir, PathBuf, File)> {
+    let parent = host.data.with_file_name("");
+    let create = || -> io::Result<(TempDir, PathBuf, File)> {
+        fs::create_dir_all(&parent)?;
+        for entry in fs::read_dir(&parent)?.flatten() {
+            if entry.file_name().to_string_lossy().starts_with(DOWNLOAD_PREFIX)
+                && entry.path().join("backup").is_file()
+            {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        let directory = TempDir::with_prefix_in(DOWNLOAD_PREFIX, &parent)?;
+        let path = directory.path().join("backup");
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+        Ok((directory, path, file))
+    };
+    create().with_context(|| format!("cannot create a file in {}", parent.display()))
+}

@@ -1,0 +1,237 @@
+//! A node's part in volume backups: it performs the task that its Node's annotation names.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use api::openapi::ByteString;
+use api::types::core::v1::{Node, Secret};
+use api::{Reason, Status};
+use client::{Client, Informer, Patch, Scope};
+use daemon::{Clock as _, SystemClock};
+use serde_json::json;
+use tokio::process::Command;
+use tokio::sync::watch;
+
+use super::restic::{Repository, Snapshot};
+use super::task::{Action, HEARTBEAT, OUTCOME_KEY, Outcome, TASK, TASK_KEY, Task};
+use crate::cluster::backup::{NAMESPACE, decode, encode};
+use crate::commands::join;
+use crate::host::{Host, files, node};
+
+/// The directory in a volume that a pre-hook fills, and that is then saved instead of the volume.
+const EXPORT: &str = ".corten-backup";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const ATTEMPTS: u32 = 60;
+
+/// Performs this node's tasks until the process ends. It reconnects when the node's kubeconfig changes.
+pub(in crate::commands::backup) async fn serve(host: &Host, say: &dyn Fn(&str)) {
+    let kubeconfig = || fs::read(host.kubeconfig("kubelet.conf")).ok();
+    loop {
+        let current = kubeconfig();
+        let changed = async {
+            loop {
+                tokio::time::sleep(HEARTBEAT).await;
+                if kubeconfig() != current {
+                    break;
+                }
+            }
+        };
+        // The monitor's other loop reports a host without its files.
+        let (Ok(client), Ok(name)) = (join::own_client(host), node::installed_name(host)) else {
+            tokio::time::sleep(HEARTBEAT).await;
+            continue;
+        };
+        let client = client.with_timeout(REQUEST_TIMEOUT);
+        tokio::select! {
+            () = follow_node(host, &client, &name, say) => {}
+            () = changed => {}
+        }
+    }
+}
+
+async fn follow_node(host: &Host, client: &Client, name: &str, say: &dyn Fn(&str)) {
+    let scope = Scope { fields: format!("metadata.name={name}"), ..Scope::default() };
+    let (informer, (sender, mut tasks)) =
+        (Informer::<Node>::start(client, scope), watch::channel(None::<String>));
+    informer.subscribe(move |change| {
+        let task = change.new.and_then(|node| node.metadata.annotations.as_ref()?.get(TASK).cloned());
+        sender.send_if_modified(|current| std::mem::replace(current, task.clone()) != task);
+    });
+    loop {
+        let task = tasks.borrow_and_update().clone();
+        let work = async {
+            if let Some(name) = &task
+                && let Err(error) = execute(host, client, name).await
+            {
+                say(&format!("error: the volume task {name}: {error:#}"));
+            }
+            std::future::pending::<()>().await;
+        };
+        // A coordinator cancels a task by changing the annotation. The informer holds the sender open.
+        tokio::select! {
+            () = work => {}
+            _ = tasks.changed() => {}
+        }
+    }
+}
+
+async fn execute(host: &Host, client: &Client, name: &str) -> anyhow::Result<()> {
+    let secret = retry(async || client.get::<Secret>(NAMESPACE, name).await).await?;
+    let Some(json) = secret.data.as_ref().and_then(|data| data.get(TASK_KEY)) else { return Ok(()) };
+    let performed = tokio::select! {
+        performed = perform(host, &json.0) => performed,
+        () = send_heartbeats(client, name) => return Ok(()),
+    };
+    let outcome = match performed {
+        Ok(missing) => Outcome { error: None, missing },
+        Err(error) => Outcome { error: Some(format!("{error:#}")), ..Outcome::default() },
+    };
+    let outcome = ByteString(encode(&outcome)?.into_bytes());
+    let patch = Patch::Merge(json!({"data": {TASK_KEY: null, OUTCOME_KEY: outcome}}));
+    retry(async || client.patch::<Secret>(NAMESPACE, name, &patch).await).await.map(drop)
+}
+
+/// Outlasts an API server's restart, and the moment until it has seen the task's RoleBinding.
+async fn retry(request: impl AsyncFn() -> Result<Secret, Status>) -> anyhow::Result<Secret> {
+    for _ in 1..ATTEMPTS {
+        if let Ok(secret) = request().await {
+            return Ok(secret);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Ok(request().await?)
+}
+
+/// Returns when the task has been deleted.
+async fn send_heartbeats(client: &Client, name: &str) {
+    loop {
+        tokio::time::sleep(HEARTBEAT).await;
+        let time = ByteString(SystemClock.now().to_string().into_bytes());
+        let patch = Patch::Merge(json!({"data": {"heartbeat": time}}));
+        // The coordinator tolerates a few lost heartbeats.
+        let sent = client.patch::<Secret>(NAMESPACE, name, &patch).await;
+        if sent.is_err_and(|status| status.reason == Reason::NotFound || status.reason == Reason::Forbidden) {
+            return;
+        }
+    }
+}
+
+/// Returns the task's paths that were missing.
+async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Vec<String>> {
+    let Task { expires, action } = decode(json, "the task")?;
+    ensure!(SystemClock.now() < expires, "the task expired at {expires:.0}; check this host's clock");
+    match action {
+        // A path that cannot be checked is not known to be missing.
+        Action::FindMissing { paths } => Ok(paths.into_iter().filter(|path| is_missing(path)).collect()),
+        Action::Save { repository, path, tags, has_hook } => {
+            repository.back_up(host, &directory_to_save(&path, has_hook)?, &tags).await?;
+            Ok(Vec::new())
+        }
+        Action::Restore { path, .. } if !is_missing(&path) => Ok(Vec::new()),
+        Action::Restore { repository, path, snapshot } => {
+            restore(host, &repository, Path::new(&path), &snapshot).await?;
+            Ok(vec![path])
+        }
+    }
+}
+
+fn is_missing(path: &str) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+}
+
+fn directory_to_save(volume: &str, has_hook: bool) -> anyhow::Result<String> {
+    // An operator may have linked the volume to another disk. Links inside it are the Pod's, and not followed.
+    let volume = fs::canonicalize(volume).with_context(|| format!("cannot find {volume}"))?;
+    let export = volume.join(EXPORT);
+    let is_exported = has_hook && fs::symlink_metadata(&export).is_ok_and(|found| found.is_dir());
+    Ok(if is_exported { export } else { volume }.display().to_string())
+}
+
+/// The directory gets its name only when it is complete, because its Pod starts as soon as it exists.
+async fn restore(
+    host: &Host,
+    repository: &Repository,
+    path: &Path,
+    snapshot: &Snapshot,
+) -> anyhow::Result<()> {
+    let volume =
+        snapshot.tag("volume").filter(|name| !name.contains('/')).context("the snapshot names no volume")?;
+    let staging = path.with_file_name(format!("{volume}.restoring"));
+    if staging.exists() {
+        tokio::fs::remove_dir_all(&staging)
+            .await
+            .with_context(|| format!("cannot remove {}", staging.display()))?;
+    }
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(&staging);
+    created.with_context(|| format!("cannot create {}", staging.display()))?;
+    let target = staging.display().to_string();
+    repository.run(host, &["restore", "--no-lock", "--verify", "--target", &target, &snapshot.id]).await?;
+    let restored = find_restored(&staging, snapshot)?;
+    let synced = Command::new("sync").arg("--file-system").arg(&staging).status().await;
+    ensure!(synced.context("cannot run sync")?.success(), "cannot write {target} to disk");
+    fs::rename(&restored, path)
+        .and_then(|()| files::sync_parent(path))
+        .with_context(|| format!("cannot create {}", path.display()))?;
+    // Only empty directories are left.
+    let _ = fs::remove_dir_all(&staging);
+    Ok(())
+}
+
+/// restic restores a directory below its original path. An export gets the owner and mode of its volume.
+fn find_restored(staging: &Path, snapshot: &Snapshot) -> anyhow::Result<PathBuf> {
+    let original = snapshot.paths.first().context("the snapshot has no path")?;
+    let mut restored = fs::canonicalize(staging)?;
+    restored.extend(original.components().filter(|component| matches!(component, Component::Normal(_))));
+    ensure!(
+        restored.is_dir() && fs::canonicalize(&restored)? == restored,
+        "the snapshot does not hold the directory {}",
+        original.display()
+    );
+    if restored.ends_with(EXPORT) {
+        let volume = fs::metadata(restored.with_file_name(""))?;
+        std::os::unix::fs::chown(&restored, Some(volume.uid()), Some(volume.gid()))?;
+        fs::set_permissions(&restored, volume.permissions())?;
+    }
+    Ok(restored)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    use super::*;
+    use crate::fixtures::NOW;
+
+    #[test]
+    fn an_export_is_saved_only_after_a_hook_and_never_through_a_link() {
+        let root = tempfile::tempdir().unwrap();
+        let volume = root.path().canonicalize().unwrap().display().to_string();
+        let export = format!("{volume}/{EXPORT}");
+        symlink(&volume, &export).unwrap();
+        assert_eq!(directory_to_save(&volume, true).unwrap(), volume);
+        fs::remove_file(&export).unwrap();
+        fs::create_dir(&export).unwrap();
+        assert_eq!(directory_to_save(&volume, true).unwrap(), export);
+        assert_eq!(directory_to_save(&volume, false).unwrap(), volume);
+    }
+
+    #[test]
+    fn a_restored_export_has_the_mode_of_its_volume() {
+        let staging = tempfile::tempdir().unwrap();
+        let volume = staging.path().join("srv/pvc-1");
+        DirBuilder::new().recursive(true).mode(0o700).create(volume.join(EXPORT)).unwrap();
+        fs::set_permissions(&volume, fs::Permissions::from_mode(0o777)).unwrap();
+        symlink("pvc-1", staging.path().join("srv/link")).unwrap();
+        let find = |path: &str| {
+            let snapshot =
+                Snapshot { id: String::new(), time: NOW, paths: vec![path.into()], tags: Vec::new() };
+            find_restored(staging.path(), &snapshot)
+        };
+        let restored = find("/srv/pvc-1/.corten-backup").unwrap();
+        assert_eq!(fs::metadata(restored).unwrap().mode() & 0o777, 0o777);
+        assert!(find("/srv/link").is_err() && find("/srv/pvc-2").is_err());
+    }
+}

@@ -1,0 +1,199 @@
+//! Runs the host's restic, 0.14 or later.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::{Output, Stdio};
+
+use anyhow::{Context as _, bail, ensure};
+use jiff::Timestamp;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+use tokio::process::Command;
+
+use crate::cluster::backup::{Keys, S3Access};
+use crate::commands::backup::destination::Destination;
+use crate::commands::backup::location::Location;
+use crate::host::Host;
+
+/// The repository's directory in a destination.
+const DIRECTORY: &str = "volumes";
+const NOT_INSTALLED: &str = "cannot run restic; install the package restic on every host";
+/// restic's exit code for a snapshot that lacks some files.
+const INCOMPLETE: i32 = 3;
+
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Repository {
+    url: String,
+    password: String,
+    s3: Option<S3Access>,
+}
+
+/// An entry of `restic snapshots --json`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(super) struct Snapshot {
+    pub(super) id: String,
+    pub(super) time: Timestamp,
+    pub(super) paths: Vec<PathBuf>,
+    #[serde(default)]
+    pub(super) tags: Vec<String>,
+}
+
+impl Snapshot {
+    /// The value of a tag `NAME=VALUE`: `volume`, `claim` or `backup`.
+    pub(super) fn tag(&self, name: &str) -> Option<&str> {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
+    }
+}
+
+/// Fails on a host without restic.
+pub(in crate::commands::backup) async fn check_restic() -> anyhow::Result<()> {
+    Command::new("restic").arg("version").output().await.map(drop).context(NOT_INSTALLED)
+}
+
+/// Whether a destination has a repository.
+pub(super) async fn exists(destination: &Destination) -> anyhow::Result<bool> {
+    Ok(destination.list(&format!("{DIRECTORY}/")).await?.iter().any(|name| name == "config"))
+}
+
+impl Repository {
+    pub(super) fn new(destination: &Destination, keys: &Keys) -> anyhow::Result<Self> {
+        let url = match (destination.location.join(DIRECTORY), &destination.access) {
+            (Location::Local(path), _) => std::path::absolute(path)?.display().to_string(),
+            (Location::S3 { bucket, key }, Some(access)) => format!("s3:{}/{bucket}/{key}", access.endpoint),
+            (other, _) => bail!("{other} cannot hold volumes"),
+        };
+        Ok(Self { url, password: keys.restic_password.clone(), s3: destination.access.clone() })
+    }
+
+    /// Creates the repository, unless it exists.
+    pub(super) async fn create(&self, host: &Host, destination: &Destination) -> anyhow::Result<()> {
+        if exists(destination).await? {
+            return Ok(());
+        }
+        // An interrupted `restic init` leaves a key that does not open the next configuration.
+        if destination.list(&format!("{DIRECTORY}/index/")).await?.is_empty() {
+            for key in destination.list(&format!("{DIRECTORY}/keys/")).await? {
+                destination.remove(&format!("{DIRECTORY}/keys/{key}")).await?;
+            }
+        }
+        self.run(host, &["init"]).await.map(drop)
+    }
+
+    /// All snapshots, oldest first.
+    pub(super) async fn snapshots(&self, host: &Host) -> anyhow::Result<Vec<Snapshot>> {
+        let json = self.run(host, &["snapshots", "--json", "--no-lock"]).await?;
+        let snapshots: Option<Vec<Snapshot>> =
+            serde_json::from_slice(&json).context("cannot read the output of restic snapshots")?;
+        let mut snapshots = snapshots.unwrap_or_default();
+        snapshots.sort_by_key(|snapshot| snapshot.time);
+        Ok(snapshots)
+    }
+
+    /// Takes a snapshot of a directory. Files that are deleted meanwhile are no error.
+    pub(super) async fn back_up(&self, host: &Host, path: &str, tags: &[String]) -> anyhow::Result<()> {
+        ensure!(
+            self.s3.is_some() || std::path::Path::new(&self.url).join("config").exists(),
+            "{} is not on this node; volumes need a bucket, or a directory that all nodes mount",
+            self.url
+        );
+        self.run(host, &["unlock"]).await?;
+        // With one host name, a volume that has moved is still compared with its last snapshot.
+        let output = self.output(host, &["backup", "--host=corten", "--tag", &tags.join(","), path]).await?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        if output.status.code() == Some(INCOMPLETE) && only_deleted_files(&errors) {
+            return Ok(());
+        }
+        check("backup", &output)
+    }
+
+    /// Returns restic's standard output.
+    pub(super) async fn run(&self, host: &Host, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
+        let output = self.output(host, arguments).await?;
+        check(arguments.first().copied().unwrap_or_default(), &output).map(|()| output.stdout)
+    }
+
+    async fn output(&self, host: &Host, arguments: &[&str]) -> anyhow::Result<Output> {
+        let mut command = Command::new("restic");
+        for (name, _) in std::env::vars_os() {
+            if ["RESTIC_", "AWS_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                command.env_remove(name);
+            }
+        }
+        command.args(arguments).arg("--quiet");
+        command.env("RESTIC_REPOSITORY", &self.url).env("RESTIC_PASSWORD", &self.password);
+        command.env("RESTIC_CACHE_DIR", host.kubelet.join("restic-cache"));
+        let mut ca_file = None;
+        if let Some(access) = &self.s3 {
+            // These come first among restic's sources of credentials, so it asks no metadata service.
+            command.env("AWS_ACCESS_KEY_ID", &access.access_key_id);
+            command.env("AWS_SECRET_ACCESS_KEY", &access.secret_access_key);
+            command.envs(access.session_token.iter().map(|token| ("AWS_SESSION_TOKEN", token)));
+            command.env("AWS_DEFAULT_REGION", &access.region).arg("--option=s3.bucket-lookup=path");
+            if let Some(pem) = &access.ca {
+                let file = ca_file.insert(tempfile::NamedTempFile::new()?);
+                file.write_all(pem.as_bytes())?;
+                command.arg("--cacert").arg(file.path());
+            }
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let child = command.spawn().context(NOT_INSTALLED)?;
+        let mut interrupt = InterruptOnDrop(child.id().map(|id| Pid::from_raw(id.cast_signed())));
+        let output = child.wait_with_output().await;
+        interrupt.0.take();
+        drop(ca_file);
+        output.context("cannot read the output of restic")
+    }
+}
+
+/// Ends a cancelled restic with SIGINT, after which it removes its lock.
+struct InterruptOnDrop(Option<Pid>);
+
+impl Drop for InterruptOnDrop {
+    fn drop(&mut self) {
+        if let Some(process) = self.0 {
+            // It may have ended by itself.
+            let _ = kill(process, Signal::SIGINT);
+        }
+    }
+}
+
+fn check(subcommand: &str, output: &Output) -> anyhow::Result<()> {
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let hint =
+        if errors.contains("wrong password") { "; the repository belongs to another cluster" } else { "" };
+    ensure!(
+        output.status.success(),
+        "restic {subcommand} failed ({}): {}{hint}",
+        output.status,
+        last_lines(&errors)
+    );
+    Ok(())
+}
+
+/// The end of a program's messages, as one line.
+pub(super) fn last_lines(text: &str) -> String {
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    lines[lines.len().saturating_sub(5)..].join("; ")
+}
+
+fn only_deleted_files(errors: &str) -> bool {
+    let mut lines =
+        errors.lines().filter(|line| !line.is_empty() && !line.starts_with("Warning:")).peekable();
+    lines.peek().is_some() && lines.all(|line| line.ends_with("no such file or directory"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_file_is_tolerated_and_an_unreadable_one_is_not() {
+        let deleted = "error: lstat /v/tmp: no such file or directory\n";
+        let summary = "Warning: at least one source file could not be read\n";
+        assert!(only_deleted_files(&format!("{deleted}{summary}")));
+        assert!(!only_deleted_files(&format!("{deleted}error: read /v/db: input/output error\n{summary}")));
+        assert!(!only_deleted_files(summary));
+    }
+}

@@ -1,0 +1,168 @@
+//! Tasks that a control plane gives to a node.
+//!
+//! A task is a Secret that only its node may read and patch, and an annotation of the Node that names it.
+//! The node writes heartbeats and the outcome into that Secret. So it needs no open port, and it holds the
+//! repository's credentials only while it works.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use api::openapi::ByteString;
+use api::types::core::v1::{Node, Secret};
+use client::leader_election::LeaderElection;
+use client::verbs::target;
+use client::{Client, DeleteOptions, Patch, Target, WriteOptions};
+use daemon::{Clock as _, SystemClock};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::restic::{Repository, Snapshot};
+use crate::cluster::backup::{NAMESPACE, decode, encode, metadata};
+
+/// The annotation of a Node that names its task, and the label of that Secret.
+pub(super) const TASK: &str = "corten.dev/volume-task";
+pub(super) const TASK_KEY: &str = "task";
+pub(super) const OUTCOME_KEY: &str = "outcome";
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
+const LEASE: &str = "corten-backup-volumes";
+const RBAC: &str = "rbac.authorization.k8s.io";
+/// A node must not run the task of a coordinator that is long gone: its hooks no longer apply.
+const LIFETIME: SignedDuration = SignedDuration::from_mins(10);
+const POLL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+#[derive(Deserialize, Serialize)]
+pub(super) struct Task {
+    pub(super) expires: Timestamp,
+    pub(super) action: Action,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(super) enum Action {
+    FindMissing { paths: Vec<String> },
+    Save { repository: Repository, path: String, tags: Vec<String>, has_hook: bool },
+    Restore { repository: Repository, path: String, snapshot: Snapshot },
+}
+
+#[derive(Default, Deserialize, Serialize)]
+pub(super) struct Outcome {
+    pub(super) error: Option<String>,
+    /// The task's paths that did not exist when it started.
+    pub(super) missing: Vec<String>,
+}
+
+/// Runs `work` while no other coordinator does, because a node has one task at a time.
+pub(super) async fn exclusively<T>(
+    client: &Client,
+    say: &dyn Fn(&str),
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let election = LeaderElection {
+        lease: Duration::from_secs(40),
+        renew_deadline: Duration::from_secs(30),
+        ..LeaderElection::new(LEASE, &format!("kubeadm-{:016x}", rand::random::<u64>()))
+    };
+    let mut acquire = pin!(election.lead(client, || SystemClock.now()));
+    let mut leadership = match tokio::time::timeout(Duration::from_secs(5), &mut acquire).await {
+        Ok(leadership) => leadership,
+        Err(_) => {
+            say(&format!("[volumes] Waiting for the Lease {NAMESPACE}/{LEASE} of another backup or restore"));
+            acquire.await
+        }
+    };
+    let cleaned_work = async {
+        let (secrets, options) = (target::<Secret>(NAMESPACE, ""), DeleteOptions::default());
+        let deleted = client.delete_collection_json(secrets, TASK, "", &options).await;
+        deleted.context("cannot delete the tasks of an interrupted run")?;
+        work.await
+    };
+    let outcome = tokio::select! {
+        outcome = cleaned_work => outcome,
+        () = leadership.lost() => Err(anyhow!("cannot renew the Lease {NAMESPACE}/{LEASE}")),
+    };
+    leadership.give_up().await;
+    outcome
+}
+
+/// Has a node perform an action, and returns the paths that it found missing.
+pub(super) async fn run(client: &Client, node: &str, action: Action) -> anyhow::Result<Vec<String>> {
+    let patience = if matches!(action, Action::FindMissing { .. }) { HEARTBEAT * 2 } else { HEARTBEAT * 9 };
+    let name = format!("corten-volume-task-{:016x}", rand::random::<u64>());
+    let task = encode(&Task { expires: SystemClock.now() + LIFETIME, action })?;
+    let mut secret = Secret { metadata: metadata(&name), ..Secret::default() };
+    secret.metadata.labels = Some([(TASK.to_owned(), String::new())].into());
+    secret.data = Some([(TASK_KEY.to_owned(), ByteString(task.into_bytes()))].into());
+    let secret = client.create(&secret).await.with_context(|| format!("cannot create a task for {node}"))?;
+    let outcome = async {
+        grant(client, &secret, node)
+            .await
+            .with_context(|| format!("cannot give {node} access to its task"))?;
+        annotate(client, node, Some(&name)).await?;
+        wait(client, &secret, node, patience).await
+    }
+    .await;
+    // The next run replaces the annotation, and deletes a Secret that is left.
+    let _ = annotate(client, node, None).await;
+    let _ = client.delete::<Secret>(NAMESPACE, &name, &DeleteOptions::default()).await;
+    let Outcome { error, missing } = outcome?;
+    error.map_or(Ok(missing), |error| Err(anyhow!("on {node}: {error}")))
+}
+
+/// The garbage collector deletes the Role and its binding with the Secret.
+async fn grant(client: &Client, secret: &Secret, node: &str) -> anyhow::Result<()> {
+    let name = &secret.metadata.name;
+    let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": name, "uid": secret.metadata.uid});
+    let metadata = json!({"name": name, "namespace": NAMESPACE, "ownerReferences": [owner]});
+    let role = json!({
+        "apiVersion": format!("{RBAC}/v1"), "kind": "Role", "metadata": metadata,
+        "rules": [{"verbs": ["get", "patch"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": [name]}],
+    });
+    let binding = json!({
+        "apiVersion": format!("{RBAC}/v1"), "kind": "RoleBinding", "metadata": metadata,
+        "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": name},
+        "subjects": [{"kind": "User", "apiGroup": RBAC, "name": format!("system:node:{node}")}],
+    });
+    for (resource, object) in [("roles", role), ("rolebindings", binding)] {
+        let collection = Target {
+            group: RBAC.to_owned(),
+            version: "v1".to_owned(),
+            resource: resource.to_owned(),
+            namespace: NAMESPACE.to_owned(),
+            ..Target::default()
+        };
+        client.create_json(collection, object.to_string().into(), &WriteOptions::default()).await?;
+    }
+    Ok(())
+}
+
+async fn annotate(client: &Client, node: &str, task: Option<&str>) -> anyhow::Result<()> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {TASK: task}}}));
+    client.patch::<Node>("", node, &patch).await.map(drop).with_context(|| format!("cannot annotate {node}"))
+}
+
+/// Waits for the outcome, for as long as the Secret changes within `patience`.
+async fn wait(client: &Client, secret: &Secret, node: &str, patience: Duration) -> anyhow::Result<Outcome> {
+    let name = secret.metadata.name.as_deref().unwrap_or_default();
+    let (mut version, mut changed) = (secret.metadata.resource_version.clone(), Instant::now());
+    let mut pause = POLL.0;
+    loop {
+        tokio::time::sleep(pause).await;
+        pause = POLL.1.min(pause * 5 / 4);
+        // The API server may be away for a moment.
+        if let Ok(current) = client.get::<Secret>(NAMESPACE, name).await {
+            if let Some(json) = current.data.as_ref().and_then(|data| data.get(OUTCOME_KEY)) {
+                return decode(&json.0, &format!("the answer of {node}"));
+            }
+            if current.metadata.resource_version != version {
+                (version, changed) = (current.metadata.resource_version, Instant::now());
+            }
+        }
+        ensure!(
+            changed.elapsed() < patience,
+            "{node} does not answer; it is down, or its kubeadm-monitor.service is stopped or of an earlier release"
+        );
+    }
+}
