@@ -2,12 +2,13 @@
 //!
 //! At boot it runs before the daemons. Its first pass does only what needs no other host. On a control
 //! plane it also finishes an upgrade, by deleting obsolete RBAC bindings once the last node is upgraded.
+//! It also starts scheduled backups, and saves and restores the host's volumes.
 
 use std::time::Duration;
 
 use daemon::Clock;
 
-use crate::commands::{certs, init};
+use crate::commands::{backup, certs, init};
 use crate::host::installation::{self, Installation};
 use crate::host::{self, Host};
 use crate::host::{address, systemd};
@@ -21,10 +22,14 @@ const URGENT: Duration = Duration::from_hours(48);
 /// Checks the host until the process ends.
 pub async fn run(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     if host.pki.join("ca.key").exists() {
-        tokio::join!(keep_checking(host, clock, say), retire_legacy_bindings(host, say));
+        tokio::join!(
+            keep_checking(host, clock, say),
+            retire_legacy_bindings(host, say),
+            backup::serve(host, clock, say)
+        );
     } else {
         daemon::systemd::notify_ready();
-        keep_checking(host, clock, say).await;
+        tokio::join!(keep_checking(host, clock, say), backup::serve(host, clock, say));
     }
 }
 

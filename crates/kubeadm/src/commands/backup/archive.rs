@@ -13,11 +13,12 @@ use anyhow::{Context as _, anyhow, ensure};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2;
 
+use crate::cluster::backup::SHORTEST_PASSPHRASE;
+
 const MAGIC: &[u8; 8] = b"CORTNBK1";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("not zero");
 const SALT: usize = 16;
 const LARGEST_FRAME: usize = 4 << 20;
-const SHORTEST_PASSPHRASE: usize = 8;
 const LONGEST_PASSPHRASE: usize = 4096;
 
 /// The secret that a backup is encrypted with.
@@ -33,14 +34,23 @@ impl Passphrase {
         std::fs::File::open(path)
             .and_then(|file| file.take(4 * LONGEST_PASSPHRASE as u64).read_to_end(&mut bytes))
             .with_context(|| format!("cannot read the passphrase from {}", path.display()))?;
+        Self::parse(bytes).with_context(|| format!("cannot use {}", path.display()))
+    }
+
+    /// Like [`Self::read`], for a file's content.
+    pub(super) fn parse(bytes: Vec<u8>) -> anyhow::Result<Self> {
         let mut bytes = decode_marked(&bytes).unwrap_or(bytes);
         while bytes.pop_if(|byte| b"\r\n".contains(byte)).is_some() {}
         ensure!(
             (SHORTEST_PASSPHRASE..=LONGEST_PASSPHRASE).contains(&bytes.len()),
-            "the passphrase in {} must have {SHORTEST_PASSPHRASE} to {LONGEST_PASSPHRASE} bytes",
-            path.display()
+            "the passphrase must have {SHORTEST_PASSPHRASE} to {LONGEST_PASSPHRASE} bytes"
         );
         Ok(Self(bytes))
+    }
+
+    /// The content of a file with this passphrase.
+    pub(super) fn to_line(&self) -> Vec<u8> {
+        [&self.0[..], &b"\n"[..]].concat()
     }
 }
 

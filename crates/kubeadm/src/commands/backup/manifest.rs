@@ -43,7 +43,12 @@ pub(super) struct ControlPlane {
 }
 
 impl Manifest {
-    /// For an unencrypted backup: the CA's certificate, and the keys without which its Secrets are lost.
+    /// The CA's certificate, and no key.
+    pub(super) fn without_keys(host: &Host) -> anyhow::Result<Self> {
+        Ok(Self { pki: [("ca.crt".to_owned(), read_pki(host, "ca.crt")?)].into(), control_plane: None })
+    }
+
+    /// For a backup that cannot rebuild a host: the CA's certificate, and the keys without which its Secrets are lost.
     pub(super) fn minimal(host: &Host) -> anyhow::Result<Self> {
         Self::of_files(host, &["ca.crt"])
     }
@@ -179,7 +184,10 @@ mod tests {
         };
         let expected = [&providers(&other)[..], &providers(&old)[..1]].concat();
 
+        let key = providers(&old)[0]["secretbox"]["keys"][0]["secret"].as_str().unwrap().to_owned();
+        let holds_key = |manifest: &Manifest| serde_json::to_string(manifest).unwrap().contains(&key);
         let minimal = Manifest::minimal(&old).unwrap();
+        assert!(holds_key(&minimal) && !holds_key(&Manifest::without_keys(&old).unwrap()));
         assert!(!serde_json::to_string(&minimal).unwrap().contains("PRIVATE KEY"));
         assert_eq!(
             [&old, &other, &bare].map(|host| minimal.has_ca_of(host)),

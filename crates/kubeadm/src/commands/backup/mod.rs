@@ -1,14 +1,24 @@
 //! `kubeadm backup` and `kubeadm restore`: the whole store as one file, and back.
 //!
-//! A backup is taken while the cluster works. It stands under its final name only when it is whole
-//! and on disk. With a number to keep, the oldest of the same folder go; a systemd timer does this
-//! by itself.
+//! A backup is taken while the cluster works. It gets its final name only when it is on disk and verified.
+//! Start in `run.rs` for one backup, in `scheduler.rs` for the cluster's schedule, and in `source.rs` and
+//! `restore.rs` for the way back.
 
 mod archive;
+mod destination;
+mod location;
 mod manifest;
 mod restore;
 mod rollback;
+mod run;
+mod s3;
+mod s3_options;
+mod scheduler;
+mod source;
+mod status;
 mod trailer;
+mod verify;
+mod volumes;
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -17,8 +27,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use client::{Client, Session};
+use daemon::Clock;
 use jiff::Timestamp;
 
+use crate::cluster::backup as settings;
 use crate::cluster::configuration::CONFIG_MAP;
 use crate::host::Host;
 use crate::host::installation::Installation;
@@ -29,10 +41,29 @@ use crate::pki::certificate::Digest;
 pub use archive::Passphrase;
 use manifest::Manifest;
 pub use restore::{Moment, RestoreOptions, restore, restore_confirmed, restore_with};
+pub use run::{BackupOptions, Console, run};
+pub use s3_options::S3Options;
+pub use scheduler::{remove_schedule, set_schedule};
+pub use source::{Source, restore_volumes};
+pub use volumes::VolumeOptions;
 
 /// How the names of backups begin, and end.
 const PREFIX: &str = "corten-";
 const SUFFIX: &str = ".backup";
+const PARTIAL_SUFFIX: &str = ".part";
+
+/// The keys that go into a backup, and how they are protected.
+#[derive(Clone, Copy)]
+enum Contents<'a> {
+    /// Without `requires_pki`, a cluster that has lost its quorum gives a backup that cannot rebuild a host.
+    Encrypted {
+        passphrase: &'a Passphrase,
+        requires_pki: bool,
+    },
+    /// The keys of encrypted Secrets, unencrypted.
+    KeysInClear,
+    WithoutKeys,
+}
 
 /// The name of a backup taken now; names sort by time.
 #[must_use]
@@ -45,12 +76,16 @@ pub fn file_name(now: Timestamp) -> String {
 /// # Errors
 /// The server's refusal, or a disk that cannot take the file.
 pub async fn take(client: &Client, path: &Path, progress: &dyn Fn(u64, u64)) -> anyhow::Result<u64> {
-    write_atomically(path, async |mut file| download(client, progress, |part| file.write_all(part)).await)
-        .await
+    write_atomically(path, async |mut file| {
+        download(client, progress, |part| file.write_all(part)).await?;
+        verify::verify(file, None)
+    })
+    .await
 }
 
 /// Takes a backup with what this host has of the cluster's keys, and returns its size. With a passphrase
-/// it is encrypted and suffices to rebuild the control plane. `warn` hears what the backup lacks.
+/// it is encrypted and suffices to rebuild the control plane; without one it holds the keys of Secrets in
+/// clear. `warn` hears what the backup lacks.
 ///
 /// # Errors
 /// As [`take`]; or there is a passphrase, and this host is not a control plane of the session's cluster.
@@ -62,43 +97,123 @@ pub async fn take_with_keys(
     progress: &dyn Fn(u64, u64),
     warn: &dyn Fn(&str),
 ) -> anyhow::Result<u64> {
-    let client = Client::new(session, "kubeadm")?;
-    if let Some(passphrase) = passphrase {
-        let installation = check_own_cluster(host, session).and_then(|()| Installation::require(host));
-        let installation =
-            installation.context("--passphrase-file needs root on a control plane of the cluster")?;
-        let config =
-            client.get("kube-system", CONFIG_MAP).await.context("cannot read the cluster's settings")?;
-        let manifest = serde_json::to_vec(&Manifest::complete(&installation, config)?)?;
-        let overrides =
-            [PathBuf::from("/etc/default/kube-apiserver"), host.units.join("kube-apiserver.service.d")];
-        for path in overrides.iter().filter(|path| path.exists()) {
-            warn(&format!("{} and the files that it names are not in the backup", path.display()));
-        }
-        return write_atomically(path, async |file| {
-            let mut writer = archive::Writer::new(file, passphrase, &manifest)?;
-            download(&client, progress, |part| writer.write(part)).await?;
-            Ok(writer.finish()?)
-        })
-        .await;
+    let contents = passphrase
+        .map_or(Contents::KeysInClear, |passphrase| Contents::Encrypted { passphrase, requires_pki: true });
+    write_atomically(path, async |file| fill(host, session, contents, file, progress, warn).await).await
+}
+
+/// Takes an upgrade's backup, apart from all others. It is encrypted if the host has the cluster's
+/// passphrase, and otherwise holds no key: a rollback on this host has them already.
+pub(crate) async fn take_before_upgrade(
+    host: &Host,
+    now: Timestamp,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let path = settings::upgrade_directory(host).join(file_name(now));
+    say(&format!("[upgrade] Taking a backup: {}", path.display()));
+    let session = Session::from_file(&host.kubeconfig("super-admin.conf"))?;
+    let passphrase = host_passphrase(host)?;
+    let contents = passphrase
+        .as_ref()
+        .map_or(Contents::WithoutKeys, |passphrase| Contents::Encrypted { passphrase, requires_pki: false });
+    write_atomically(&path, async |file| fill(host, &session, contents, file, &|_, _| {}, &|_| {}).await)
+        .await?;
+    if passphrase.is_none() {
+        say("\t[WARNING Backup]: it is unencrypted and holds no keys; see kubeadm backup --schedule");
     }
-    match check_own_cluster(host, session).and_then(|()| Manifest::minimal(host)) {
-        Ok(manifest) => {
-            warn(
-                "without --passphrase-file, whoever has the backup can read its Secrets, and it lacks the \
-                 CA key that a lost control plane needs",
-            );
-            write_atomically(path, async |mut file| {
-                download(&client, progress, |part| file.write_all(part)).await?;
-                Ok(trailer::append(file, &serde_json::to_vec(&manifest)?)?)
-            })
-            .await
+    Ok(())
+}
+
+/// The part of `kubeadm monitor` that serves backups: volume tasks, and on a control plane the schedule.
+pub(crate) async fn serve(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
+    if host.kubeconfig("super-admin.conf").exists() {
+        tokio::join!(volumes::serve(host, say), scheduler::follow(host, clock, say));
+    } else {
+        volumes::serve(host, say).await;
+    }
+}
+
+/// This host's copy of the cluster's passphrase.
+fn host_passphrase(host: &Host) -> anyhow::Result<Option<Passphrase>> {
+    let file = settings::passphrase_file(host);
+    file.exists().then(|| Passphrase::read(&file)).transpose()
+}
+
+/// Writes a backup into an empty file, and verifies it.
+async fn fill(
+    host: &Host,
+    session: &Session,
+    contents: Contents<'_>,
+    mut file: &File,
+    progress: &dyn Fn(u64, u64),
+    warn: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let client = Client::new(session, "kubeadm")?.with_timeout(run::REQUEST_TIMEOUT);
+    let passphrase = if let Contents::Encrypted { passphrase, requires_pki } = contents {
+        let manifest = encrypted_manifest(host, session, &client, requires_pki, warn).await?;
+        let mut writer = archive::Writer::new(file, passphrase, &serde_json::to_vec(&manifest)?)?;
+        download(&client, progress, |part| writer.write(part)).await?;
+        writer.finish()?;
+        Some(passphrase)
+    } else {
+        let manifest = unencrypted_manifest(host, session, contents, warn);
+        download(&client, progress, |part| file.write_all(part)).await?;
+        if let Some(manifest) = manifest {
+            trailer::append(file, &serde_json::to_vec(&manifest)?)?;
         }
+        None
+    };
+    verify::verify(file, passphrase).context("the backup failed its verification")
+}
+
+async fn encrypted_manifest(
+    host: &Host,
+    session: &Session,
+    client: &Client,
+    requires_pki: bool,
+    warn: &dyn Fn(&str),
+) -> anyhow::Result<Manifest> {
+    let installation = check_own_cluster(host, session).and_then(|()| Installation::require(host));
+    let installation =
+        installation.context("--passphrase-file needs root on a control plane of the cluster")?;
+    let overrides =
+        [PathBuf::from("/etc/default/kube-apiserver"), host.units.join("kube-apiserver.service.d")];
+    for path in overrides.iter().filter(|path| path.exists()) {
+        warn(&format!("{} and the files that it names are not in the backup", path.display()));
+    }
+    match client.get("kube-system", CONFIG_MAP).await.context("cannot read the cluster's settings") {
+        Err(error) if !requires_pki => {
+            warn(&format!("the backup cannot rebuild a lost control plane: {error:#}"));
+            Manifest::minimal(host)
+        }
+        config => Manifest::complete(&installation, config?),
+    }
+}
+
+fn unencrypted_manifest(
+    host: &Host,
+    session: &Session,
+    contents: Contents<'_>,
+    warn: &dyn Fn(&str),
+) -> Option<Manifest> {
+    let has_keys = matches!(contents, Contents::KeysInClear);
+    let manifest = check_own_cluster(host, session)
+        .and_then(|()| if has_keys { Manifest::minimal(host) } else { Manifest::without_keys(host) });
+    match &manifest {
+        Ok(_) if has_keys => warn(
+            "the backup is unencrypted: whoever has it can read its Secrets, and it lacks the CA key that a lost \
+             control plane needs",
+        ),
+        Ok(_) => warn(
+            "the backup is unencrypted, so it holds no keys: it cannot rebuild a lost control plane, and its \
+             encrypted Secrets need this host's encryption.yaml. Give --passphrase-file, or --unencrypted to \
+             include that file in clear",
+        ),
         Err(error) => {
-            warn(&format!("the backup has neither the PKI nor the keys of encrypted Secrets: {error:#}"));
-            take(&client, path, progress).await
+            warn(&format!("the backup has neither the PKI nor the keys of encrypted Secrets: {error:#}"))
         }
     }
+    manifest.ok()
 }
 
 /// Keeps this host's keys out of the backup of another cluster.
@@ -135,14 +250,36 @@ async fn write_atomically(
 ) -> anyhow::Result<u64> {
     let failed = || format!("write {}", path.display());
     let folder = std::path::absolute(path).with_context(failed)?.with_file_name("");
+    ensure!(path.is_file() || !path.exists(), "{} is not a regular file", path.display());
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let file =
-        tempfile::Builder::new().prefix(PREFIX).suffix(".part").tempfile_in(&folder).with_context(failed)?;
+    remove_partial_files(&folder);
+    let file = tempfile::Builder::new()
+        .prefix(PREFIX)
+        .suffix(PARTIAL_SUFFIX)
+        .tempfile_in(&folder)
+        .with_context(failed)?;
+    // On a file system without locks, other runs cannot lock the file either, and so leave it alone.
+    let _ = file.as_file().lock();
     fill(file.as_file()).await?;
     file.as_file().sync_all().with_context(failed)?;
     let file = file.persist(path).with_context(failed)?;
     files::sync_parent(path).with_context(failed)?;
     Ok(file.metadata()?.len())
+}
+
+/// Deletes the files of interrupted runs. A run locks its file before it writes to it.
+fn remove_partial_files(folder: &Path) {
+    for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_abandoned = name.starts_with(PREFIX)
+            && name.ends_with(PARTIAL_SUFFIX)
+            && fs::symlink_metadata(&path).is_ok_and(|found| found.is_file() && found.len() > 0)
+            && File::options().write(true).open(&path).is_ok_and(|file| file.try_lock().is_ok());
+        if is_abandoned {
+            // The next run tries again.
+            let _ = fs::remove_file(&path);
+        }
+    }
 }
 
 /// Removes all but the newest backups of a folder; gives those that went.
@@ -177,7 +314,7 @@ fn arguments(folder: &Path, keep: usize) -> Vec<String> {
     vec!["backup".to_owned(), format!("--dir={}", folder.display()), format!("--keep={keep}")]
 }
 
-/// Has systemd take backups regularly.
+/// Has a systemd timer of this host take backups. [`set_schedule`] sets the cluster's schedule instead.
 ///
 /// # Errors
 /// systemd does not take the units.
@@ -230,6 +367,20 @@ mod tests {
     fn a_directory_is_one_word_of_the_unit() {
         let [service, _] = schedule(Path::new("/bin/kubeadm"), Path::new("/my 100% $HOME"), "daily", 3);
         assert!(service.text.contains(r#""--dir=/my 100%% $$HOME""#), "{}", service.text);
+    }
+
+    #[tokio::test]
+    async fn a_run_deletes_the_partial_file_of_an_interrupted_run_but_not_of_a_running_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let [abandoned, outer, inner] =
+            ["corten-x.part", "outer", "inner"].map(|name| folder.path().join(name));
+        fs::write(&abandoned, "half").unwrap();
+        let written = write_atomically(&outer, async |mut file| {
+            file.write_all(b"whole")?;
+            write_atomically(&inner, async |_| Ok(())).await.map(drop)
+        });
+        assert_eq!(written.await.unwrap(), 5);
+        assert!(!abandoned.exists() && outer.exists());
     }
 
     #[test]

@@ -22,6 +22,7 @@ use daemon::Clock;
 use serde_json::json;
 
 use crate::cluster::addons::{self, DnsServers};
+use crate::cluster::backup;
 use crate::cluster::bootstrap_token::{self, Token, TokenSpec};
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::daemons::Daemon;
@@ -202,6 +203,11 @@ pub async fn init_with(
         say(&format!("[addons] Creating the default StorageClass {:?}", addons::STORAGE_CLASS));
         addons::install_default_storage_class(&client).await?;
     }
+    say(&format!(
+        "[backup] Scheduling two encrypted backups a day into {:?}",
+        backup::directory(host).display()
+    ));
+    backup::schedule_default(host, &client, clock.now()).await?;
     start_node(&installation, &client, options.taint, say).await?;
     let terms = TokenSpec {
         expires: bootstrap_token::expiry(options.token_life, clock.now())?,
@@ -319,7 +325,9 @@ fn next_steps(host: &Host, options: &Options, network: &NetworkConfig) -> anyhow
          Alternatively, as root:\n\n  \
          export KUBECONFIG={admin}\n\n\
          {pod_network}\n\n\
+         Copy {passphrase} to a safe place: no backup can be restored without it.\n\n\
          To join any number of nodes, run the following on each as root:\n\n{join}",
         admin = host.kubeconfig("admin.conf").display(),
+        passphrase = backup::passphrase_file(host).display(),
     ))
 }

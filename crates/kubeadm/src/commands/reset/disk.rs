@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use anyhow::Context as _;
 
+use crate::cluster::backup;
 use crate::cluster::features::{AUDIT_LOG_DIRECTORY, AUDIT_POLICY_FILE, ENCRYPTION_FILE};
 use crate::cluster::ingress::ADDONS_DIRECTORY;
 use crate::host::cleanup::unmount_below;
@@ -19,7 +20,7 @@ const OWN_CNI_CONFIGURATION: &str = "10-corten.conflist";
 pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
     let describe = |path: PathBuf| {
         let description = match path.file_name().and_then(|name| name.to_str()).unwrap_or_default() {
-            "backups" => "backups",
+            "backups" | "upgrade-backups" => "backups",
             "local-path" => "PersistentVolumes",
             name if name.starts_with("store.") => REPLACED_STORE,
             _ => "other data",
@@ -41,6 +42,9 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
             "static Pod manifests, which a new cluster on this host runs",
         ));
     }
+    let is_passphrase = |path: &PathBuf| path.file_stem().is_some_and(|stem| stem == backup::PASSPHRASE_FILE);
+    let passphrases = entries(&host.configuration).into_iter().filter(is_passphrase);
+    kept.extend(passphrases.map(|path| (path, "a passphrase of backups")));
     kept.sort();
     kept
 }
@@ -110,6 +114,10 @@ fn files(host: &Host) -> Vec<PathBuf> {
     );
     files.push(host.configuration.join(crate::host::REBUILDING_FILE));
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
+    // A host that has taken a backup, to any destination, has one of these directories.
+    if !backup::directory(host).exists() && !backup::upgrade_directory(host).exists() {
+        files.push(backup::passphrase_file(host));
+    }
     let policy = host.configuration.join(AUDIT_POLICY_FILE);
     // An edited policy is the operator's work.
     if fs::read_to_string(&policy).is_ok_and(|text| text == crate::cluster::features::DEFAULT_AUDIT_POLICY) {
@@ -146,6 +154,21 @@ mod tests {
         assert!(keys.exists(), "the operator's own file stays");
         clear(&host, true, &mut |step, outcome| outcome.expect(step));
         assert!(!keys.exists() && replaced.join(ENCRYPTION_FILE).exists());
+    }
+
+    #[test]
+    fn the_passphrase_stays_on_a_host_that_has_taken_a_backup() {
+        for has_backups in [false, true] {
+            let root = tempfile::tempdir().unwrap();
+            let host = fixtures::host(root.path());
+            let passphrase = backup::passphrase_file(&host);
+            write(&passphrase, "correct horse", 0o600).unwrap();
+            if has_backups {
+                fs::create_dir_all(backup::directory(&host)).unwrap();
+            }
+            clear(&host, true, &mut |step, outcome| outcome.expect(step));
+            assert_eq!(kept(&host).contains(&(passphrase, "a passphrase of backups")), has_backups);
+        }
     }
 
     /// The `systemd` suite repeats this with the volume mounted.

@@ -131,10 +131,7 @@ impl Plan {
         let host = &self.installation.host;
         let _lock = installation::lock(host)?;
         if let Some(plane) = &self.installation.control_plane {
-            let path = host.data.with_file_name("backups").join(backup::file_name(clock.now()));
-            say(&format!("[upgrade] Taking a backup: {}", path.display()));
-            let session = Session::from_file(&host.kubeconfig("super-admin.conf"))?;
-            backup::take_with_keys(host, &session, &path, None, &|_, _| {}, &|_| {}).await?;
+            backup::take_before_upgrade(host, clock.now(), say).await?;
             // Earlier releases work with this too, so a rollback leaves it.
             kubeconfigs::use_local_server(host, (plane.address, plane.port).into())?;
         } else {
