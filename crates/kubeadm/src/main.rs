@@ -35,9 +35,9 @@ enum Command {
     /// Manage the Raft members of the store, one per control plane.
     #[command(subcommand)]
     Members(cli::members::Command),
-    /// Back up the running cluster; with a passphrase, its PKI too.
+    /// Back up the running cluster, or set its backup schedule.
     Backup(cli::backup::Flags),
-    /// Restore a backup, on a control plane or on a new host.
+    /// Restore a backup on a control plane or a new host, and missing volumes.
     Restore(cli::backup::RestoreFlags),
     /// Copy the objects of a kubeadm or k3s cluster into this one.
     Migrate(cli::migrate::Flags),

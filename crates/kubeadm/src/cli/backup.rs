@@ -6,7 +6,9 @@ use clap::Args;
 use daemon::{Clock as _, SystemClock};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
-use kubeadm::commands::backup::{self, Moment, Passphrase, RestoreOptions};
+use kubeadm::commands::backup::{
+    self, BackupOptions, Console, Moment, Passphrase, RestoreOptions, S3Options, Source, VolumeOptions,
+};
 
 use super::confirm::ForceFlag;
 use super::{HostFlags, NodeFlags, block_on, say};
@@ -15,21 +17,36 @@ use super::{HostFlags, NodeFlags, block_on, say};
 pub(crate) struct Flags {
     #[command(flatten)]
     host: HostFlags,
-    /// Output file. Defaults to a timestamped name in --dir.
+    /// Output file, s3://BUCKET/KEY, or - for standard output. Defaults to a timestamped name in --dir.
     file: Option<PathBuf>,
-    /// Backup directory.
-    #[arg(long, default_value = "/var/lib/corten/backups", value_name = "DIR", conflicts_with = "file")]
-    dir: PathBuf,
+    /// Backup directory, or s3://BUCKET/PREFIX [default: /var/lib/corten/backups; without any flag, the schedule's]
+    #[arg(long, value_name = "DIR", conflicts_with = "file")]
+    dir: Option<PathBuf>,
     /// Number of backups to keep in --dir; older ones are deleted.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "file")]
     keep: Option<u32>,
-    /// Install a systemd timer with this calendar expression, such as daily or "Mon 03:00".
-    #[arg(long, value_name = "WHEN", requires = "keep")]
+    /// Set the cluster's schedule to this systemd calendar expression, such as daily or "Mon 03:00", and
+    /// take a backup. Settings that are not given stay as they are.
+    #[arg(long, value_name = "WHEN", conflicts_with = "file")]
     schedule: Option<String>,
-    /// Encrypt the backup with the passphrase in this file, and include the PKI and the settings that
-    /// rebuild a lost control plane.
+    /// Remove the cluster's schedule.
+    #[arg(long, conflicts_with_all = ["file", "dir", "keep", "schedule", "passphrase_file", "unencrypted", "volumes"])]
+    unschedule: bool,
+    /// Fail if the cluster has no schedule; given by corten-backup.service.
+    #[arg(long, hide = true)]
+    scheduled: bool,
+    /// Encrypt with the passphrase in this file, instead of the cluster's. With --schedule it becomes the
+    /// cluster's.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    /// Do not encrypt, and include the keys of Secrets in clear. The backup cannot rebuild a lost control plane.
+    #[arg(long, conflicts_with = "passphrase_file")]
+    unencrypted: bool,
+    /// Also save the local-path volumes of all nodes, with restic.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    volumes: Option<bool>,
+    #[command(flatten)]
+    s3: S3Flags,
     /// Administrator's kubeconfig file.
     #[arg(long, env = "KUBECONFIG", default_value = "/etc/kubernetes/admin.conf", value_name = "FILE")]
     kubeconfig: PathBuf,
@@ -40,15 +57,16 @@ pub(crate) struct Flags {
 pub(crate) struct RestoreFlags {
     #[command(flatten)]
     host: HostFlags,
-    /// Backup file.
-    file: PathBuf,
+    /// Backup file, s3://BUCKET/KEY, or - for standard input. A directory or prefix means its newest backup.
+    #[arg(required_unless_present_any = ["volumes", "list_volumes"])]
+    file: Option<PathBuf>,
     /// Restore the state as of this revision (the resource version of objects) of the backup's history.
-    #[arg(long, value_name = "REVISION", conflicts_with = "time")]
+    #[arg(long, value_name = "REVISION", conflicts_with = "time", requires = "file")]
     revision: Option<u64>,
     /// Restore the state as of this time of the backup's history, such as 2026-01-31T14:05:00Z.
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", requires = "file")]
     time: Option<Timestamp>,
-    /// File with the passphrase of an encrypted backup.
+    /// File with the passphrase of an encrypted backup [default: /etc/kubernetes/backup-passphrase]
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
     /// On a new host: the API server's address; by default the lost host's, if this host has it.
@@ -58,45 +76,104 @@ pub(crate) struct RestoreFlags {
     node: NodeFlags,
     #[command(flatten)]
     force: ForceFlag,
+    #[command(flatten)]
+    volume: VolumeFlags,
+    #[command(flatten)]
+    s3: S3Flags,
+}
+
+#[derive(Args)]
+struct VolumeFlags {
+    /// Bring back the local-path volumes that are missing. Without a file, the store stays as it is.
+    #[arg(long)]
+    volumes: bool,
+    /// Only list the local-path volumes that are missing.
+    #[arg(long, conflicts_with_all = ["file", "volumes"])]
+    list_volumes: bool,
+    /// Restore only the volume of this PersistentVolumeClaim. Repeatable.
+    #[arg(long, value_name = "NAMESPACE/NAME", requires = "volumes")]
+    claim: Vec<String>,
+    /// Move the volume of --claim, or else the volumes of deleted Nodes, to this Node.
+    #[arg(long, value_name = "NAME", requires = "volumes")]
+    to_node: Option<String>,
+    /// restic snapshot for --claim. Defaults to the newest.
+    #[arg(long, value_name = "ID", requires = "claim")]
+    snapshot: Option<String>,
+    /// Directory or s3://BUCKET/PREFIX that holds the volumes. Defaults to the file's, else the schedule's.
+    #[arg(long, value_name = "DIR", requires = "volumes")]
+    dir: Option<PathBuf>,
+}
+
+#[derive(Args)]
+struct S3Flags {
+    /// URL of the S3 server. Defaults to the schedule's, else to Amazon's.
+    #[arg(long = "s3-endpoint", value_name = "URL")]
+    endpoint: Option<String>,
+    /// S3 region. Defaults to the schedule's, else to us-east-1.
+    #[arg(long = "s3-region", value_name = "REGION")]
+    region: Option<String>,
+    /// AWS credentials file. Defaults to the schedule's credentials, else to the AWS environment variables.
+    #[arg(long = "s3-credentials-file", value_name = "FILE")]
+    credentials_file: Option<PathBuf>,
+    /// CA bundle for the S3 server, instead of the system's.
+    #[arg(long = "s3-ca-file", value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+}
+
+impl S3Flags {
+    fn options(self) -> S3Options {
+        let Self { endpoint, region, credentials_file, ca_file } = self;
+        S3Options { endpoint, region, credentials_file, ca_file }
+    }
 }
 
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
-    let (host, passphrase_file) = (flags.host.host()?, flags.passphrase_file.as_deref());
-    let keep = flags.keep.map(|keep| keep as usize);
-    if let (Some(every), Some(keep)) = (&flags.schedule, keep) {
-        backup::start_schedule_with(&host, &std::path::absolute(&flags.dir)?, every, keep, passphrase_file)?;
-        println!(
-            "Backups are taken {every} into {} from now on; the newest {keep} are kept.",
-            flags.dir.display()
-        );
-        if passphrase_file.is_none() {
-            eprintln!("warning: without --passphrase-file they are unencrypted and lack the CA key");
-        }
-        return Ok(());
-    }
-    let passphrase = passphrase_file.map(Passphrase::read).transpose()?;
-    let path = flags.file.unwrap_or_else(|| flags.dir.join(backup::file_name(SystemClock.now())));
+    let host = flags.host.host()?;
+    let options = BackupOptions {
+        file: flags.file,
+        directory: flags.dir,
+        keep: flags.keep.map(|keep| keep as usize),
+        passphrase_file: flags.passphrase_file,
+        unencrypted: flags.unencrypted,
+        volumes: flags.volumes,
+        s3: flags.s3.options(),
+    };
     let style = ProgressStyle::with_template("{bar:30} {bytes}/{total_bytes} {bytes_per_sec}");
     let bar = ProgressBar::no_length().with_style(style?);
-    let size = block_on(async {
+    let progress = |done: u64, total: u64| {
+        bar.set_length(total);
+        bar.set_position(done);
+        if done == total {
+            bar.finish_and_clear();
+        }
+    };
+    let warn = |text: &str| eprintln!("warning: {text}");
+    let console = Console { say: &say, warn: &warn, progress: &progress };
+    let outcome = block_on(async {
         let session = client::Session::from_file(&flags.kubeconfig)?;
-        let progress = |done, total| {
-            bar.set_length(total);
-            bar.set_position(done);
-        };
-        let warn = |text: &str| eprintln!("warning: {text}");
-        backup::take_with_keys(&host, &session, &path, passphrase.as_ref(), &progress, &warn).await
+        if flags.unschedule {
+            backup::remove_schedule(&host, &session, &say).await
+        } else if let Some(expression) = &flags.schedule {
+            backup::set_schedule(&host, &session, expression, &options, &SystemClock, &console).await
+        } else {
+            backup::run(&host, &session, &options, flags.scheduled, &SystemClock, &console).await
+        }
     });
     bar.finish_and_clear();
-    println!("{} ({} bytes)", path.display(), size?);
-    if let Some(keep) = keep {
-        backup::rotate(&flags.dir, keep)?.iter().for_each(|old| println!("removed {}", old.display()));
-    }
-    Ok(())
+    outcome
 }
 
 pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
-    let options = RestoreOptions {
+    let (host, s3) = (flags.host.host()?, flags.s3.options());
+    let volumes = VolumeOptions {
+        restores: flags.volume.volumes,
+        claims: flags.volume.claim,
+        node: flags.volume.to_node,
+        snapshot: flags.volume.snapshot,
+        directory: flags.volume.dir,
+    };
+    let Some(file) = flags.file else { return block_on(backup::restore_volumes(&host, &volumes, &s3, &say)) };
+    let mut options = RestoreOptions {
         moment: Moment { revision: flags.revision, time: flags.time },
         passphrase: flags.passphrase_file.as_deref().map(Passphrase::read).transpose()?,
         address: flags.apiserver_advertise_address,
@@ -104,7 +181,14 @@ pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
         node_name: flags.node.node_name,
         ignored: flags.node.ignore_preflight_errors,
     };
-    let host = flags.host.host()?;
-    let confirm = |question: &kubeadm::commands::members::Question| flags.force.confirm(question);
-    block_on(backup::restore_confirmed(&host, &flags.file, &options, SystemClock.now(), &confirm, &say))
+    let force = flags.force;
+    let confirm = |question: &kubeadm::commands::members::Question| force.confirm(question);
+    block_on(async {
+        let source = Source::fetch(&host, &file, &s3, &say).await?;
+        if options.passphrase.is_none() {
+            options.passphrase = source.host_passphrase(&host)?;
+        }
+        backup::restore_confirmed(&host, source.path(), &options, SystemClock.now(), &confirm, &say).await?;
+        source.finish(&host, &volumes, &s3, &say).await
+    })
 }

@@ -268,7 +268,6 @@ async fn rebuild(
         };
         say(&format!("\t[WARNING Address]: the control plane was at {}; {remedy}", lost.address));
     }
-    say("[restore] Scheduled backups are not restored; see kubeadm backup --schedule");
     Ok(())
 }
 
