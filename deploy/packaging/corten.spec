@@ -12,6 +12,7 @@ License: Apache-2.0
 Requires: systemd >= 247, containerd >= 1.6, (runc or crun or containerd.io)
 Requires: nftables >= 1.0.2, iptables, conntrack-tools, iproute, kmod, util-linux, ca-certificates
 Recommends: (containernetworking-plugins or kubernetes-cni or cni-plugins)
+Suggests: restic
 Conflicts: kubeadm, kubelet
 
 %description
