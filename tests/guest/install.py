@@ -167,6 +167,8 @@ def reset(cluster):
     print(output)
     assert "backups: /var/lib/corten/backups" in output and "Volumes: /var/lib/corten/local-path" in output
     host.run("ls /var/lib/corten/backups/*.backup /var/lib/corten/local-path/*/db/PG_VERSION")
+    assert "a passphrase of backups" in output
+    host.run("rm /etc/kubernetes/backup-passphrase && rmdir --ignore-fail-on-non-empty /etc/kubernetes")
     left = host.run(
         "(ps -eo comm=; nft list ruleset; ls /sys/fs/cgroup; ls /var/lib/corten; cat /proc/mounts) | "
         "grep -iE 'kube|corten|postgres|shim|^store' || true"

@@ -5,9 +5,11 @@
 //!
 //! The hosts are those of [`testkit::systemd`], with the real package installed. Needs root.
 
+mod backups;
 mod manual;
 mod members;
 mod offline;
+mod offsite;
 mod package;
 mod planes;
 mod reconfigure;
@@ -81,6 +83,8 @@ impl Cluster {
         for daemon in CONTROL_PLANE.iter().chain(&NODE) {
             before.push(running(first, daemon)?);
         }
+        // A run at noon or midnight would leave a backup for `reset` to keep.
+        first.run("kubeadm backup --unschedule")?;
         let again = first.run("kubeadm init")?;
         ensure!(again.contains("already; nothing was changed"), "a second init said:\n{again}");
         for (daemon, process) in CONTROL_PLANE.iter().chain(&NODE).zip(before) {

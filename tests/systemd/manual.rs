@@ -13,7 +13,7 @@ pub(crate) fn blocks(page: &str) -> anyhow::Result<Vec<String>> {
 }
 
 /// The code block of a page that contains `words`.
-fn block(page: &str, words: &str) -> anyhow::Result<String> {
+pub(crate) fn block(page: &str, words: &str) -> anyhow::Result<String> {
     let found = blocks(page)?.into_iter().find(|block| block.contains(words));
     found.with_context(|| format!("{page}.md has no block with {words:?}"))
 }

@@ -22,7 +22,7 @@ fn populate(plane: &Machine, worker: &Machine) -> anyhow::Result<String> {
     kubectl(plane, "create token default")
 }
 
-/// Through the timer's unit, into a directory whose name means something to systemd.
+/// Through the schedule's service, into a directory whose name means something to systemd.
 fn back_up(plane: &Machine) -> anyhow::Result<()> {
     let dir = "'/root/100% of $HOME'";
     plane.write(PASSPHRASE, "correct horse\n")?;

@@ -80,6 +80,13 @@ impl Fabric {
         format!("{}-outside", self.name)
     }
 
+    /// A command in the namespace of the bridges, where hosts reach a server at [`GATEWAY`].
+    pub fn command(&self, program: &str) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/run/netns/{}", self.name)).args(["--", program]);
+        command
+    }
+
     /// Runs nft on the router, whose chain `inet router faults` is for tests.
     pub fn nft(&self, command: &str) -> anyhow::Result<()> {
         ip(&format!("netns exec {} nft {command}", self.name))

@@ -1,0 +1,87 @@
+//! The backups of one host: the default schedule, destinations, keys, and an upgrade.
+//! With `CORTEN_BACKUPS_SUITE=offsite`, [`crate::offsite`] runs instead.
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use testkit::systemd::{Fabric, Machine, Testbed};
+
+use crate::{kubectl, step};
+
+const DIRECTORY: &str = "/var/lib/corten/backups";
+/// Lists the files that hold the key of Secrets.
+const FIND_KEY: &str = "grep -rlF -- \"$(sed -n 's/.*secret: //p' /etc/kubernetes/pki/encryption.yaml)\"";
+
+/// An entry of the ConfigMap with the schedule and its runs; null if it is absent.
+fn entry(host: &Machine, key: &str) -> anyhow::Result<Value> {
+    let map: Value =
+        serde_json::from_str(&kubectl(host, "get configmap -n kube-system corten-backup -o json")?)?;
+    map["data"][key].as_str().map_or(Ok(Value::Null), |text| Ok(serde_json::from_str(text)?))
+}
+
+fn is_scheduled_by_default(host: &Machine) -> anyhow::Result<()> {
+    let output = host.run("kubeadm init")?;
+    ensure!(output.contains("/etc/kubernetes/backup-passphrase"), "{output}");
+    ensure!(entry(host, "schedule")?["calendar"] == "00,12:00");
+    let output = host.run("kubeadm backup")?;
+    let file = output.split_whitespace().next().context("no file name")?;
+    ensure!(host.run(&format!("head -c 8 {file}"))? == "CORTNBK1", "{file} is not encrypted");
+    let run = entry(host, "run.node.host1")?;
+    ensure!(run["lastSuccess"]["backup"] == file && run["due"].as_str() > run["finished"].as_str(), "{run}");
+    Ok(())
+}
+
+fn goes_where_it_is_sent(host: &Machine) -> anyhow::Result<()> {
+    for (url, expected) in [("s3://bucket/x", "needs credentials"), ("gs://bucket/x", "is not supported")] {
+        let error = host.refused(&format!("cd /root; kubeadm backup --dir {url}"))?;
+        ensure!(error.contains(expected), "{error}");
+    }
+    let run = entry(host, "run.manual")?;
+    ensure!(run["error"].as_str().is_some_and(|error| error.contains("needs credentials")), "{run}");
+    kubectl(host, "create configmap before")?;
+    host.run("cd /root; kubeadm backup - > piped && test ! -e s3: && test ! -e gs: && test ! -e ./-")?;
+    kubectl(host, "create configmap after")?;
+    host.run("cat /root/piped | kubeadm restore -")?;
+    let maps = kubectl(host, "get configmaps -o name")?;
+    ensure!(maps.contains("before") && !maps.contains("after"), "{maps}");
+    Ok(())
+}
+
+fn keeps_keys_out_of_sight(host: &Machine) -> anyhow::Result<()> {
+    let before = host.run(&format!("ls {DIRECTORY}"))?;
+    // As on a cluster from an earlier release.
+    host.run("kubeadm backup --unschedule")?;
+    kubectl(host, "delete secret -n kube-system corten-backup")?;
+    host.run("rm /etc/kubernetes/backup-passphrase")?;
+    host.refused("kubeadm backup --scheduled")?;
+    host.run("kubeadm upgrade apply && ls /var/lib/corten/upgrade-backups/*.backup")?;
+    ensure!(host.run(&format!("ls {DIRECTORY}"))? == before, "the upgrade's backup is among the others");
+    host.run("kubeadm backup /root/plain && kubeadm backup --unencrypted /root/asked")?;
+    let found = host.run(&format!("{FIND_KEY} /root /var/lib/corten/*backups"))?;
+    ensure!(found.trim() == "/root/asked", "the key is in: {found}");
+    Ok(())
+}
+
+fn leaves_an_old_timer_as_it_was(host: &Machine) -> anyhow::Result<()> {
+    let program = std::path::Path::new("/usr/bin/kubeadm");
+    for unit in kubeadm::commands::backup::schedule(program, std::path::Path::new("/srv/old"), "yearly", 2) {
+        host.write(&format!("/etc/systemd/system/{}", unit.name), &unit.text)?;
+    }
+    host.run(&format!(
+        "systemctl daemon-reload && systemctl start corten-backup.service && {FIND_KEY} /srv/old"
+    ))?;
+    host.run("kubeadm backup --unschedule && test ! -e /etc/systemd/system/corten-backup.timer").map(drop)
+}
+
+#[test]
+fn backups_are_safe_by_default() -> anyhow::Result<()> {
+    if std::env::var_os("CORTEN_BACKUPS_SUITE").is_some() {
+        return crate::offsite::run();
+    }
+    let testbed = Testbed::new(Fabric::new("backups")?)?;
+    let host = testbed.boot(1)?;
+    step("a new cluster has a schedule", is_scheduled_by_default(&host))
+        .and_then(|()| step("URLs and standard output", goes_where_it_is_sent(&host)))
+        .and_then(|()| step("no key is in clear unless asked for", keeps_keys_out_of_sight(&host)))
+        .and_then(|()| step("a timer of release 0.2.0", leaves_an_old_timer_as_it_was(&host)))
+        .inspect_err(|_| eprintln!("{}", host.last_words()))
+}
