@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use api::Reason;
-use api::types::core::v1::Node;
+use api::types::core::v1::{ConfigMap, Node};
 use api::types::rbac::v1::ClusterRoleBinding;
 use client::{Client, DeleteOptions, ListOptions, Patch, Target, WriteOptions};
 use serde_json::{Value, json};
@@ -13,6 +13,8 @@ use crate::cluster::configuration::CONFIG_MAP;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const NODES: &str = "system:nodes";
+/// The group of `admin.conf`, and the name of its ClusterRoleBinding.
+const ADMINS: &str = "kubeadm:cluster-admins";
 /// The annotation of a Node whose daemons need none of [`LEGACY_BINDINGS`].
 const UPGRADED: &str = "corten.dev/separate-identities";
 /// The ClusterRoleBindings that daemons of release 0.1.0 need, and a label selector for the Nodes
@@ -41,7 +43,6 @@ fn all() -> Vec<Value> {
     let dns = "kubeadm:kube-dns-config";
     let keys = "kubeadm:kubeadm-certs";
     vec![
-        bind("kubeadm:cluster-admins", "cluster-admin", &["kubeadm:cluster-admins"]),
         bind("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", &[NODE_GROUP]),
         bind("kubeadm:node-autoapprove-bootstrap", &approved("nodeclient"), &[NODE_GROUP]),
         bind("kubeadm:node-autoapprove-certificate-rotation", &approved("selfnodeclient"), &[NODES]),
@@ -84,12 +85,15 @@ fn all() -> Vec<Value> {
     ]
 }
 
-/// Makes those that are missing.
+/// Makes those that are missing. The binding for `admin.conf` is made only for a new cluster, which has no
+/// `kubeadm-config` yet: deleting it is upstream's way to revoke that file.
 ///
 /// # Errors
 /// The server's refusal.
 pub async fn ensure(client: &Client) -> anyhow::Result<()> {
-    for object in all() {
+    let config = client.find::<ConfigMap>("kube-system", CONFIG_MAP).await;
+    let is_new = config.context("cannot read the cluster's configuration")?.is_none();
+    for object in is_new.then(|| bind(ADMINS, "cluster-admin", &[ADMINS])).into_iter().chain(all()) {
         let text = |field: &Value| field.as_str().unwrap_or_default().to_owned();
         let kind = text(&object["kind"]);
         let target = Target {
