@@ -6,6 +6,7 @@
 //! daemon from its first line to its last.
 
 pub mod clock;
+mod closable;
 mod coalesce;
 pub mod config;
 pub mod health;

@@ -21,6 +21,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
+pub use crate::closable::CloseHandle;
+use crate::closable::{Closable, CloseSignal};
 use crate::coalesce::Coalesced;
 use crate::tls::{Acceptance, ServerTls};
 use crate::{Shutdown, tasks};
@@ -39,6 +41,7 @@ pub struct Peer {
     remembered: OnceLock<Box<dyn Any + Send + Sync>>,
     draining: Shutdown,
     going_away: Notify,
+    closing: Arc<CloseSignal>,
 }
 
 /// A burst of new connections waits in the kernel's backlog, so that its TLS handshakes do not queue
@@ -60,6 +63,7 @@ impl Peer {
             remembered: OnceLock::new(),
             draining: Shutdown::new(),
             going_away: Notify::new(),
+            closing: Arc::default(),
         }
     }
 
@@ -71,6 +75,12 @@ impl Peer {
     /// Makes the client use a new connection for further requests. Open ones, such as watches, go on.
     pub fn go_away(&self) {
         self.going_away.notify_one();
+    }
+
+    /// A handle that ends the connection at once, with its watches and upgraded streams.
+    #[must_use]
+    pub fn close_handle(&self) -> CloseHandle {
+        CloseHandle(Arc::downgrade(&self.closing))
     }
 
     async fn asked_to_reconnect(&self) {
@@ -236,7 +246,8 @@ impl<S: Service> Connection<S> {
             }
         });
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        let stream = Coalesced::new(Box::new(stream), is_http2);
+        let stream = Closable { stream: Box::new(stream), signal: Arc::clone(&signals.closing) };
+        let stream = Coalesced::new(stream, is_http2);
         let builder = http_builder(&self.limits);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), answer).into_owned();
         let mut connection = std::pin::pin!(connection);
