@@ -22,7 +22,7 @@ use crate::extensions::resource_metrics::ResourceMetrics;
 use crate::filters::audit::Audit;
 use crate::filters::authn::legacy_token_tracking;
 use crate::filters::authn::token_file::TokenFile;
-use crate::filters::authn::{Authenticator, BootstrapTokens, Issuing, TokenLifetimes, Tokens};
+use crate::filters::authn::{Authenticator, BootstrapTokens, Issuing, Revocations, TokenLifetimes, Tokens};
 use crate::filters::flow_control::{self, FlowControl, InFlight};
 use crate::filters::limits::{Limit, RequestFilters};
 use crate::filters::timeout::Deadline;
@@ -343,5 +343,7 @@ fn authenticator(
     let bootstrap = flags.enable_bootstrap_token_auth.then(|| BootstrapTokens::new(Arc::clone(cache)));
     let authenticator = Authenticator::new(tokens, bootstrap, external, Arc::clone(&shell.clock));
     let token_file = flags.authentication.token_auth_file.as_deref().map(TokenFile::load).transpose()?;
-    Ok(authenticator.with_token_file(token_file))
+    Ok(authenticator
+        .with_token_file(token_file)
+        .with_revocations(Revocations::start(cache, shell.shutdown.clone())))
 }

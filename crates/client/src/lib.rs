@@ -20,6 +20,7 @@ pub mod proxy;
 pub mod reflector;
 mod released;
 mod relist;
+pub mod revocation;
 mod server_list;
 mod session;
 mod status;

@@ -55,6 +55,10 @@ impl Router {
         Self { goaway_chance, ..self }
     }
 
+    pub(crate) fn is_revoked(&self, peer: &Peer) -> bool {
+        self.api_service.authenticator().is_revoked(peer)
+    }
+
     async fn grpc(&self, mut request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
         let authenticator = self.api_service.authenticator();
         let found = authenticator.authenticate(peer, request.headers_mut()).await;
@@ -66,7 +70,7 @@ impl Router {
                 let path = path.to_owned();
                 let ask = RequestAttributes { verb: "post".to_owned(), path, ..RequestAttributes::default() };
                 audit::unauthenticated(&ask, request.headers().contains_key(header::AUTHORIZATION));
-                return refused(&status);
+                return refused(&authenticator.explain(peer, status));
             }
         };
         if EtcdServices::is_administration(path) {
@@ -122,7 +126,10 @@ impl Router {
             return Err(Status::bad_request("member and backup requests do not support impersonation"));
         }
         // A joining server adds itself. Only its certificate counts: a token can claim any group.
-        if attributes.path.starts_with("/etcdserverpb.Cluster/") && is_certified_for(peer, MEMBERS) {
+        if attributes.path.starts_with("/etcdserverpb.Cluster/")
+            && is_certified_for(peer, MEMBERS)
+            && !self.is_revoked(peer)
+        {
             audit::annotate("authorization.k8s.io/decision", || "allow".to_owned());
             authz::request::record_allowed(user, &attributes);
         } else {

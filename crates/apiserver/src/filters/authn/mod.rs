@@ -6,6 +6,7 @@ mod flags;
 mod front_proxy;
 mod jwt;
 pub(crate) mod legacy_token_tracking;
+mod revocation;
 mod service_account;
 pub(crate) mod token_file;
 mod token_keys;
@@ -26,6 +27,7 @@ pub use bootstrap_token::{BootstrapTokenError, BootstrapTokens};
 pub use flags::AuthenticationFlags;
 pub use front_proxy::FrontProxyFlags;
 pub use jwt::{Anonymous, Issuer, JwtError};
+pub(crate) use revocation::Revocations;
 pub use service_account::{Bindings, Bound, IssuedToken, Issuing, TokenError, Tokens};
 pub(crate) use service_account::{LAST_USED, Used};
 pub use token_keys::VerifyingKey;
@@ -114,6 +116,7 @@ pub struct Authenticator {
     bootstrap: Option<BootstrapTokens>,
     others: ExternalAuthenticators,
     token_file: Option<token_file::TokenFile>,
+    revocations: Option<Arc<Revocations>>,
 }
 
 /// What takes the word of others, and who comes without.
@@ -138,11 +141,52 @@ impl Authenticator {
         others: ExternalAuthenticators,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        Self { tokens, clock, bootstrap, others, token_file: None }
+        Self { tokens, clock, bootstrap, others, token_file: None, revocations: None }
     }
 
     pub(crate) fn with_token_file(self, token_file: Option<token_file::TokenFile>) -> Self {
         Self { token_file, ..self }
+    }
+
+    pub(crate) fn with_revocations(self, revocations: Arc<Revocations>) -> Self {
+        Self { revocations: Some(revocations), ..self }
+    }
+
+    /// The identity in the verified certificate of a client or a front proxy.
+    fn identity<'a>(&self, peer: &'a Peer) -> Option<&'a x509::Identity> {
+        let parse = || {
+            let chain = peer.certificates.as_ref().or(peer.front_proxy.as_ref())?;
+            let identity = x509::identity(chain.first()?)?;
+            if let Some(revocations) = &self.revocations {
+                revocations.track(&identity.digests, peer.close_handle());
+            }
+            Some(identity)
+        };
+        peer.remember(parse)?.as_ref()
+    }
+
+    /// Whether the peer's certificate is revoked. If it is revoked later, the connection is closed.
+    pub(crate) fn is_revoked(&self, peer: &Peer) -> bool {
+        let known = self.identity(peer).zip(self.revocations.as_ref());
+        known.is_some_and(|(identity, revocations)| revocations.contains(&identity.digests))
+    }
+
+    /// Adds the fault of the peer's certificate to a 401, for the logs of Corten's daemons. Over REST the
+    /// message stays upstream's.
+    pub(crate) fn explain(&self, peer: &Peer, mut status: Status) -> Status {
+        let expired =
+            self.identity(peer).map(|identity| identity.until).filter(|end| *end < self.clock.now());
+        let fault = match (expired, &peer.refused) {
+            _ if self.is_revoked(peer) => "was revoked".to_owned(),
+            (Some(end), _) => format!("expired at {end}"),
+            (None, Some(why)) => format!("is not valid ({why})"),
+            (None, None) => return status,
+        };
+        status.message = format!(
+            "{}: the client certificate {fault}; on a host of the cluster, run: kubeadm certs renew all",
+            status.message
+        );
+        status
     }
 
     /// Whether a user may go on to a path, who may be nobody in particular.
@@ -165,16 +209,20 @@ impl Authenticator {
     /// # Errors
     /// A token that is not valid, or a certificate that is not, without a token.
     pub async fn authenticate(&self, peer: &Peer, headers: &mut HeaderMap) -> Result<Arc<User>, Status> {
-        if let Some(user) = self.others.front_proxies.user(peer, headers, self.clock.now()) {
+        let is_revoked = self.is_revoked(peer);
+        if let Some(user) =
+            self.others.front_proxies.user(peer, headers, self.clock.now()).filter(|_| !is_revoked)
+        {
             return Ok(authenticated(Arc::new(user)));
         }
-        let leaf = || peer.certificates.as_ref().and_then(|chain| chain.first());
-        let shown = peer.remember(|| leaf().and_then(|leaf| x509::identity(leaf))).and_then(Option::as_ref);
+        let shown = self.identity(peer).filter(|_| peer.certificates.is_some());
         if let Some(identity) = shown {
             x509::record_expiration(identity.until.duration_since(self.clock.now()));
         }
         let has_ended = match shown {
-            Some(identity) if identity.until >= self.clock.now() => return Ok(Arc::clone(&identity.user)),
+            Some(identity) if !is_revoked && identity.until >= self.clock.now() => {
+                return Ok(Arc::clone(&identity.user));
+            }
             other => other.is_some(),
         };
         match headers.get(AUTHORIZATION).and_then(|value| bearer(value.as_bytes())) {
@@ -183,7 +231,7 @@ impl Authenticator {
                 Status::unauthorized()
             }),
             None if has_ended || peer.refused.is_some() => {
-                let why = peer.refused.as_deref().unwrap_or("it has expired");
+                let why = peer.refused.as_deref().unwrap_or("it has expired or is revoked");
                 tracing::debug!(peer = %peer.address, why, "client certificate authentication failed");
                 Err(Status::unauthorized())
             }

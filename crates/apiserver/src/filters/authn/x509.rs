@@ -11,17 +11,19 @@ use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::revocation::Digests;
 use super::{AUTHENTICATED, CREDENTIAL_ID, User};
 
 /// The user of a certificate, and how long it is that.
 pub(super) struct Identity {
     pub(super) user: Arc<User>,
     pub(super) until: Timestamp,
+    pub(super) digests: Digests,
 }
 
 /// The identity in a certificate; `None` where it has no common name.
 pub(super) fn identity(certificate: &CertificateDer<'_>) -> Option<Identity> {
-    let fingerprint: String = Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect();
+    let fingerprint = sha256(certificate);
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let subject = certificate.subject();
     let name = subject.iter_common_name().next()?.as_str().ok()?.to_owned();
@@ -33,7 +35,12 @@ pub(super) fn identity(certificate: &CertificateDer<'_>) -> Option<Identity> {
     groups.push(AUTHENTICATED.to_owned());
     let until = Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()?;
     let extra = BTreeMap::from([(CREDENTIAL_ID.to_owned(), vec![format!("X509SHA256={fingerprint}")])]);
-    Some(Identity { user: Arc::new(User { name, groups, extra, ..User::default() }), until })
+    let digests = Arc::new([sha256(certificate.tbs_certificate.as_ref()), fingerprint]);
+    Some(Identity { user: Arc::new(User { name, groups, extra, ..User::default() }), until, digests })
+}
+
+fn sha256(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Whether a peer showed a valid certificate that names it as one of a group.
@@ -69,7 +76,7 @@ mod tests {
         params.distinguished_name.push(DnType::OrganizationName, "devs");
         let key = KeyPair::generate().expect("key");
         let certificate = params.self_signed(&key).expect("certificate");
-        let Identity { user, until } = identity(certificate.der()).expect("a user");
+        let Identity { user, until, .. } = identity(certificate.der()).expect("a user");
         assert_eq!(
             (user.name.as_str(), user.groups.clone()),
             ("jane", vec!["devs".to_owned(), AUTHENTICATED.to_owned()])

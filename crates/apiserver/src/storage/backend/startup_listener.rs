@@ -101,7 +101,9 @@ impl StartupListener {
     }
 
     async fn member(&self, request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
-        if !is_certified_for(peer, MEMBERS) {
+        // The list is in the store, so a server that is still starting cannot know it.
+        let is_revoked = self.front.borrow().as_ref().is_some_and(|front| front.is_revoked(peer));
+        if is_revoked || !is_certified_for(peer, MEMBERS) {
             return refused(&Status::unauthorized());
         }
         if let Some(membership) = self.membership.get().filter(|_| request.uri().path() == EXCHANGE_PATH) {
