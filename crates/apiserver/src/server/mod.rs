@@ -70,7 +70,7 @@ impl Router {
                 let path = path.to_owned();
                 let ask = RequestAttributes { verb: "post".to_owned(), path, ..RequestAttributes::default() };
                 audit::unauthenticated(&ask, request.headers().contains_key(header::AUTHORIZATION));
-                return refused(&authenticator.explain(peer, status));
+                return refused(&status);
             }
         };
         if EtcdServices::is_administration(path) {

@@ -171,24 +171,6 @@ impl Authenticator {
         known.is_some_and(|(identity, revocations)| revocations.contains(&identity.digests))
     }
 
-    /// Adds the fault of the peer's certificate to a 401, for the logs of Corten's daemons. Over REST the
-    /// message stays upstream's.
-    pub(crate) fn explain(&self, peer: &Peer, mut status: Status) -> Status {
-        let expired =
-            self.identity(peer).map(|identity| identity.until).filter(|end| *end < self.clock.now());
-        let fault = match (expired, &peer.refused) {
-            _ if self.is_revoked(peer) => "was revoked".to_owned(),
-            (Some(end), _) => format!("expired at {end}"),
-            (None, Some(why)) => format!("is not valid ({why})"),
-            (None, None) => return status,
-        };
-        status.message = format!(
-            "{}: the client certificate {fault}; on a host of the cluster, run: kubeadm certs renew all",
-            status.message
-        );
-        status
-    }
-
     /// Whether a user may go on to a path, who may be nobody in particular.
     ///
     /// # Errors
