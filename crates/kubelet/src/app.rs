@@ -406,6 +406,7 @@ fn cluster(flags: &Flags, name: &str, checkpoint: Option<Checkpoint>) -> anyhow:
         .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
     let client =
         client::Client::new(&session, "kubelet").map_err(|status| anyhow::anyhow!(status.message))?;
+    daemon::tasks::spawn("certificate", crate::client_certificate::report_expiry(kubeconfig.clone()));
     if let Some(file) = session.servers_file {
         let client = client.clone();
         let keeping = async move { client::failover::keep(&client, &file).await };

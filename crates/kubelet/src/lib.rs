@@ -7,6 +7,7 @@
 //! server. [`app`] wires them together.
 
 pub mod app;
+mod client_certificate;
 pub mod cluster;
 pub mod command_line;
 pub mod flags;
