@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// The config map's name; it is in `kube-system`.
 pub const CONFIG_MAP: &str = "kubeadm-config";
+/// The ConfigMap in `kube-system` that exists during `kubeadm certs rotate`.
+pub(crate) const ROTATION_CONFIG_MAP: &str = "kubeadm-rotation";
 const KEY: &str = "ClusterConfiguration";
 /// Which address of the service range is that of cluster DNS.
 const DNS: usize = 10;

@@ -53,7 +53,8 @@ impl ServerCertVerifier for Pinned {
     ) -> Result<ServerCertVerified, Error> {
         let is_pinned =
             |one: &&CertificateDer<'_>| Digest::of(one).is_ok_and(|digest| self.digests.contains(&digest));
-        let authority = others.iter().find(is_pinned).ok_or_else(|| {
+        // From the end: a cross certificate with the same key may come before the CA's own.
+        let authority = others.iter().rfind(is_pinned).ok_or_else(|| {
             Error::General(
                 "the server's CA does not match --discovery-token-ca-cert-hash: it is another cluster, or \
             the connection is intercepted"

@@ -12,6 +12,7 @@ use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use client::Kubeconfig;
 use jiff::Timestamp;
+use sha2::{Digest as _, Sha256};
 
 use crate::commands::{join, token};
 use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, WORKER_DNS_KUBECONFIG};
@@ -21,9 +22,13 @@ use crate::pki::csr::{self, CertificateRequest};
 use crate::pki::{
     Authority, FRONT_PROXY_AUTHORITY, FRONT_PROXY_CLIENT, Folder, Pair, STORE_CLIENT, write_secret,
 };
+use crate::pki::{bundle, kubeconfigs};
 
-/// Daemons that read their credentials only when they start.
-const RESTARTED: [(&str, &str); 3] = [
+/// Daemons that read their kubeconfig only when they start.
+const RESTARTED: [(&str, &str); 6] = [
+    ("kubelet.conf", "kubelet.service"),
+    ("kube-proxy.conf", "kube-proxy.service"),
+    (WORKER_DNS_KUBECONFIG, "kube-dns.service"),
     ("controller-manager.conf", "kube-controller-manager.service"),
     ("scheduler.conf", "kube-scheduler.service"),
     ("kube-dns.conf", "kube-dns.service"),
@@ -49,6 +54,7 @@ pub struct ManagedCertificate {
     place: Place,
     facts: CertificateInfo,
     not_before: Timestamp,
+    pem: String,
 }
 
 impl ManagedCertificate {
@@ -69,6 +75,20 @@ impl ManagedCertificate {
         now < self.not_before || now.checked_add(within).map_or(true, |end| self.facts.expires < end)
     }
 
+    /// When the monitor renews it: after 70 to 90% of its lifetime, as upstream's kubelet does. The jitter
+    /// comes from the certificate, so that a restart does not draw it again.
+    pub(crate) fn renewal_time(&self) -> Timestamp {
+        let jitter = i64::from(Sha256::digest(&self.pem)[0]) * 200 / 255;
+        let lifetime = self.facts.expires.as_second() - self.not_before.as_second();
+        Timestamp::from_second(self.not_before.as_second() + lifetime * (700 + jitter) / 1000)
+            .unwrap_or(self.facts.expires)
+    }
+
+    /// The certificate alone, PEM.
+    pub(crate) fn pem(&self) -> &str {
+        &self.pem
+    }
+
     /// Its subject alternative names.
     pub(crate) fn hosts(&self) -> &[String] {
         &self.facts.subject.hosts
@@ -85,10 +105,11 @@ impl ManagedCertificate {
         self.reissue(host, now).await
     }
 
-    async fn reissue(&self, host: &Host, now: Timestamp) -> anyhow::Result<()> {
+    /// Replaces it, and restarts nothing.
+    pub(crate) async fn reissue(&self, host: &Host, now: Timestamp) -> anyhow::Result<()> {
         let pki = Folder::new(&host.pki);
         let pair = if !pki.path("ca.key").exists() {
-            ask(host, self).await?
+            ask(host, self).await.map_err(|error| explain_refusal(host, now, error))?
         } else if self.name == FRONT_PROXY_CLIENT {
             sign(&pki.front_proxy_authority(now)?, self, now)?
         } else {
@@ -169,10 +190,11 @@ pub fn held(host: &Host) -> anyhow::Result<Vec<ManagedCertificate>> {
         .map(|(name, place)| {
             let parsed = place
                 .certificate()
-                .and_then(|pem| Ok((certificate::read(&pem)?, certificate::not_before(&pem)?)));
-            let (facts, not_before) =
+                .and_then(|pem| Ok((certificate::read(&pem)?, certificate::not_before(&pem)?, pem)));
+            let (facts, not_before, pem) =
                 parsed.with_context(|| format!("cannot read the certificate of {name}"))?;
-            Ok(ManagedCertificate { name, place, facts, not_before })
+            let pem = bundle::certificates(&pem).next().unwrap_or_default().to_owned();
+            Ok(ManagedCertificate { name, place, facts, not_before, pem })
         })
         .collect()
 }
@@ -228,7 +250,7 @@ pub async fn renew(
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
     let held = held(host)?;
-    let chosen: Vec<&ManagedCertificate> =
+    let mut chosen: Vec<&ManagedCertificate> =
         held.iter().filter(|one| name == "all" || one.name == name).collect();
     if chosen.is_empty() {
         let known: Vec<_> = held.iter().map(ManagedCertificate::name).collect();
@@ -240,24 +262,28 @@ pub async fn renew(
             "this host's clock says {now:.0}, before the cluster's CA was issued ({founded}); set the clock"
         );
     }
-    let mut renewed = Vec::new();
-    for one in chosen.into_iter().filter(|one| within.is_none_or(|within| one.is_due(now, within))) {
+    chosen.retain(|one| within.is_none_or(|within| one.is_due(now, within)));
+    if chosen.is_empty() {
+        say("no certificate needs renewal");
+        return Ok(());
+    }
+    // All kubeconfigs, because they must trust the CA that signs now.
+    let mut renewed = kubeconfigs::update_authority(host)?;
+    renewed.iter().for_each(|file| say(&format!("CA of {file} replaced")));
+    for one in chosen {
         one.reissue(host, now).await?;
         say(&format!("certificate of {} renewed", one.name));
         renewed.push(one.name);
     }
     if renewed.contains(&"kube-proxy-client") && host.kubeconfig(WORKER_DNS_KUBECONFIG).exists() {
         proxy_identity::share_with_dns(host)?;
-        renewed.push("kube-dns.conf");
+        renewed.push(WORKER_DNS_KUBECONFIG);
     }
     for (file, unit) in
         RESTARTED.iter().filter(|(file, unit)| renewed.contains(file) && host.units.join(unit).exists())
     {
         systemd::systemctl(&["try-restart", unit])
             .with_context(|| format!("cannot restart {unit} with the new {file}"))?;
-    }
-    if renewed.is_empty() {
-        say("no certificate needs renewal");
     }
     Ok(())
 }
@@ -266,6 +292,23 @@ fn sign(authority: &Authority, held: &ManagedCertificate, now: Timestamp) -> any
     authority
         .issue(&held.facts.subject, now)
         .with_context(|| format!("cannot sign a certificate for {}", held.name))
+}
+
+/// Says why the API server answers a worker with 401, and what to do.
+fn explain_refusal(host: &Host, now: Timestamp, error: anyhow::Error) -> anyhow::Error {
+    if error.downcast_ref::<api::Status>().is_none_or(|status| status.reason != api::Reason::Unauthorized) {
+        return error;
+    }
+    let mut expired = held(host).unwrap_or_default();
+    expired.retain(|one| one.name.ends_with("-client") && one.expires() < now);
+    let cause = expired.first().map_or_else(
+        || "the cluster refuses this host's certificate, which was revoked or is of an earlier CA".to_owned(),
+        |one| format!("the certificate of {} expired at {}", one.name, one.expires()),
+    );
+    error.context(format!(
+        "{cause}. Run `kubeadm token create --print-join-command` on a control plane, and then here, with its \
+         values: kubeadm certs renew all --token TOKEN --discovery-token-ca-cert-hash HASH"
+    ))
 }
 
 async fn ask(host: &Host, held: &ManagedCertificate) -> anyhow::Result<Pair> {
@@ -301,6 +344,38 @@ mod tests {
         assert!(named(&host, "apiserver").expect("reads").not_before <= NOW);
         let unset = renew(&host, "all", Some(Duration::ZERO), Timestamp::UNIX_EPOCH, &|_| {}).await;
         assert!(unset.expect_err("refused").to_string().contains("set the clock"));
+    }
+
+    #[tokio::test]
+    async fn renewal_under_a_new_ca_rewrites_every_kubeconfig() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let host = crate::fixtures::host(root.path());
+        crate::fixtures::control_plane(&host);
+        let (_, ca) = Authority::generate("new", NOW).expect("a CA");
+        Folder::new(&host.pki).write("ca", &ca).expect("writes");
+        renew(&host, "all", None, NOW, &|_| {}).await.expect("renews");
+        for name in CONTROL_PLANE_KUBECONFIGS.into_iter().chain(crate::host::NODE_KUBECONFIGS) {
+            let session = client::Session::from_file(&host.kubeconfig(name)).expect("a kubeconfig");
+            let trusted = session.trust.authority().expect("a CA").read().expect("reads");
+            assert_eq!(trusted, ca.certificate.as_bytes(), "{name}");
+        }
+    }
+
+    #[test]
+    fn renewal_is_late_in_the_lifetime_and_an_expiry_is_named() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let host = crate::fixtures::host(root.path());
+        crate::fixtures::control_plane(&host);
+        for one in held(&host).expect("reads") {
+            let days = one.renewal_time().duration_since(one.not_before).as_hours() / 24;
+            assert!((255..=329).contains(&days), "{}: {days} of 365 days", one.name);
+        }
+        let refusal = |now| {
+            let error = anyhow::Error::from(api::Status::unauthorized()).context("cannot create a CSR");
+            explain_refusal(&host, now, error).to_string()
+        };
+        assert!(refusal(NOW + Duration::from_hours(400 * 24)).contains(" expired at 2027-"));
+        assert!(refusal(NOW).contains("--token") && !refusal(NOW).contains("expired"));
     }
 
     #[tokio::test]

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod certs;
+pub mod credentials;
 pub mod init;
 pub mod join;
 pub mod members;

@@ -50,6 +50,10 @@ async fn retire_legacy_bindings(host: &Host, say: &dyn Fn(&str)) {
 }
 
 async fn keep_checking(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
+    tokio::join!(check_repeatedly(host, clock, say), super::credentials::maintain(host, clock, say));
+}
+
+async fn check_repeatedly(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     let mut last_failure = None;
     loop {
         let failure = check(host, clock, say).await.err().map(|error| format!("error: {error:#}"));

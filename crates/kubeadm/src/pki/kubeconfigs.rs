@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use serde_json::{Value, json};
 
-use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, SHARED_CACHE};
-use crate::pki::{Authority, Subject, write_secret};
+use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, SHARED_CACHE, WORKER_DNS_KUBECONFIG};
+use crate::pki::{Authority, Pair, Subject, write_secret};
 
 /// The cluster of a kubeconfig.
 #[derive(Clone, Copy, Debug)]
@@ -49,15 +49,22 @@ pub fn kubeconfig(
     subject: &Subject,
     now: jiff::Timestamp,
 ) -> anyhow::Result<String> {
-    let pair = authority.issue(subject, now)?;
-    let context = format!("{}@{}", subject.name, server.cluster);
+    with_pair(server, authority.pem(), &subject.name, &authority.issue(subject, now)?)
+}
+
+/// The text of a kubeconfig with a certificate that is signed already.
+///
+/// # Errors
+/// A text that YAML cannot hold.
+pub fn with_pair(server: Server<'_>, authority: &str, user: &str, pair: &Pair) -> anyhow::Result<String> {
+    let context = format!("{user}@{}", server.cluster);
     let config: Value = json!({
         "apiVersion": "v1", "kind": "Config", "current-context": context,
-        "clusters": server.describe(authority.pem()),
-        "users": [{"name": subject.name, "user": {
+        "clusters": server.describe(authority),
+        "users": [{"name": user, "user": {
             "client-certificate-data": encode(&pair.certificate), "client-key-data": encode(&pair.key),
         }}],
-        "contexts": [{"name": context, "context": {"cluster": server.cluster, "user": subject.name}}],
+        "contexts": [{"name": context, "context": {"cluster": server.cluster, "user": user}}],
     });
     api::yaml::format(&config).context("cannot write a kubeconfig")
 }
@@ -114,6 +121,28 @@ pub fn use_local_server(host: &Host, mut server: SocketAddr) -> anyhow::Result<(
             );
         })
     })
+}
+
+/// Copies this host's `ca.crt` into its kubeconfigs, and returns the names of those that had another.
+pub(crate) fn update_authority(host: &Host) -> anyhow::Result<Vec<&'static str>> {
+    let data = encode(&super::read(&host.pki.join("ca.crt"))?);
+    let mut changed = Vec::new();
+    for name in CONTROL_PLANE_KUBECONFIGS.into_iter().chain(NODE_KUBECONFIGS).chain([WORKER_DNS_KUBECONFIG]) {
+        let path = host.kubeconfig(name);
+        if !path.exists() {
+            continue;
+        }
+        let mut config =
+            api::yaml::parse(&super::read(&path)?).with_context(|| format!("read {}", path.display()))?;
+        // Further clusters are the operator's.
+        let embedded = config.pointer_mut("/clusters/0/cluster/certificate-authority-data");
+        if let Some(embedded) = embedded.filter(|embedded| embedded.as_str() != Some(data.as_str())) {
+            *embedded = data.as_str().into();
+            write_secret(&path, &api::yaml::format(&config).context("cannot write a kubeconfig")?)?;
+            changed.push(name);
+        }
+    }
+    Ok(changed)
 }
 
 /// Moves a worker's list of API servers to where kube-dns can read it.

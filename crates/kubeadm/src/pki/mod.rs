@@ -3,6 +3,7 @@
 //! Everything that is there already is kept, so that running it again changes
 //! nothing. Private keys are readable by their owner only.
 
+pub mod bundle;
 pub mod certificate;
 pub mod csr;
 pub mod kubeconfigs;
@@ -10,6 +11,7 @@ pub mod kubeconfigs;
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use rcgen::{
@@ -24,6 +26,8 @@ const CA_DAYS: i64 = 3650;
 const LEAF_DAYS: i64 = 365;
 /// Clocks that are a little behind must take a fresh certificate.
 const BACKDATED_MINUTES: i64 = 5;
+/// The cross certificates that a server presents. Verifiers limit the length of a chain.
+const PRESENTED_CROSS_CERTIFICATES: usize = 4;
 
 /// What a certificate is for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,6 +71,9 @@ pub struct Pair {
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
+    /// Newest first: each CA since the cluster's first, signed by the one before. They follow the key in its
+    /// file, so that they reach joining control planes and backups with it.
+    cross_certificates: Vec<String>,
 }
 
 fn validity(params: &mut CertificateParams, days: i64, now: jiff::Timestamp) -> anyhow::Result<()> {
@@ -81,22 +88,43 @@ fn validity(params: &mut CertificateParams, days: i64, now: jiff::Timestamp) -> 
     Ok(())
 }
 
+fn authority_params(name: &str, now: jiff::Timestamp) -> anyhow::Result<CertificateParams> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages =
+        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    validity(&mut params, CA_DAYS, now)?;
+    Ok(params)
+}
+
 impl Authority {
     /// A new authority.
     ///
     /// # Errors
     /// The certificate cannot be made.
     pub fn generate(name: &str, now: jiff::Timestamp) -> anyhow::Result<(Self, Pair)> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages =
-            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        validity(&mut params, CA_DAYS, now)?;
+        let params = authority_params(name, now)?;
         let key = KeyPair::generate().context("cannot generate the CA key")?;
         let certificate = params.self_signed(&key).context("cannot sign the CA certificate")?;
         let pair = Pair { certificate: certificate.pem(), key: key.serialize_pem() };
-        Ok((Self { issuer: Issuer::new(params, key), pem: certificate.pem() }, pair))
+        Ok((
+            Self { issuer: Issuer::new(params, key), pem: certificate.pem(), cross_certificates: Vec::new() },
+            pair,
+        ))
+    }
+
+    /// The files of a new authority that this one cross-signs. Clients that trust only this one can then
+    /// verify the new one's servers; its own clients gain nothing.
+    pub(crate) fn successor(&self, name: &str, now: jiff::Timestamp) -> anyhow::Result<Pair> {
+        let (new, mut pair) = Self::generate(name, now)?;
+        let mut params = authority_params(name, now)?;
+        params.use_authority_key_identifier_extension = true;
+        let cross =
+            params.signed_by(new.issuer.key(), &self.issuer).context("cannot cross-sign the new CA")?;
+        pair.key.push_str(&cross.pem());
+        pair.key.extend(self.cross_certificates.iter().map(String::as_str));
+        Ok(pair)
     }
 
     /// An authority that exists.
@@ -107,7 +135,8 @@ impl Authority {
         let key = KeyPair::from_pem(&pair.key).context("cannot read the CA key")?;
         let issuer =
             Issuer::from_ca_cert_pem(&pair.certificate, key).context("cannot read the CA certificate")?;
-        Ok(Self { issuer, pem: pair.certificate.clone() })
+        let cross_certificates = bundle::certificates(&pair.key).map(|block| format!("{block}\n")).collect();
+        Ok(Self { issuer, pem: pair.certificate.clone(), cross_certificates })
     }
 
     /// The authority's certificate, PEM.
@@ -121,6 +150,19 @@ impl Authority {
     /// # Errors
     /// The certificate cannot be made.
     pub fn issue(&self, subject: &Subject, now: jiff::Timestamp) -> anyhow::Result<Pair> {
+        self.issue_for(subject, now, None)
+    }
+
+    /// Like [`Self::issue`], for exactly `lifetime` from now instead of a year.
+    ///
+    /// # Errors
+    /// The certificate cannot be made.
+    pub fn issue_for(
+        &self,
+        subject: &Subject,
+        now: jiff::Timestamp,
+        lifetime: Option<Duration>,
+    ) -> anyhow::Result<Pair> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, subject.name.as_str());
         for group in &subject.groups {
@@ -144,12 +186,21 @@ impl Authority {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         }
         validity(&mut params, LEAF_DAYS, now)?;
+        if let Some(lifetime) = lifetime {
+            let end = now.checked_add(lifetime).context("the validity period is too long")?;
+            params.not_after =
+                rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_second().unsigned_abs());
+        }
         let key = KeyPair::generate().context("cannot generate a key")?;
         let certificate = params
             .signed_by(&key, &self.issuer)
             .with_context(|| format!("cannot sign the certificate of {:?}", subject.name))?;
         let mut chain = certificate.pem();
         if !subject.hosts.is_empty() {
+            // Before the self-signed one, because OpenSSL follows the first issuer that it finds.
+            chain.extend(
+                self.cross_certificates.iter().take(PRESENTED_CROSS_CERTIFICATES).map(String::as_str),
+            );
             // A server shows its authority, for clients that know no more than its digest.
             chain.push_str(&self.pem);
         }

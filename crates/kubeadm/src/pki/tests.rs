@@ -46,3 +46,14 @@ fn a_certificate_names_the_key_of_its_authority() {
         assert_eq!(key_id(&issued.expect("issued").certificate).as_ref(), Some(&expected));
     }
 }
+
+#[test]
+fn a_lifetime_is_exact_to_the_second() {
+    let now = jiff::Timestamp::constant(1_790_000_000, 0);
+    let (authority, _) = Authority::generate("kubernetes", now).expect("a CA");
+    let issue = |lifetime| authority.issue_for(&Subject::client("jane", &[]), now, Some(lifetime));
+    let lifetime = std::time::Duration::from_secs(601);
+    let pair = issue(lifetime).expect("signs");
+    assert_eq!(certificate::read(&pair.certificate).expect("reads").expires, now + lifetime);
+    assert!(issue(std::time::Duration::MAX).is_err());
+}

@@ -77,10 +77,10 @@ impl Manifest {
         Ok(Self { pki, control_plane: None })
     }
 
-    /// Whether the host's CA is the backup's; `None` if either has none.
+    /// Whether the host's CA is the backup's, or replaced it in a rotation; `None` if either has none.
     pub(super) fn has_ca_of(&self, host: &Host) -> Option<bool> {
-        let digest = |pem: &str| certificate::Digest::of_pem(pem).ok();
-        Some(digest(self.pki.get("ca.crt")?)? == digest(&read_pki(host, "ca.crt").ok()?)?)
+        let (own, key) = (read_pki(host, "ca.crt").ok()?, read_pki(host, "ca.key").unwrap_or_default());
+        Some(crate::pki::bundle::is_or_succeeds(&own, &key, self.pki.get("ca.crt")?))
     }
 
     /// The features of the cluster.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::upload_certs::SECRET;
 use crate::cluster::bootstrap_token::NODE_GROUP;
-use crate::cluster::configuration::CONFIG_MAP;
+use crate::cluster::configuration::{CONFIG_MAP, ROTATION_CONFIG_MAP};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const NODES: &str = "system:nodes";
@@ -42,6 +42,7 @@ fn all() -> Vec<Value> {
     let config = "kubeadm:nodes-kubeadm-config";
     let dns = "kubeadm:kube-dns-config";
     let keys = "kubeadm:kubeadm-certs";
+    let rotation = "kubeadm:nodes-rotation";
     vec![
         bind("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", &[NODE_GROUP]),
         bind("kubeadm:node-autoapprove-bootstrap", &approved("nodeclient"), &[NODE_GROUP]),
@@ -71,6 +72,15 @@ fn all() -> Vec<Value> {
                 {"kind": "User", "apiGroup": GROUP, "name": "system:kube-dns"},
                 {"kind": "Group", "apiGroup": GROUP, "name": "system:node-proxiers"},
             ],
+        }),
+        json!({
+            "apiVersion": version, "kind": "Role", "metadata": {"name": rotation, "namespace": "kube-system"},
+            "rules": [{"verbs": ["get", "list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [ROTATION_CONFIG_MAP]}],
+        }),
+        json!({
+            "apiVersion": version, "kind": "RoleBinding", "metadata": {"name": rotation, "namespace": "kube-system"},
+            "roleRef": {"apiGroup": GROUP, "kind": "Role", "name": rotation},
+            "subjects": subjects(&[NODES]),
         }),
         // What is in it is encrypted.
         json!({
