@@ -17,6 +17,8 @@ mod recovery;
 mod routed;
 mod tutorial;
 
+mod credentials;
+
 use anyhow::{Context as _, ensure};
 use testkit::systemd::{Fabric, IMAGES, Machine, TIMEOUT, Testbed};
 

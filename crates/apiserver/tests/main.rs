@@ -28,6 +28,7 @@ mod others;
 mod persistence;
 mod protobuf;
 mod registry;
+mod revocation;
 mod stored_objects;
 mod succession;
 mod webhooks;

@@ -130,6 +130,8 @@ SLOW_SUITES = [
           (CONTAINERS, tool("kubernetes-node"), tool("containerd-1.6")), DEBUG),
     Suite("applications", "PostgreSQL, Redis, nginx, MariaDB, a JVM and systemd in Pods",
           "tests/runtime/run applications", (*RUNTIME, packages("systemd")), DEBUG),
+    Suite("credentials", "each rotation on three control planes and a worker, beside a client that writes",
+          'CORTEN_CREDENTIALS_SUITE=all "$TEST" credentials::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
     Suite("members", "a replacement, a rollback and a recovery of three control planes, with interruptions",
           'CORTEN_MEMBERS_SUITE=all "$TEST" members::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
     Suite("offsite", "backups to an S3 server, and PostgreSQL's rows after all four hosts are destroyed",
