@@ -102,6 +102,16 @@ pub enum MemberHealth {
     Unknown,
 }
 
+/// A member's own account of its host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MemberHost {
+    /// Its API server's `gitVersion`; empty for release 0.2 or earlier, which reports nothing.
+    pub version: String,
+    /// Whether its store refuses writes for lack of disk space.
+    pub is_disk_full: bool,
+}
+
 /// An API server's view of the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -122,6 +132,8 @@ pub struct Report {
     pub cluster: StoreCluster,
     /// The health of each member, by ID.
     pub health: BTreeMap<u64, MemberHealth>,
+    /// The hosts of the members that answer, by ID.
+    pub hosts: BTreeMap<u64, MemberHost>,
 }
 
 impl Report {

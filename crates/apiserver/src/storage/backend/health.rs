@@ -116,6 +116,12 @@ impl StoreHealth {
         // In `/livez` the same name has the laxer verdict: a restart does not bring back a quorum.
         shell.health.live("etcd", check(Probes::liveness));
         shell.health.live("store-progress", check(Probes::liveness));
+        if let Some(member) = member.as_ref().map(Arc::downgrade) {
+            shell.health.ready("store-disk", move || {
+                let is_full = member.upgrade().is_some_and(|member| member.is_disk_full());
+                if is_full { Err("the store's disk is full".to_owned()) } else { Ok(()) }
+            });
+        }
         let (probing, shutdown) = (Arc::clone(&health), shell.shutdown.clone());
         tasks::spawn("store-health", async move {
             tokio::select! {

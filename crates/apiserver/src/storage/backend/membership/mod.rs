@@ -18,8 +18,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use client::ClientFiles;
-use client::membership::{self, Answer, MemberFile, MemberHealth, REPORT_PATH, Report, StoreMember};
-use daemon::metrics::Gauges;
+use client::membership::{
+    self, Answer, MemberFile, MemberHealth, MemberHost, REPORT_PATH, Report, StoreMember,
+};
+use daemon::metrics::{GIT_VERSION, Gauges};
 use daemon::{Clock, Shell, Shutdown, tasks};
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -38,6 +40,11 @@ static REACHABLE: Gauges<2> = Gauges::new(
     "Whether this API server reaches a store member",
     ["member", "name"],
 );
+static DISK_FULL: Gauges<2> = Gauges::new(
+    "store_disk_full",
+    "Whether a reachable store member refuses writes for lack of disk space",
+    ["member", "name"],
+);
 static VOTERS: Gauges<0> = Gauges::new("store_voters", "Number of store members that vote", []);
 static FAULT_TOLERANCE: Gauges<0> = Gauges::new(
     "store_fault_tolerance",
@@ -46,9 +53,11 @@ static FAULT_TOLERANCE: Gauges<0> = Gauges::new(
 );
 
 /// The recent probes of one member.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Probe {
     health: MemberHealth,
+    /// The member's last word about its host; unset while it is unreachable.
+    host: Option<MemberHost>,
     failing_since: Option<Instant>,
 }
 
@@ -58,6 +67,9 @@ impl Probe {
         let is_confirmed = self.failing_since.is_some() || self.health == MemberHealth::Unknown;
         self.health = health.unwrap_or(if is_confirmed { MemberHealth::Unreachable } else { self.health });
         self.failing_since = health.is_none().then(|| self.failing_since.unwrap_or_else(Instant::now));
+        if self.health == MemberHealth::Unreachable {
+            self.host = None;
+        }
     }
 }
 
@@ -198,6 +210,7 @@ impl Membership {
         if !members.list.is_empty() {
             self.follow(members.cluster, &members);
         }
+        let is_disk_full = store.as_ref().is_some_and(|store| store.is_disk_full());
         let status = store.map(|store| store.status()).unwrap_or_default();
         let cluster = self.file.lock().cluster.clone();
         let probes = self.probes.lock();
@@ -208,7 +221,10 @@ impl Membership {
                 probes.get(&id).map_or(MemberHealth::Unknown, |probe| probe.health)
             }
         };
+        let own_host = MemberHost { version: GIT_VERSION.to_owned(), is_disk_full };
+        let hosts = probes.iter().filter_map(|(id, probe)| Some((*id, probe.host.clone()?)));
         Report {
+            hosts: hosts.chain([(status.member, own_host)]).collect(),
             member: status.member,
             name: self.name.clone(),
             address: self.address.clone(),
@@ -246,17 +262,20 @@ impl Membership {
     async fn probe(&self, own: &Report, address: &str, member: Option<MemberId>) {
         let answer = membership::exchange(address, &self.files, own, PROBE_TIMEOUT).await;
         let Some(id) = member else { return };
-        let health = match answer {
-            Ok(Answer::EarlierRelease) => Some(MemberHealth::Healthy),
+        let (health, host) = match answer {
+            Ok(Answer::EarlierRelease) => (Some(MemberHealth::Healthy), Some(MemberHost::default())),
             // Member 0 is still opening its store, which can take long.
             Ok(Answer::Report(other))
                 if other.cluster.id == own.cluster.id && [0, id].contains(&other.member) =>
             {
-                Some(health_with(other.leader))
+                (Some(health_with(other.leader)), other.hosts.get(&other.member).cloned())
             }
-            Ok(Answer::Report(_)) | Err(_) => None,
+            Ok(Answer::Report(_)) | Err(_) => (None, None),
         };
-        self.probes.lock().entry(id).or_default().record(health);
+        let mut probes = self.probes.lock();
+        let probe = probes.entry(id).or_default();
+        probe.host = host.or_else(|| probe.host.take());
+        probe.record(health);
     }
 
     /// Stops the server when it meets a successor. Its next start joins that cluster.
@@ -313,10 +332,14 @@ const fn health_with(leader: MemberId) -> MemberHealth {
 fn export(report: &Report) {
     let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     REACHABLE.clear();
+    DISK_FULL.clear();
     for member in &report.cluster.members {
         let is_reachable = report.health_of(member.id) != MemberHealth::Unreachable;
         let id = format!("{:x}", member.id);
         REACHABLE.with([id.as_str(), member.name.as_str()]).set(i64::from(is_reachable));
+        if let Some(host) = report.hosts.get(&member.id) {
+            DISK_FULL.with([id.as_str(), member.name.as_str()]).set(i64::from(host.is_disk_full));
+        }
     }
     VOTERS.with([]).set(signed(report.cluster.voters().count()));
     FAULT_TOLERANCE.with([]).set(report.fault_tolerance().map_or(-1, signed));
