@@ -165,3 +165,47 @@ async fn a_superseded_member_expires_its_watches() -> anyhow::Result<()> {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_reports_the_disks_and_releases_of_those_that_answer() -> anyhow::Result<()> {
+    let first = ControlPlane::start().await?;
+    let mut second = first.join().await?;
+    let client = first.admin()?;
+    let hosts = poll("both hosts are reported", TIMEOUT, async || {
+        let hosts = client.store_report().await?.hosts;
+        holds(hosts.len() == 2).map(|()| hosts)
+    })
+    .await?;
+    assert!(hosts.values().all(|host| host.version == daemon::metrics::GIT_VERSION && !host.is_disk_full));
+    let checks = first.rest()?.get("/readyz?verbose").await?;
+    assert!(String::from_utf8_lossy(&checks.body).contains("[+]store-disk ok"));
+    second.stop().await?;
+    poll("the lost host is dropped", TIMEOUT, async || holds(client.store_report().await?.hosts.len() == 1))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_and_certificates_have_metrics() -> anyhow::Result<()> {
+    let plane = ControlPlane::start().await?;
+    let past = "2001-01-01T00:00:00Z";
+    let data = json!({
+        "schedule": json!({"version": 1, "destination": "s3://b", "volumes": false, "firstRun": past}).to_string(),
+        "run.shared": json!({"version": 1, "node": "a", "finished": past, "error": "denied"}).to_string(),
+    });
+    let metadata = json!({"name": "corten-backup", "namespace": "kube-system"});
+    let map: ConfigMap = api::json::from_value(&json!({"metadata": metadata, "data": data}))?;
+    plane.admin()?.create(&map).await?;
+    let expected = [
+        r#"backup_failed{run="run.shared"} 1"#,
+        r#"backup_stale{run="run.shared"} 1"#,
+        r#"apiserver_certificate_ttl_seconds{certificate="apiserver"}"#,
+        r#"apiserver_certificate_ttl_seconds{certificate="ca"}"#,
+        "store_disk_full",
+    ];
+    poll("the metrics appear", TIMEOUT, async || {
+        let metrics = plane.rest()?.get("/metrics").await?;
+        let text = String::from_utf8_lossy(&metrics.body);
+        holds(expected.iter().all(|line| text.contains(*line)))
+    })
+    .await
+}

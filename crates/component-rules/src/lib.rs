@@ -1,6 +1,8 @@
 //! Pod and Node rules on which the daemons and kubectl must agree: a Pod that the scheduler binds
 //! has to pass the kubelet's admission. Upstream keeps them in `k8s.io/component-helpers`.
 //!
+//! The API server and kubectl also share their reading of the backups' status.
+//!
 //! Everything here is a pure function of API types.
 //!
 //! ```
@@ -12,6 +14,7 @@
 //! ```
 
 pub mod apparmor;
+pub mod backup_status;
 pub mod node_affinity;
 pub mod qos;
 pub mod taints;

@@ -11,6 +11,7 @@ mod health;
 mod history;
 mod join;
 mod membership;
+mod metrics;
 mod prefixed;
 mod restore;
 mod startup_listener;
@@ -124,7 +125,7 @@ impl StorageBackend {
         Ok(Self::Embedded(embedded))
     }
 
-    /// Checks that the cluster has no successor, then starts the health checks and the expiry of Events.
+    /// Checks that the cluster has no successor, then starts the health checks, the metrics and the expiry of Events.
     pub(crate) async fn maintain(
         &self,
         cache: &Arc<WatchCache>,
@@ -139,6 +140,7 @@ impl StorageBackend {
             announcement::start(own, Arc::clone(cache), kubelets, shell.shutdown.clone());
         }
         doorway.guard_with(health::StoreHealth::start(self.store(), self.member(), Arc::clone(cache), shell));
+        metrics::register(cache, flags, shell);
         event_ttl::start(self.clone(), cache, flags.store.event_ttl, shell);
         Ok(())
     }
