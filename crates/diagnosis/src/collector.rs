@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::Status;
+use api::types::core::v1::Node;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -12,6 +13,7 @@ use jiff::Timestamp;
 use crate::finding::Link;
 use crate::object_list::ObjectList;
 use crate::object_ref::ObjectRef;
+use crate::problems::Subject;
 use crate::report::{Cause, Report};
 use crate::snapshot::{Read, Request, Response, Scope, Snapshot};
 use crate::walk::Walk;
@@ -43,6 +45,11 @@ pub trait Source: Send + Sync {
     fn kubectl_flags(&self) -> Vec<String> {
         Vec::new()
     }
+
+    /// The user's client certificate in PEM, so that its expiry can be reported.
+    fn client_certificate(&self) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// Finds all problems in a namespace, or in the cluster.
@@ -66,10 +73,23 @@ pub async fn scan_including(
     let namespace = namespace.unwrap_or_default();
     let scope = if namespace.is_empty() { Scope::Cluster } else { Scope::Namespace };
     let mut collector = Collector::new(source, scope, now);
+    collector.snapshot.client_certificate = source.client_certificate();
     let subjects = collector.settle(|snapshot| problems::subjects(snapshot, namespace, objects)).await?;
     let mut walk = Walk::default();
     let report = collector.settle(|snapshot| problems::report(snapshot, &mut walk, &subjects)).await;
     Ok(collector.settle(|snapshot| history::annotate_report(snapshot, report.clone())).await)
+}
+
+/// Finds out why the API server refuses all requests, from the endpoints that work without a quorum.
+/// `None` if it is ready, or if the reason is not recognised.
+pub async fn explain_outage(source: &dyn Source, now: Timestamp) -> Option<Report> {
+    let mut collector = Collector::new(source, Scope::Cluster, now);
+    collector.snapshot.client_certificate = source.client_certificate();
+    let links = collector.settle(rules::cluster::outage).await;
+    let subjects: Vec<Subject> = links.into_iter().map(Subject::from).collect();
+    collector.snapshot.skip("any object", "the API server refuses requests");
+    let report = problems::report(&collector.snapshot, &mut Walk::default(), &subjects);
+    (!report.problems.is_empty()).then_some(report)
 }
 
 /// Follows an object to the root causes of its faults.
@@ -80,7 +100,17 @@ pub async fn explain(source: &dyn Source, object: &ObjectRef, now: Timestamp) ->
     let mut collector = Collector::new(source, Scope::Object, now);
     let (mut walk, link) = (Walk::default(), Link::Object(object.clone()));
     let cause = collector.settle(|snapshot| walk.follow(snapshot, &link)).await;
-    let cause = cause.ok_or_else(|| Status::not_found(object.group(), &object.kind, &object.name))?;
+    let mut cause = cause.ok_or_else(|| Status::not_found(object.group(), &object.kind, &object.name))?;
+    if object.is::<Node>() {
+        // Not in the Node's rule, because these faults explain nothing about its Pods.
+        let faults = collector.settle(|snapshot| rules::cluster::host_faults(snapshot, &object.name)).await;
+        for fault in faults.iter().filter_map(|link| walk.follow(&collector.snapshot, link)) {
+            cause.health = cause.health.max(fault.health);
+            if cause.because.iter().all(|known| known.key() != fault.key()) {
+                cause.because.push(fault);
+            }
+        }
+    }
     Ok(collector.finish(cause).await)
 }
 

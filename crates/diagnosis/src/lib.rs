@@ -35,7 +35,7 @@ mod snapshot;
 mod tests;
 mod walk;
 
-pub use collector::{Source, explain, scan, scan_including, trace};
+pub use collector::{Source, explain, explain_outage, scan, scan_including, trace};
 pub use command::{Command, Effect};
 pub use finding::Health;
 pub use object_ref::ObjectRef;

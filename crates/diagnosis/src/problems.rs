@@ -17,6 +17,7 @@ use crate::finding::{Link, UNREADABLE};
 use crate::object_list::Entry;
 use crate::object_ref::ObjectRef;
 use crate::report::{Cause, Problem, Report};
+use crate::rules::cluster;
 use crate::rules::control_plane::{CONTROLLER_MANAGER, SCHEDULER, leader};
 use crate::snapshot::{Read, Snapshot};
 use crate::walk::Walk;
@@ -32,6 +33,12 @@ const MAX_SAMPLED_WORKLOADS: usize = 50;
 pub(crate) struct Subject {
     link: Link,
     replicas: Vec<ObjectRef>,
+}
+
+impl From<Link> for Subject {
+    fn from(link: Link) -> Self {
+        Self { link, replicas: Vec::new() }
+    }
 }
 
 pub(crate) fn subjects(snapshot: &Snapshot, namespace: &str, extra: &[ObjectRef]) -> Read<Vec<Subject>> {
@@ -52,10 +59,11 @@ pub(crate) fn subjects(snapshot: &Snapshot, namespace: &str, extra: &[ObjectRef]
         examine!(|entry| entry.metadata.deletion_timestamp.is_some() || entry.status.phase == "Failed"; Namespace, PersistentVolume);
         examine!(|service| !service.has_condition("Available"); APIService);
         links.extend([SCHEDULER, CONTROLLER_MANAGER].map(leader));
+        links.extend(cluster::faults(snapshot));
     } else {
         links.push(Link::to::<Namespace>("", namespace));
     }
-    let mut subjects: Vec<_> = links.into_iter().map(|link| Subject { link, replicas: Vec::new() }).collect();
+    let mut subjects: Vec<_> = links.into_iter().map(Subject::from).collect();
     subjects.extend(pod_subjects(snapshot, snapshot.entries::<Pod>(namespace)?));
     Ok(subjects)
 }

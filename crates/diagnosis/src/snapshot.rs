@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 
 use api::metav1::{APIResource, APIResourceList, ObjectMeta, Time};
-use api::types::core::v1::{Event, Pod};
+use api::types::core::v1::{ConfigMap, Event, Pod};
 use api::{Reason, Status};
 use bytes::Bytes;
 use component_rules::typed::{at, text};
@@ -56,6 +56,8 @@ pub(crate) struct Snapshot {
     pub(crate) now: Timestamp,
     pub(crate) scope: Scope,
     pub(crate) kubectl_flags: Vec<String>,
+    /// The user's own, in PEM.
+    pub(crate) client_certificate: Option<Vec<u8>>,
     pub(crate) responses: HashMap<Request, Read<Response>>,
     pub(crate) misses: RefCell<Vec<Request>>,
     /// Descriptions of the reads that failed.
@@ -68,6 +70,7 @@ impl Snapshot {
             now,
             scope,
             kubectl_flags,
+            client_certificate: None,
             responses: HashMap::new(),
             misses: RefCell::default(),
             gaps: RefCell::default(),
@@ -84,6 +87,18 @@ impl Snapshot {
     pub(crate) fn is_small(&self, namespace: &str) -> bool {
         self.is_focused()
             || self.index::<Pod>(namespace).is_ok_and(|pods| pods.in_namespace("").len() <= SMALL_SCAN)
+    }
+
+    /// Records a check that was left out, unless the current run lacks evidence and will be discarded.
+    pub(crate) fn skip(&self, subject: &str, why: &str) {
+        if self.misses.borrow().is_empty() {
+            self.gaps.borrow_mut().insert(format!("did not examine {subject}: {why}"));
+        }
+    }
+
+    /// The settings of a cluster whose hosts kubeadm manages.
+    pub(crate) fn kubeadm_config(&self) -> Option<&ConfigMap> {
+        self.get::<ConfigMap>("kube-system", "kubeadm-config").ok().flatten()
     }
 
     /// Seconds since a time; `i64::MAX` if it is unset.

@@ -30,6 +30,8 @@ impl Source for Cluster {
             |resource| self.objects.iter().filter(move |(own, _)| *own == resource).map(|(_, object)| object);
         let segments: Vec<_> = path.split('?').next().unwrap().rsplit('/').collect();
         let body = match segments[..] {
+            ["members", "store", ..] => Ok("{}".to_owned()),
+            ["version", ""] => Ok(json!({"gitVersion": "v1.36.0"}).to_string()),
             _ if segments[..2].contains(&self.forbidden) => Err(Status::new(Reason::Forbidden, "forbidden")),
             ["log", ..] => Ok(self.log.clone()),
             [resource, "v1" | "v2", ..] | [resource, _, "namespaces", ..] => {
@@ -293,6 +295,27 @@ async fn a_nodes_network_fault_has_its_own_remedy() {
         cluster.objects[0].1["status"]["conditions"] = conditions;
         let report = format!("{:?}", cluster.scan().await);
         assert!(expected.iter().all(|part| report.contains(part)) && !report.contains("restart"), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn every_bad_condition_is_reported_and_only_pressure_explains_an_eviction() {
+    let evicted = json!({"spec": {"nodeName": "n"}, "status": {"phase": "Failed", "reason": "Evicted"}});
+    for (ready, count) in [("True", 2), ("False", 3)] {
+        let mut cluster = Cluster::new(ready).with("pods", "p", evicted.clone());
+        let conditions = cluster.objects[0].1["status"]["conditions"].as_array_mut().unwrap();
+        conditions.extend(
+            ["PodNetworkDegraded", "DiskPressure"].map(|name| json!({"type": name, "status": "True"})),
+        );
+        let problems = cluster.scan().await.problems;
+        assert_eq!(problems.len(), count, "{problems:?}");
+        for problem in problems {
+            assert_eq!(
+                problem.affected.len(),
+                usize::from(problem.cause.reason == "DiskPressure"),
+                "{problem}"
+            );
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use api::types::coordination::v1::Lease;
 use api::types::core::v1::Service;
 use component_rules::typed::{at, condition, number, text, text_or};
 
+use super::cluster;
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::Kind as _;
@@ -30,11 +31,14 @@ pub(super) fn lease(snapshot: &Snapshot, lease: &Lease) -> Read<Finding> {
     }
     let says = format!("was last renewed at {}", api::time::format(renewed.0));
     Ok(match name {
-        SCHEDULER | CONTROLLER_MANAGER => {
-            Finding::failing("LeaseExpired", format!("{says}: no {name} is running")).remedy(format!(
-                "on a control plane host, run: systemctl restart {name}. If it is running, compare the clocks"
-            ))
-        }
+        SCHEDULER | CONTROLLER_MANAGER => Finding::failing(
+            "LeaseExpired",
+            format!("{says}: no {name} is running"),
+        )
+        .remedy(format!(
+            "on a control plane host, run: systemctl restart {name}. If it is running, compare the clocks"
+        ))
+        .because(cluster::blocking_disks(snapshot)),
         _ => Finding::failing("LeaseExpired", says).remedy("check the program that holds it"),
     })
 }

@@ -6,6 +6,7 @@
 mod access;
 mod admission;
 mod autoscaler;
+pub(crate) mod cluster;
 pub(crate) mod connection;
 pub(crate) mod control_plane;
 mod crash;

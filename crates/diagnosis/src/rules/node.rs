@@ -1,72 +1,30 @@
 //! Nodes, and the PodDisruptionBudgets that block their drain.
 
-use api::types::core::v1::{Node, Pod};
+use api::types::core::v1::{Node, NodeCondition, Pod};
 use api::types::policy::v1::PodDisruptionBudget;
 use component_rules::typed::{at, condition, int_or_string, is_true, items, number, text, text_or};
 use serde_json::json;
 
 use super::parse::{mentions, parse_selector};
-use super::{generic, network, unstable_pods};
+use super::{cluster, generic, network, unstable_pods};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::Kind as _;
 use crate::snapshot::{Read, Snapshot};
 
+/// The conditions for which a kubelet evicts Pods.
+pub(super) const PRESSURES: [&str; 3] = ["DiskPressure", "MemoryPressure", "PIDPressure"];
+
 pub(super) fn explain(snapshot: &Snapshot, node: &Node) -> Read<Finding> {
-    let (name, ready) = (node.name(), condition!(node, "Ready"));
-    let message = text(at!(ready.message));
-    let describe = kubectl!("", "describe", node.reference());
-    match text(at!(ready.status)) {
-        "True" => {}
-        "False" => {
-            let finding = Finding::failing(
-                text_or(at!(ready.reason), "KubeletNotReady"),
-                format!("is NotReady: {message}"),
-            );
-            return Ok(finding
-                .remedy(not_ready_advice(message, name))
-                .inspect(describe)
-                .once_overdue(snapshot.is_past_grace(&node.metadata)));
-        }
-        _ => {
-            let says = match at!(ready.last_transition_time) {
-                Some(time) => format!("is NotReady since {}: {message}", api::time::format(time.0)),
-                None => "is NotReady: its kubelet has never posted a status".to_owned(),
-            };
-            return Ok(Finding::failing("NodeStatusUnknown", says)
-                .remedy(
-                    "check that the host is up and reaches the API server, and run there: \
-                     systemctl restart kubelet. Delete the Node only if the host is gone for good",
-                )
-                .choice(kubectl!("", "delete", node.reference()))
-                .once_overdue(ready.is_some() || snapshot.is_past_grace(&node.metadata)));
-        }
+    let name = node.name();
+    let mut faults = bad_conditions(snapshot, node);
+    if faults.len() > 1 {
+        let types: Vec<&str> = faults.iter().map(|(type_, _)| *type_).collect();
+        let summary = Finding::progressing(format!("has several bad conditions: {}", types.join(", ")));
+        return Ok(summary.because(faults.into_iter().map(|(_, fault)| fault.about(node.reference()))));
     }
-    if let Some(finding) = network::stranded_pods(node) {
-        return Ok(finding);
-    }
-    if let Some(bad) = items(at!(node.status.conditions))
-        .find(|condition| condition.status == "True" && generic::is_negative(&condition.type_))
-    {
-        let finding = Finding::failing(
-            &bad.type_,
-            format!("has the condition {}: {}", bad.type_, text(at!(bad.message))),
-        );
-        return Ok(match &*bad.type_ {
-            "DiskPressure" => finding.remedy(format!(
-                "free disk space on {name}; see: df -h /var/lib/kubelet /var/lib/containerd"
-            )),
-            "MemoryPressure" => finding
-                .remedy("limit or move the Pods that use the most memory")
-                .inspect(kubectl!("", "top pod -A --sort-by=memory")),
-            "PIDPressure" => {
-                finding.remedy("stop the Pod that leaks processes, and set the kubelet's podPidsLimit")
-            }
-            "NetworkUnavailable" => finding
-                .remedy("check kube-proxy or the CNI plugin on the host, and the firewall between the Nodes"),
-            _ => finding,
-        }
-        .inspect(describe));
+    if let Some((_, fault)) = faults.pop() {
+        return Ok(fault);
     }
     let is_cordoned = is_true(at!(node.spec.unschedulable));
     let budgets = if is_cordoned || snapshot.is_focused() {
@@ -86,6 +44,83 @@ pub(super) fn explain(snapshot: &Snapshot, node: &Node) -> Read<Finding> {
         Finding::progressing("is cordoned, and a PodDisruptionBudget blocks its drain")
             .because(budgets.iter().map(|budget| Link::Object(budget.reference())))
     })
+}
+
+/// Links to the Node's bad conditions of these types, so that the others are not blamed.
+pub(super) fn conditions_among(snapshot: &Snapshot, node: &Node, types: &[&str]) -> Vec<Link> {
+    let faults = bad_conditions(snapshot, node).into_iter().filter(|(type_, _)| types.contains(type_));
+    faults.map(|(_, fault)| fault.about(node.reference())).collect()
+}
+
+/// A finding for each bad condition, with its type.
+fn bad_conditions<'a>(snapshot: &Snapshot, node: &'a Node) -> Vec<(&'a str, Finding)> {
+    let others: Vec<&NodeCondition> = items(at!(node.status.conditions))
+        .filter(|condition| condition.status == "True" && generic::is_negative(&condition.type_))
+        .collect();
+    let ready = condition!(node, "Ready");
+    let mut faults: Vec<(&str, Finding)> = Vec::new();
+    match text(at!(ready.status)) {
+        "True" => {}
+        "False" => {
+            let message = text(at!(ready.message));
+            let reason = text_or(at!(ready.reason), "KubeletNotReady");
+            let finding = Finding::failing(reason, format!("is NotReady: {message}"))
+                .remedy(not_ready_advice(message, node.name()))
+                .inspect(kubectl!("", "describe", node.reference()));
+            faults.push(("Ready", finding.once_overdue(snapshot.is_past_grace(&node.metadata))));
+        }
+        _ => {
+            // Nothing updates the other conditions, so they may be over.
+            let last =
+                others.iter().map(|&bad| format!("last reported {}: {}", bad.type_, text(at!(bad.message))));
+            return vec![("Ready", status_unknown(snapshot, node, ready).details(last))];
+        }
+    }
+    // A new Node's network comes up with it.
+    let is_overdue = faults.is_empty() || snapshot.is_past_grace(&node.metadata);
+    faults.extend(network::stranded_pods(node).map(|finding| ("PodNetworkChanged", finding)));
+    faults.extend(
+        others.into_iter().map(|bad| (bad.type_.as_str(), bad_condition(node, bad).once_overdue(is_overdue))),
+    );
+    faults
+}
+
+fn status_unknown(snapshot: &Snapshot, node: &Node, ready: Option<&NodeCondition>) -> Finding {
+    let says = match at!(ready.last_transition_time) {
+        Some(time) => {
+            format!("is NotReady since {}: {}", api::time::format(time.0), text(at!(ready.message)))
+        }
+        None => "is NotReady: its kubelet has never posted a status".to_owned(),
+    };
+    Finding::failing("NodeStatusUnknown", says)
+        .remedy(
+            "check that the host is up and reaches the API server, and run there: \
+             systemctl restart kubelet. Delete the Node only if the host is gone for good",
+        )
+        .choice(kubectl!("", "delete", node.reference()))
+        .because(cluster::expired_on_host(snapshot, node))
+        .once_overdue(ready.is_some() || snapshot.is_past_grace(&node.metadata))
+}
+
+fn bad_condition(node: &Node, bad: &NodeCondition) -> Finding {
+    let finding =
+        Finding::failing(&bad.type_, format!("has the condition {}: {}", bad.type_, text(at!(bad.message))));
+    match &*bad.type_ {
+        "DiskPressure" => finding.remedy(format!(
+            "free disk space on {}; see: df -h /var/lib/kubelet /var/lib/containerd",
+            node.name()
+        )),
+        "MemoryPressure" => finding
+            .remedy("limit or move the Pods that use the most memory")
+            .inspect(kubectl!("", "top pod -A --sort-by=memory")),
+        "PIDPressure" => {
+            finding.remedy("stop the Pod that leaks processes, and set the kubelet's podPidsLimit")
+        }
+        "NetworkUnavailable" => finding
+            .remedy("check kube-proxy or the CNI plugin on the host, and the firewall between the Nodes"),
+        _ => finding,
+    }
+    .inspect(kubectl!("", "describe", node.reference()))
 }
 
 fn not_ready_advice(message: &str, node: &str) -> String {

@@ -11,7 +11,7 @@ use super::logs::Log;
 use super::missing::link_if_missing;
 use super::parse::{containers, mentions, quoted};
 use super::template::{PodContainer, Template};
-use super::{crash, generic, image, policy, probes, scheduling, startup, storage};
+use super::{crash, generic, image, node, policy, probes, scheduling, startup, storage};
 use crate::command::kubectl;
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
@@ -225,9 +225,10 @@ fn rejected(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
             ))
             .choice(template.patch(&json!({"activeDeadlineSeconds": null})))
     } else if reason == "Evicted" {
-        finding
-            .remedy("set requests that cover the Pod's usage, or free that resource on the Node")
-            .because([Link::to::<Node>("", text(at!(pod.spec.node_name)))])
+        let host = snapshot.get::<Node>("", text(at!(pod.spec.node_name))).ok().flatten();
+        finding.remedy("set requests that cover the Pod's usage, or free that resource on the Node").because(
+            host.into_iter().flat_map(|host| node::conditions_among(snapshot, host, &node::PRESSURES)),
+        )
     } else {
         finding.remedy(format!(
             "Node {} rejected or stopped the Pod; correct the Pod spec, or run it elsewhere",

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::control_plane::{SCHEDULER, leader};
+use super::node::{PRESSURES, conditions_among};
 use super::node_filters::Obstacle;
 use super::parse::{claim_names, containers, mentions};
 use super::template::Template;
@@ -79,8 +80,14 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Fi
                     describe(obstacles)
                 ),
             );
-            let finding =
-                advise(finding.details([message]).details(details.skip(1)), pod, template, node, obstacles);
+            let finding = advise(
+                snapshot,
+                finding.details([message]).details(details.skip(1)),
+                pod,
+                template,
+                node,
+                obstacles,
+            );
             surge_deadlock(snapshot, pod, template, finding, node, obstacles)
         }
         Ok(nodes) => scheduler_advice(snapshot, pod, template, pending, Some(nodes[0].0)),
@@ -122,6 +129,7 @@ fn unbound_claims(snapshot: &Snapshot, pod: &Pod) -> Vec<Link> {
 }
 
 fn advise(
+    snapshot: &Snapshot,
     mut finding: Finding,
     pod: &Pod,
     template: &Template,
@@ -134,7 +142,8 @@ fn advise(
 
         finding = match obstacle {
             Obstacle::Unhealthy(_) if obstacles.len() == 1 => {
-                finding.because([Link::Object(node.reference())]).once_overdue(false)
+                let tainting = [&PRESSURES[..], &["Ready", "NetworkUnavailable"][..]].concat();
+                finding.because(conditions_among(snapshot, node, &tainting)).once_overdue(false)
             }
             Obstacle::Cordoned if obstacles.len() == 1 => {
                 let cordon = Finding::failing(
