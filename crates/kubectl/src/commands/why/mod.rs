@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::Reason;
 use clap::Args;
 use diagnosis::{Cause, ObjectRef, Report};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Verb;
 use crate::clock::now;
@@ -18,6 +18,9 @@ use crate::kube::Kube;
 use crate::printers::{self, Format};
 use crate::resource_builder::{self, Selection};
 pub(crate) use source::ApiSource;
+
+/// How often the API server's readiness is checked while a diagnosis lasts.
+const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(crate) struct Why {
@@ -43,21 +46,22 @@ impl Verb for Why {
         let (format, source, files) = (Format::parse(&self.output)?, ApiSource::new(kube)?, Files::default());
         let selection =
             Selection { all_namespaces: self.all_namespaces, ..Selection::new(&self.words, &files) };
-        let (text, value) = if let Some(destination) = &self.to {
-            let cause = self.trace(kube, &source, destination).await?;
-            (cause.to_string(), json!(cause))
-        } else if selection.has_names() {
-            let causes = explain(kube, &source, &selection).await?;
-            let value = match &causes[..] {
-                [cause] => json!(cause),
-                causes => json!({"kind": "CauseList", "items": causes}),
-            };
-            (causes.iter().map(Cause::to_string).collect::<Vec<_>>().join("\n"), value)
-        } else {
-            let (report, namespace) = self.scan(kube, &source).await?;
-            let kinds = self.words.iter().map(|kinds| format!(" for {kinds}"));
-            let scope: String = kinds.chain(namespace.map(|name| format!(" in namespace {name}"))).collect();
-            (report_text(&report, &scope), json!(report))
+        let outcome = tokio::select! {
+            result = Box::pin(self.diagnose(kube, &source, &selection)) => match result {
+                Err(error) if may_be_outage(&error) => {
+                    Err(diagnosis::explain_outage(&source, now()).await.ok_or(error)?)
+                }
+                result => Ok(result?),
+            },
+            report = Box::pin(await_outage(&source)) => Err(report),
+        };
+        let (text, value) = match outcome {
+            Ok(output) => output,
+            // The named object has not been diagnosed.
+            Err(report) if self.to.is_some() || selection.has_names() => {
+                return Err(Error::Bare(printers::escape(report_text(&report, "").trim_end())));
+            }
+            Err(report) => (report_text(&report, ""), json!(report)),
         };
         printers::write(&if format.is_table() {
             printers::escape(&text)
@@ -68,6 +72,31 @@ impl Verb for Why {
 }
 
 impl Why {
+    /// The diagnosis as text and as JSON.
+    async fn diagnose(
+        &self,
+        kube: &Kube,
+        source: &ApiSource,
+        selection: &Selection<'_>,
+    ) -> Result<(String, Value), Error> {
+        Ok(if let Some(destination) = &self.to {
+            let cause = self.trace(kube, source, destination).await?;
+            (cause.to_string(), json!(cause))
+        } else if selection.has_names() {
+            let causes = explain(kube, source, selection).await?;
+            let value = match &causes[..] {
+                [cause] => json!(cause),
+                causes => json!({"kind": "CauseList", "items": causes}),
+            };
+            (causes.iter().map(Cause::to_string).collect::<Vec<_>>().join("\n"), value)
+        } else {
+            let (report, namespace) = self.scan(kube, source).await?;
+            let kinds = self.words.iter().map(|kinds| format!(" for {kinds}"));
+            let scope: String = kinds.chain(namespace.map(|name| format!(" in namespace {name}"))).collect();
+            (report_text(&report, &scope), json!(report))
+        })
+    }
+
     /// The report, and the namespace that it is limited to.
     async fn scan(&self, kube: &Kube, source: &ApiSource) -> Result<(Report, Option<String>), Error> {
         let types = resource_builder::parse_args(kube.discovery().await?, &self.words)?;
@@ -98,7 +127,8 @@ impl Why {
             namespace = Some(kube.namespace()?);
             result = diagnosis::scan_including(source, namespace.as_deref(), &objects, now()).await;
             result.iter_mut().for_each(|report| {
-                report.unreadable.push("not allowed to list pods in all namespaces".into())
+                report.unreadable.push("not allowed to list pods in all namespaces".into());
+                report.unreadable.push("did not examine the Nodes and the control plane".into());
             });
         }
         let mut report = result?;
@@ -140,6 +170,23 @@ impl Why {
                 .await;
         cause.map_err(|status| Error::message(status.message))
     }
+}
+
+/// Returns once the API server turns out to be unavailable. Requests to it would be retried for minutes.
+async fn await_outage(source: &ApiSource) -> Report {
+    loop {
+        tokio::time::sleep(OUTAGE_CHECK_INTERVAL).await;
+        if let Some(report) = diagnosis::explain_outage(source, now()).await {
+            return report;
+        }
+    }
+}
+
+/// A connection that has timed out is not tried again.
+fn may_be_outage(error: &Error) -> bool {
+    error.is(Reason::ServiceUnavailable)
+        || error.is(Reason::Unauthorized)
+        || matches!(error, Error::Connection(cause) if !cause.contains("timed out"))
 }
 
 async fn explain(kube: &Kube, source: &ApiSource, selection: &Selection<'_>) -> Result<Vec<Cause>, Error> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::Status;
 use bytes::Bytes;
+use client::Material;
 use diagnosis::ObjectRef;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -24,6 +25,7 @@ pub(crate) struct ApiSource {
     rest: Rest,
     timeout: Duration,
     flags: Vec<String>,
+    client_certificate: Option<Material>,
 }
 
 impl ApiSource {
@@ -46,6 +48,11 @@ impl ApiSource {
                 .iter()
                 .filter_map(|(name, value)| Some(format!("--{name}={}", value.as_ref()?)))
                 .collect(),
+            client_certificate: config
+                .credentials(kube.config()?)?
+                .session
+                .identity
+                .map(|(certificate, _)| certificate),
         })
     }
 
@@ -95,5 +102,9 @@ impl diagnosis::Source for ApiSource {
 
     fn kubectl_flags(&self) -> Vec<String> {
         self.flags.clone()
+    }
+
+    fn client_certificate(&self) -> Option<Vec<u8>> {
+        self.client_certificate.as_ref()?.read().ok()
     }
 }
