@@ -26,6 +26,7 @@ UPSTREAM_DNS = "10.200.0.1:5353"
 # The Kubernetes, etcd and CoreDNS metrics that kube-prometheus queries.
 METRIC_NAMES = ROOT / "tests/ecosystem/kube-prometheus-metrics.txt"
 MIN_METRICS = 80
+LONG_AGO = "2001-01-01T00:00:00Z"
 # The flags of docs/monitoring.md, and the test's DNS server.
 EXTRA_ARGS = {
     "kube-scheduler": "--bind-address=0.0.0.0",
@@ -113,9 +114,21 @@ def use_expiring_certificate():
     assert "gitVersion" in curl("--cert", "dev.crt", "--key", "dev.key", "https://10.200.0.1:6443/version")
 
 
-def lose_quorum(cluster):
-    for pid in re.findall(r"kube-apiserver\D+(\d+)", cluster.dev("status"))[:2]:
-        os.kill(int(pid), signal.SIGKILL)
+def record_backup(**fields: object) -> None:
+    """Writes the ConfigMap as kubeadm does, for a schedule that began long ago."""
+    schedule = {"version": 1, "destination": "s3://bucket", "volumes": False, "firstRun": LONG_AGO}
+    data = {"schedule": json.dumps(schedule), "run.shared": json.dumps({"version": 1} | fields)}
+    metadata = {"name": "corten-backup", "namespace": "kube-system"}
+    manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+    kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
+
+
+def check_store_alerts(prometheus: Prometheus, cluster: DevCluster) -> None:
+    first, second = map(int, re.findall(r"kube-apiserver\D+(\d+)", cluster.dev("status"))[:2])
+    assert not prometheus.query('ALERTS{alertname=~"Corten(Store(DiskFull|No.*)|.*CA.*|Host.*|.*Expired|VersionSkew)"}')
+    prometheus.expect_alert("CortenStoreMemberUnreachable", lambda: os.kill(first, signal.SIGKILL))
+    wait("no fault tolerance", lambda: prometheus.query('ALERTS{alertname="CortenStoreNoFaultTolerance"}'))
+    prometheus.expect_alert("CortenStoreNoQuorum", lambda: os.kill(second, signal.SIGKILL))
 
 
 def write_reference(prometheus):
@@ -196,7 +209,9 @@ def check_monitoring(cluster, options):
     assert "process_" in curl("http://127.0.0.1:10259/metrics")
     assert "process_" not in curl("http://10.200.0.1:10259/metrics")
     prometheus.expect_alert("CortenCertificateExpiring", use_expiring_certificate)
-    prometheus.expect_alert("CortenStoreNoQuorum", lambda: lose_quorum(cluster))
+    prometheus.expect_alert("CortenBackupStale", record_backup)
+    prometheus.expect_alert("CortenBackupFailed", lambda: record_backup(error="denied", lastSuccess={"time": LONG_AGO}))
+    check_store_alerts(prometheus, cluster)
     if options.write_reference:
         write_reference(prometheus)
     series, names = set(prometheus.get("label/__name__/values")), options.names.read_text().split()
