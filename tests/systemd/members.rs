@@ -1,6 +1,8 @@
 //! The runbooks of docs/store.md and docs/backup.md that change the store's members: each ends with one
 //! healthy cluster. The long ones run with `CORTEN_MEMBERS_SUITE=all`.
 
+mod health;
+
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
@@ -140,6 +142,7 @@ impl Hosts {
             Ok(self.run(2, "kubeadm members list 2>&1")?.contains("no fault tolerance"))
         })?;
         self.write(2, "degraded")?;
+        health::finds(self.host(2)?, "StoreMemberUnreachable", "kubeadm members remove host1")?;
         let refusal = self.host(2)?.refused("kubeadm members remove host3")?;
         ensure!(refusal.contains("would lose quorum"), "{refusal}");
         let refusal = self.host(4)?.refused(&self.join_command(2, "--control-plane")?)?;
@@ -211,6 +214,7 @@ impl Hosts {
 
 fn story(hosts: &mut Hosts) -> anyhow::Result<()> {
     step("two control planes", hosts.start())?;
+    step("why explains a lost quorum", health::lost_quorum(hosts.host(1)?, hosts.host(2)?))?;
     if std::env::var_os("CORTEN_MEMBERS_SUITE").is_none() {
         return step("one restore rolls both back", hosts.roll_back(&[1, 2]));
     }
@@ -219,7 +223,8 @@ fn story(hosts: &mut Hosts) -> anyhow::Result<()> {
     step("one restore rolls all back", hosts.roll_back(&[2, 3, 4]))?;
     step("an interrupted restore is run again", hosts.interrupt_a_rollback())?;
     step("the majority returns after a recovery", hosts.recover())?;
-    step("the worker finds a rebuilt control plane", hosts.rebuild_at_a_new_address())
+    step("the worker finds a rebuilt control plane", hosts.rebuild_at_a_new_address())?;
+    step("why explains a failed backup and a full disk", health::failed_backup_and_full_disk())
 }
 
 #[test]
