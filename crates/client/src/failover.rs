@@ -15,6 +15,11 @@
 //! Like certificates, the file is read at each new connection. The kubelet keeps it ([`keep`]). Servers
 //! that have left the cluster follow after an empty line: one of them may come back with the restored store.
 //! So do servers that [`announce`] themselves to the kubelet.
+//!
+//! A kubeconfig that is copied to other machines has `extension: {servers: [URL, ...]}` instead, which
+//! only kubectl reads.
+
+pub mod tunnel;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -33,6 +38,8 @@ use crate::verbs::Client;
 const SERVICE: (&str, &str) = ("kubernetes", "default");
 /// The kubelet's gRPC method for [`announce`]. It has no messages.
 pub const ANNOUNCE_PATH: &str = "/corten.node.v1.Failover/Announce";
+/// The header of an API server's response to `/version` with the URLs of all ready ones, separated by spaces.
+pub const SERVERS_HEADER: &str = "corten-api-servers";
 /// The metadata key with the announced `ADDRESS:PORT`.
 const ANNOUNCED_SERVER: &str = "corten-api-server";
 /// How many servers that have left the cluster stay in the file.
@@ -72,12 +79,41 @@ pub fn follow(client: &Client) -> latest::Receiver<Vec<String>> {
 pub async fn keep(client: &Client, file: &Path) {
     let mut receiver = follow(client);
     while receiver.changed().await.is_ok() {
-        let known = std::fs::read_to_string(file).unwrap_or_default();
-        let servers = with_former_servers(&receiver.borrow_and_update(), &known);
-        if let Err(error) = replace(file, &servers) {
+        let servers = receiver.borrow_and_update().clone();
+        if let Err(error) = remember(file, &servers) {
             tracing::warn!(file = %file.display(), %error, "cannot write the API server list");
         }
     }
+}
+
+/// Writes the `current` servers to `file`, and keeps those that it had as former ones.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn remember(file: &Path, current: &[String]) -> std::io::Result<()> {
+    let known = std::fs::read_to_string(file).unwrap_or_default();
+    replace(file, &with_former_servers(current, &known))
+}
+
+/// The URLs in `file`, the former servers last; none if it cannot be read.
+#[must_use]
+pub fn known_servers(file: &Path) -> Vec<String> {
+    std::fs::read_to_string(file).unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+}
+
+/// Like [`known_servers`], without the former ones.
+#[must_use]
+pub fn current_servers(file: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    text.lines().take_while(|line| !line.is_empty()).map(str::to_owned).collect()
+}
+
+/// The URLs in the `extensions` of a kubeconfig's cluster, if it has such a list.
+#[must_use]
+pub fn listed_servers(extensions: &serde_json::Value) -> Option<Vec<String>> {
+    let ours = extensions.as_array()?.iter().find(|entry| entry["name"] == EXTENSION)?;
+    let servers = ours["extension"]["servers"].as_array()?;
+    Some(servers.iter().filter_map(|server| server.as_str()).map(str::to_owned).collect())
 }
 
 /// Asks a kubelet to add `server` to its list. One of release 0.2 answers `Unimplemented`.
@@ -122,8 +158,9 @@ fn with_former_servers(current: &[String], known: &str) -> String {
     lines.map(|line| format!("{line}\n")).collect()
 }
 
-/// The ready servers of a slice.
-fn ready(slice: &EndpointSlice) -> Vec<String> {
+/// The URLs of the ready API servers in the EndpointSlice of the `kubernetes` Service.
+#[must_use]
+pub fn ready(slice: &EndpointSlice) -> Vec<String> {
     let ports = slice.ports.iter().flatten();
     let port = ports.filter_map(|port| u16::try_from(port.port?).ok()).next().unwrap_or(443);
     let endpoints = slice.endpoints.iter().flatten();

@@ -69,6 +69,19 @@ impl Session {
         protocols: &'static [&'static [u8]],
     ) -> std::io::Result<Connection> {
         let others = self.servers_file.as_deref().map(crate::server_list::read).unwrap_or_default();
+        Ok(self.connect_among(server, others, protocols).await?.0)
+    }
+
+    /// Like [`Self::connect`], with `others` in place of the session's file. Also returns the chosen server.
+    ///
+    /// # Errors
+    /// As [`Self::connect`].
+    pub async fn connect_among(
+        &self,
+        server: &Uri,
+        others: Vec<Uri>,
+        protocols: &'static [&'static [u8]],
+    ) -> std::io::Result<(Connection, Uri)> {
         let dialer = Dialer { files: self.files(), route: self.route.clone(), protocols };
         dialer.connect_any(server, others, Selection::Ready).await
     }

@@ -35,7 +35,7 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 /// Time without a TCP acknowledgement after which a gRPC peer's host counts as down.
 #[cfg(target_os = "linux")]
 const USER_TIMEOUT: Duration = Duration::from_secs(8);
-const GRPC_PROTOCOLS: &[&[u8]] = &[b"h2"];
+pub(crate) const GRPC_PROTOCOLS: &[&[u8]] = &[b"h2"];
 
 /// The client side of mutual TLS.
 #[derive(Clone)]
@@ -141,12 +141,7 @@ pub(crate) fn channel(
     route: Route,
     selection: Selection,
 ) -> Channel {
-    let endpoint = Endpoint::from(first.clone())
-        .http2_keep_alive_interval(Duration::from_secs(20))
-        .keep_alive_timeout(Duration::from_secs(10))
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(2 << 20)
-        .initial_connection_window_size(8 << 20);
+    let endpoint = endpoint(first.clone());
     let dialer = Dialer { files, route, protocols: GRPC_PROTOCOLS };
     let connector = tower::service_fn(move |_: Uri| {
         let (dialer, first, others) = (dialer.clone(), first.clone(), others());
@@ -154,10 +149,19 @@ pub(crate) fn channel(
             dialer
                 .connect_any(&first, others, selection)
                 .await
-                .map(|connection| TokioIo::new(connection.stream))
+                .map(|(connection, _)| TokioIo::new(connection.stream))
         }
     });
     endpoint.connect_with_connector_lazy(connector)
+}
+
+pub(crate) fn endpoint(server: Uri) -> Endpoint {
+    Endpoint::from(server)
+        .http2_keep_alive_interval(Duration::from_secs(20))
+        .keep_alive_timeout(Duration::from_secs(10))
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(2 << 20)
+        .initial_connection_window_size(8 << 20)
 }
 
 #[derive(Clone)]
@@ -169,13 +173,13 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// Connects to whichever server responds first, giving each a head start over the next.
+    /// Connects to whichever server responds first, giving each a head start over the next, and names it.
     pub(crate) async fn connect_any(
         &self,
         first: &Uri,
         mut servers: Vec<Uri>,
         selection: Selection,
-    ) -> std::io::Result<Connection> {
+    ) -> std::io::Result<(Connection, Uri)> {
         // A list of one names the only API server, perhaps by another address than `first`.
         let checks_readiness = selection == Selection::Ready && servers.len() > 1;
         servers.retain(|server| server.authority() != first.authority());
@@ -188,13 +192,15 @@ impl Dialer {
                 if rank > 0 {
                     tokio::time::sleep(HEAD_START * rank).await;
                 }
-                tokio::time::timeout(CONNECT, self.connect(server)).await.unwrap_or_else(|_| {
-                    let message = format!("connect to {server}: timed out after {CONNECT:?}");
-                    Err(std::io::Error::new(std::io::ErrorKind::TimedOut, message))
-                })
+                let connected =
+                    tokio::time::timeout(CONNECT, self.connect(server)).await.unwrap_or_else(|_| {
+                        let message = format!("connect to {server}: timed out after {CONNECT:?}");
+                        Err(std::io::Error::new(std::io::ErrorKind::TimedOut, message))
+                    });
+                connected.map(|connection| (connection, server.clone()))
             })
         });
-        futures::future::select_ok(attempts).await.map(|(connection, _)| connection)
+        futures::future::select_ok(attempts).await.map(|(chosen, _)| chosen)
     }
 
     /// The index of the first server to report ready.
@@ -225,7 +231,7 @@ impl Dialer {
     }
 
     async fn connect(&self, uri: &Uri) -> std::io::Result<Connection> {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let host = host_of(uri);
         if uri.scheme_str() == Some("http") {
             let port = uri.port_u16().unwrap_or(80);
             let stream = self
@@ -237,18 +243,20 @@ impl Dialer {
             }
             return Ok(Connection { stream: Box::new(stream), is_http2: self.is_grpc() });
         }
-        let port = uri.port_u16().unwrap_or(443);
+        let tls = self.tls(uri)?;
+        let stream = self.dial(host, uri.port_u16().unwrap_or(443), uri, &self.route).await?;
+        secure(uri, tls, stream).await
+    }
+
+    /// Starts TLS on a stream that leads to `uri`.
+    pub(crate) async fn handshake(&self, uri: &Uri, stream: Box<dyn Stream>) -> std::io::Result<Connection> {
+        secure(uri, self.tls(uri)?, stream).await
+    }
+
+    fn tls(&self, uri: &Uri) -> std::io::Result<(TlsConnector, ServerName<'static>)> {
         let config = client_tls(&self.files, self.protocols)?;
-        let name = self.files.server_name.clone().unwrap_or_else(|| host.to_owned());
-        let name = ServerName::try_from(name).map_err(other)?;
-        let stream = self.dial(host, port, uri, &self.route).await?;
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
-            std::io::Error::new(error.kind(), format!("TLS handshake with {host}:{port}: {error}"))
-        })?;
-        Ok(Connection {
-            is_http2: stream.get_ref().1.alpn_protocol() == Some(b"h2"),
-            stream: Box::new(stream),
-        })
+        let name = self.files.server_name.clone().unwrap_or_else(|| host_of(uri).to_owned());
+        Ok((TlsConnector::from(Arc::new(config)), ServerName::try_from(name).map_err(other)?))
     }
 
     async fn dial(&self, host: &str, port: u16, uri: &Uri, route: &Route) -> std::io::Result<TcpStream> {
@@ -278,4 +286,20 @@ impl Dialer {
     fn is_grpc(&self) -> bool {
         self.protocols == GRPC_PROTOCOLS
     }
+}
+
+fn host_of(uri: &Uri) -> &str {
+    uri.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+async fn secure<S: Stream + 'static>(
+    uri: &Uri,
+    (connector, name): (TlsConnector, ServerName<'static>),
+    stream: S,
+) -> std::io::Result<Connection> {
+    let stream = connector.connect(name, stream).await.map_err(|error| {
+        let (host, port) = (host_of(uri), uri.port_u16().unwrap_or(443));
+        std::io::Error::new(error.kind(), format!("TLS handshake with {host}:{port}: {error}"))
+    })?;
+    Ok(Connection { is_http2: stream.get_ref().1.alpn_protocol() == Some(b"h2"), stream: Box::new(stream) })
 }
