@@ -63,7 +63,9 @@ impl Dialer<'_> {
         let is_refused = &AtomicBool::new(false);
         let mut attempts: Vec<Attempt<'_, Box<dyn Stream>>> = Vec::new();
         // A hostNetwork Pod has its Node's address, which is reached as the kubelet is.
-        if pod.field("spec").flag("hostNetwork") || route::leads_to_pod(address.ip()) {
+        let has_route = pod.field("spec").flag("hostNetwork") || route::leads_to_pod(address.ip());
+        // The address of a node behind NAT may be that of another host here.
+        if has_route && !self.kubelets.tunnels().is_used_by(pod.text(&["spec", "nodeName"])) {
             let attempt = async move {
                 direct(&address.ip().to_string(), address.port()).await.map_err(|error| {
                     is_refused.store(error.kind() == io::ErrorKind::ConnectionRefused, Ordering::Relaxed);

@@ -1,13 +1,21 @@
 //! Channels to the kubelets, with the API server's client certificate.
 
 use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 use api::{Object, Status};
-use client::ClientFiles;
+use client::failover::tunnel;
+use client::{ClientFiles, Stream};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use http::Uri;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tonic::transport::Channel;
 
+use super::reverse_tunnel::ReverseTunnels;
 use crate::storage::watch_cache::WatchCache;
 
 /// The node service of one kubelet.
@@ -17,18 +25,23 @@ pub type NodeClient = wire::node::node_client::NodeClient<Channel>;
 const PREFERRED: [&str; 5] = ["InternalIP", "ExternalIP", "Hostname", "InternalDNS", "ExternalDNS"];
 /// Where a kubelet listens if its node does not say.
 const DEFAULT_PORT: i64 = 10_250;
+/// A kubelet that cannot be dialled within this time needs a tunnel.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node's tunnel is tried alone, before the node is dialled too.
+const TUNNEL_HEAD_START: Duration = Duration::from_millis(500);
 
 /// The ways to the nodes. Channels are opened when wanted and kept.
 pub struct Kubelets {
     files: ClientFiles,
     channels: Mutex<HashMap<String, Channel>>,
+    tunnels: Arc<ReverseTunnels>,
 }
 
 impl Kubelets {
     /// Ways to kubelets whose certificates the CA in `files` signed.
     #[must_use]
     pub fn new(files: ClientFiles) -> Self {
-        Self { files, channels: Mutex::default() }
+        Self { files, channels: Mutex::default(), tunnels: Arc::default() }
     }
 
     /// The way to a node by name.
@@ -59,12 +72,63 @@ impl Kubelets {
         self.channel(name, &uri_of(cache, name)?)
     }
 
-    fn channel(&self, name: &str, uri: &str) -> Result<Channel, Status> {
-        let mut files = self.files.clone();
-        // A kubelet's certificate is for its node's name, whatever the address.
-        files.server_name = Some(name.to_owned());
-        client::grpc_channel(uri, files).map_err(Status::internal)
+    pub(crate) fn tunnels(&self) -> &ReverseTunnels {
+        &self.tunnels
     }
+
+    /// Whether a node's kubelet answers at the node's address. If it does, its tunnel is closed.
+    pub(crate) async fn can_dial(&self, cache: &WatchCache, name: &str) -> Result<bool, Status> {
+        let uri: Uri = uri_of(cache, name)?.parse().map_err(Status::internal)?;
+        let files = self.files_for(name);
+        let dialled = tokio::time::timeout(PROBE_TIMEOUT, tunnel::dial(&uri, &files)).await;
+        let answers = matches!(dialled, Ok(Ok(_)));
+        if answers {
+            self.tunnels.forget(name);
+        }
+        Ok(answers)
+    }
+
+    fn channel(&self, name: &str, uri: &str) -> Result<Channel, Status> {
+        let uri: Uri = uri.parse().map_err(Status::internal)?;
+        let (tunnels, name, files) = (Arc::clone(&self.tunnels), name.to_owned(), self.files_for(name));
+        Ok(tunnel::channel(uri.clone(), move || {
+            connect(Arc::clone(&tunnels), name.clone(), uri.clone(), files.clone())
+        }))
+    }
+
+    /// A kubelet's certificate is for its node's name, whatever the address.
+    fn files_for(&self, name: &str) -> ClientFiles {
+        ClientFiles { server_name: Some(name.to_owned()), ..self.files.clone() }
+    }
+}
+
+/// A node with a tunnel is dialled too: it may have left the NAT, or run an earlier release again.
+async fn connect(
+    tunnels: Arc<ReverseTunnels>,
+    node: String,
+    uri: Uri,
+    files: ClientFiles,
+) -> io::Result<Box<dyn Stream>> {
+    if !tunnels.is_used_by(&node) {
+        return tunnel::dial(&uri, &files).await;
+    }
+    let reversed = tunnels.connect(&node, &uri, &files);
+    let dialled = async {
+        tokio::time::sleep(TUNNEL_HEAD_START).await;
+        tunnel::dial(&uri, &files).await
+    };
+    let mut attempts: FuturesUnordered<_> = [reversed.boxed(), dialled.boxed()].into_iter().collect();
+    let mut errors = Vec::new();
+    while let Some(outcome) = attempts.next().await {
+        match outcome {
+            Ok(stream) => return Ok(stream),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    Err(io::Error::other(format!(
+        "neither its address nor its tunnel leads to the kubelet: {}",
+        errors.join("; ")
+    )))
 }
 
 fn uri_of(cache: &WatchCache, name: &str) -> Result<String, Status> {

@@ -7,6 +7,7 @@ pub(crate) mod dial;
 pub(crate) mod endpoints;
 mod kubelet;
 pub(crate) mod relay;
+pub(crate) mod reverse_tunnel;
 mod route;
 pub(crate) mod tunnel;
 pub(crate) mod webhook_client;

@@ -1,6 +1,7 @@
 //! The Kubernetes REST API, translated into calls of the API service.
 
 mod history;
+mod kubelet_tunnel;
 mod list;
 mod list_items;
 pub(super) mod negotiate;
@@ -10,6 +11,7 @@ mod read;
 pub(super) mod request;
 mod request_info;
 pub(super) mod response;
+mod server_list;
 mod write;
 
 use std::net::SocketAddr;
@@ -112,6 +114,9 @@ impl Rest {
             .authenticator()
             .admit(&user, request.uri().path())
             .inspect_err(|_| audit::unauthenticated(&asked, false))?;
+        if kubelet_tunnel::handles(&asked.path) {
+            return Box::pin(kubelet_tunnel::answer(self, request, peer, &user, &asked)).await;
+        }
         let sender = RequestOrigin::new(user, request.headers_mut())?;
         let entered =
             match self.api_service.enter(&sender, &asked, request_info::reading(&query, limit)).await {
@@ -225,7 +230,12 @@ impl Rest {
             "livez" | "readyz" | "healthz" => Ok(self.health_report(endpoint, &incoming.query)),
             "metrics" if path == "/metrics/slis" => Ok(response::text(200, self.health.slis_text())),
             "metrics" => Ok(response::text(200, self.health.metrics_text())),
-            "version" => Ok(json(200, &crate::server::discovery::version())),
+            "version" => {
+                let mut response = json(200, &crate::server::discovery::version());
+                let cache = self.api_service.registry().cache();
+                server_list::add_header(response.headers_mut(), cache, &incoming.user);
+                Ok(response)
+            }
             _ if path == client::membership::REPORT_PATH => {
                 let page = self.health.page_at(path).ok_or_else(Status::no_such_resource)?;
                 Ok(response::respond(200, response::JSON, crate::request::body::full(page().1)))
