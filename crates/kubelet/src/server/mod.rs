@@ -14,6 +14,7 @@ mod journal;
 mod port_forward;
 mod remote_command;
 mod response;
+mod tunnel;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -107,6 +108,10 @@ pub(crate) async fn serve_with(
         images: ImagesServer::new(Sharing::new(shared)),
         endpoints,
     });
+    if let Some(kubeconfig) = flags.kubeconfig.clone() {
+        let address = listener.local_addr().context("read the listening address")?;
+        daemon::tasks::spawn("tunnels", tunnel::run(kubeconfig, address, shell.shutdown.clone()));
+    }
     let serving = daemon::server::serve(listener, tls, Limits::default(), front, shell.shutdown);
     Ok(Some(daemon::tasks::spawn("server", serving)))
 }
