@@ -10,6 +10,7 @@ use client::kubeconfig::{
 
 use super::credentials::{Credentials, Source};
 use super::exec_plugin::Plugin;
+use super::failover::Failover;
 use super::oidc::OidcProvider;
 use crate::error::Error;
 
@@ -122,6 +123,8 @@ impl ConfigFlags {
             user = User { impersonation: user.impersonation, ..User::default() };
         }
         let source = self.source(&context.user, &user, &cluster)?;
+        let failover =
+            Failover::of(&cluster, std::env::home_dir().as_deref()).filter(|_| self.server.is_none());
         let selected = Kubeconfig {
             clusters: vec![NamedCluster { name: String::new(), cluster }],
             users: vec![NamedUser { name: String::new(), user }],
@@ -133,7 +136,7 @@ impl ConfigFlags {
             session.route = Route::of_environment();
         }
         session.servers_file.take_if(|_| self.server.is_some());
-        Ok(Credentials { session, source })
+        Ok(Credentials { session, source, failover })
     }
 
     fn cluster(&self, config: &Kubeconfig, name: &str) -> Result<Cluster, Error> {

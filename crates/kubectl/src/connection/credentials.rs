@@ -5,6 +5,7 @@ use client::{Material, Session};
 use jiff::Timestamp;
 
 use super::exec_plugin::Plugin;
+use super::failover::Failover;
 use super::oidc::OidcProvider;
 use crate::error::Error;
 
@@ -12,6 +13,7 @@ pub(crate) struct Credentials {
     /// With the token and client certificate that are configured directly.
     pub(crate) session: Session,
     pub(super) source: Source,
+    pub(super) failover: Option<Failover>,
 }
 
 pub(super) enum Source {
@@ -27,7 +29,7 @@ pub(super) enum Source {
 
 impl From<Session> for Credentials {
     fn from(session: Session) -> Self {
-        Self { session, source: Source::Static }
+        Self { session, source: Source::Static, failover: None }
     }
 }
 

@@ -74,6 +74,9 @@ impl HttpClient {
             &pools.negotiated
         };
         let response = pool.request(request).await.map_err(|error| self.connection_error(&error))?;
+        if let Some(failover) = &self.credentials.failover {
+            failover.learn(response.headers());
+        }
         let grpc_status =
             response.headers().get("grpc-status").map(|code| tonic::Code::from_bytes(code.as_bytes()));
         if response.status() == StatusCode::UNAUTHORIZED || grpc_status == Some(tonic::Code::Unauthenticated)
@@ -120,10 +123,11 @@ impl HttpClient {
             return Ok(Arc::clone(pools));
         }
         let (session, expires) = self.credentials.obtain().await?;
+        let failover = self.credentials.failover.as_ref();
         let pools = Pools {
-            negotiated: pool(&session, pool::NEGOTIATED),
-            upgrades: pool(&session, pool::HTTP1),
-            plaintext_grpc: pool(&session, pool::HTTP2),
+            negotiated: pool(&session, failover, pool::NEGOTIATED),
+            upgrades: pool(&session, failover, pool::HTTP1),
+            plaintext_grpc: pool(&session, failover, pool::HTTP2),
             session,
             expires,
         };

@@ -7,6 +7,7 @@ pub(crate) mod config_flags;
 pub(crate) mod credentials;
 pub(crate) mod discovery;
 mod exec_plugin;
+mod failover;
 pub(crate) mod grpc;
 pub(crate) mod http_client;
 pub(crate) mod kubeconfig_file;

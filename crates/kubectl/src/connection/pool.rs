@@ -17,6 +17,8 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tonic::codegen::{Service, StdError};
 
+use super::failover::Failover;
+
 pub(crate) type Body = UnsyncBoxBody<Bytes, StdError>;
 pub(super) type Pool = Client<Connector, Body>;
 type Protocols = &'static [&'static [u8]];
@@ -29,16 +31,17 @@ pub(crate) fn body(content: impl Into<Bytes>) -> Body {
     Full::new(content.into()).map_err(|never| match never {}).boxed_unsync()
 }
 
-pub(super) fn pool(session: &Session, protocols: Protocols) -> Pool {
+pub(super) fn pool(session: &Session, failover: Option<&Failover>, protocols: Protocols) -> Pool {
     Client::builder(TokioExecutor::new())
         .timer(TokioTimer::new())
         .http2_keep_alive_interval(Duration::from_secs(30))
-        .build(Connector { session: session.clone(), protocols })
+        .build(Connector { session: session.clone(), failover: failover.cloned(), protocols })
 }
 
 #[derive(Clone)]
 pub(super) struct Connector {
     session: Session,
+    failover: Option<Failover>,
     protocols: Protocols,
 }
 
@@ -52,9 +55,12 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, server: Uri) -> Self::Future {
-        let Self { session, protocols } = self.clone();
+        let Self { session, failover, protocols } = self.clone();
         Box::pin(async move {
-            let client::Connection { stream, is_http2 } = session.connect(&server, protocols).await?;
+            let client::Connection { stream, is_http2 } = match failover {
+                Some(failover) => failover.connect(&session, &server, protocols).await?,
+                None => session.connect(&server, protocols).await?,
+            };
             Ok(Socket { stream: TokioIo::new(stream), is_http2 })
         })
     }
