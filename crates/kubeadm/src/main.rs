@@ -77,12 +77,11 @@ fn run() -> anyhow::Result<()> {
         Command::Reset(flags) => cli::reset::run(flags),
         Command::Reconfigure(flags) => cli::reconfigure::run(flags),
         Command::Monitor => cli::block_on(async {
-            kubeadm::commands::monitor::run(
-                &cli::HostFlags::default().host()?,
-                &daemon::SystemClock,
-                &cli::say,
-            )
-            .await;
+            let host = cli::HostFlags::default().host()?;
+            tokio::join!(
+                kubeadm::commands::monitor::run(&host, &daemon::SystemClock, &cli::say),
+                kubeadm::host::server_list::maintain(&host, &cli::say),
+            );
             Ok(())
         }),
         Command::Completion { shell } => {

@@ -133,7 +133,7 @@ pub(crate) async fn exclude_from_load_balancers(
         .with_context(|| format!("cannot label the Node {node}"))
 }
 
-async fn accept_existing<K>(
+pub(super) async fn accept_existing<K>(
     absent: bool,
     create: impl Future<Output = Result<K, Status>>,
 ) -> anyhow::Result<()> {

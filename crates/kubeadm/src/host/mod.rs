@@ -9,6 +9,7 @@ pub mod node;
 pub mod preflight;
 pub(crate) mod program;
 pub(crate) mod proxy_identity;
+pub mod server_list;
 pub(crate) mod static_pods;
 pub mod systemd;
 pub mod units;

@@ -24,6 +24,7 @@ use serde_json::json;
 use crate::cluster::addons::{self, DnsServers};
 use crate::cluster::backup;
 use crate::cluster::bootstrap_token::{self, Token, TokenSpec};
+use crate::cluster::cluster_info;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::daemons::Daemon;
 use crate::cluster::extra_args::{self, ExtraArgs};
@@ -33,7 +34,7 @@ use crate::commands::token;
 use crate::host::installation::Installation;
 use crate::host::preflight::{self, Role};
 use crate::host::{self, Host};
-use crate::host::{node, systemd};
+use crate::host::{node, server_list, systemd};
 
 pub use credentials::make as make_credentials;
 pub(crate) use join_control_plane::join_with as join_control_plane_with;
@@ -130,6 +131,10 @@ impl Options {
         SocketAddr::new(self.address, self.port).to_string()
     }
 
+    fn join_endpoint(&self) -> String {
+        self.cluster.shared_endpoint().map_or_else(|| self.own_endpoint(), str::to_owned)
+    }
+
     fn role(&self) -> Role {
         Role {
             address: self.address,
@@ -188,6 +193,9 @@ pub async fn init_with(
     let client = admin(host)?;
     say("[bootstrap-token] Configuring RBAC for TLS bootstrapping");
     roles::ensure(&client).await?;
+    say("[bootstrap-token] Creating the \"cluster-info\" ConfigMap in \"kube-public\"");
+    let authority = std::fs::read_to_string(host.pki.join("ca.crt")).context("cannot read ca.crt")?;
+    cluster_info::publish(&client, &options.join_endpoint(), &authority).await?;
     if setup.network.has(Feature::Dns) {
         say("[addons] Creating the kube-dns Service");
         let servers = DnsServers::OnControlPlanes { first: options.address };
@@ -285,6 +293,8 @@ pub(crate) async fn start_node(
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
     node::start_and_wait(installation, client, say).await?;
+    // The operator may copy admin.conf before the monitor has added the list.
+    server_list::update_admin_kubeconfig(&installation.host)?;
     let name = &installation.node.name;
     mark(client, name, taint, say).await?;
     mark_upgraded(client, name).await?;
@@ -313,7 +323,7 @@ fn next_steps(host: &Host, options: &Options, network: &NetworkConfig) -> anyhow
     } else {
         "Install a CNI plugin now; the Nodes are NotReady until then."
     };
-    let endpoint = options.cluster.shared_endpoint().map_or_else(|| options.own_endpoint(), str::to_owned);
+    let endpoint = options.join_endpoint();
     let token = if options.hides_token { "<token>".to_owned() } else { options.token.reveal() };
     let join = token::join_command(host, &endpoint, &token)?;
     Ok(format!(
