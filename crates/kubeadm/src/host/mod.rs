@@ -35,6 +35,8 @@ pub const NODE_KUBECONFIGS: [&str; 2] = ["kubelet.conf", "kube-proxy.conf"];
 pub(crate) const WORKER_DNS_KUBECONFIG: &str = "kube-dns-worker.conf";
 /// The file in the configuration directory that exists while `kubeadm restore` rebuilds a control plane.
 pub(crate) const REBUILDING_FILE: &str = "rebuilding";
+/// The file in the configuration directory that exists while `kubeadm reconfigure` restarts daemons.
+pub(crate) const RECONFIGURING_FILE: &str = "reconfiguring.json";
 /// The programs of the .deb, and the .rpm's links to its programs. Units name this directory.
 pub const PACKAGE_DIRECTORY: &str = "/usr/lib/corten";
 /// The programs of the .rpm. SELinux labels them `bin_t`, which systemd may start as a service.

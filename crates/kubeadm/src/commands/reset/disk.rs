@@ -113,6 +113,7 @@ fn files(host: &Host) -> Vec<PathBuf> {
             .map(|name| host.configuration.join(name)),
     );
     files.push(host.configuration.join(crate::host::REBUILDING_FILE));
+    files.push(host.configuration.join(crate::host::RECONFIGURING_FILE));
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
     // A host that has taken a backup, to any destination, has one of these directories.
     if !backup::directory(host).exists() && !backup::upgrade_directory(host).exists() {

@@ -1,5 +1,8 @@
 //! `kubeadm reconfigure`: changes a host's address, the API server that it uses, the API server's subject
-//! alternative names, or the cluster's features. Pods keep running.
+//! alternative names, or the cluster's features. Pods keep running. A change with which a daemon does not come
+//! up is rolled back.
+
+mod rollback;
 
 use std::net::IpAddr;
 
@@ -7,10 +10,12 @@ use anyhow::{Context as _, ensure};
 use api::types::core::v1::ConfigMap;
 use client::{Client, Patch, Session};
 use daemon::Clock;
+use rollback::Previous;
 use serde_json::json;
 
 use crate::cluster::addons;
 use crate::cluster::configuration::CONFIG_MAP;
+use crate::cluster::daemons::Daemon;
 use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, Backend, NetworkConfig};
@@ -111,7 +116,7 @@ impl Changes {
 /// Applies the changes and restarts the daemons that they concern.
 ///
 /// # Errors
-/// A change does not apply to this host, or a daemon does not become ready.
+/// A change does not apply to this host, or a daemon does not become ready with it.
 pub async fn reconfigure(
     host: &Host,
     changes: &Changes,
@@ -122,30 +127,50 @@ pub async fn reconfigure(
     changes.check(&Installation::require(host)?)?;
     let _lock = installation::lock(host)?;
     let mut installation = Installation::require(host)?;
-    let before = installation.daemons();
+    let mut before = installation.daemons();
+    let interrupted = Previous::read(host)?;
+    let restarts_all = interrupted.is_some() || changes.address.is_some() || changes.api_server.is_some();
+    if let Some(previous) = &interrupted {
+        say("[reconfigure] Starting from the settings before an interrupted change");
+        previous.restore_settings(&mut installation);
+        before.extend(installation.daemons());
+    }
+    let previous = interrupted.unwrap_or_else(|| {
+        let unready = before.iter().filter(|daemon| !systemd::is_active(&daemon.unit()));
+        Previous::of(&installation, unready.map(|daemon| daemon.name.to_owned()).collect())
+    });
     changes.apply_to_network(&mut installation.network)?;
     installation.extra_args = installation.extra_args.merged(&changes.extra_args);
     installation.check(&changes.extra_args)?;
     if let Some(wanted) = changes.address {
-        let address = match wanted {
-            NodeAddress::Detected => {
-                host::default_route_address().context("this host has no IPv4 default route")?
-            }
-            NodeAddress::Pinned(address) => address,
-        };
-        ensure!(
-            host::has_address(address) && !address.is_loopback(),
-            "{address} is not an external address of this host"
-        );
-        say(&format!("[reconfigure] Using the address {address}"));
-        address::move_control_plane(&mut installation, address, clock.now()).await?;
-        installation.node.address = address;
-        installation.detects_address = matches!(wanted, NodeAddress::Detected);
+        use_address(&mut installation, wanted, clock, say).await?;
     }
     if let Some(endpoint) = &changes.api_server {
         say(&format!("[reconfigure] Using the API server at {endpoint}"));
         use_api_server(host, endpoint).await?;
     }
+    changes.apply_to(&mut installation.features);
+    if installation.control_plane.is_none() {
+        proxy_identity::share_with_dns(host)?;
+    }
+    previous.save(host)?;
+    if let Err(error) = switch(&installation, &before, restarts_all, say).await {
+        let mut changed = installation.daemons();
+        changed.retain(|daemon| !before.contains(daemon));
+        if !changed.is_empty()
+            && changed.iter().all(|daemon| previous.unready.iter().any(|name| name == daemon.name))
+        {
+            Previous::discard(host)?;
+            return Err(
+                error.context("the change is kept, because the daemon was not ready before it either")
+            );
+        }
+        say(&format!("[reconfigure] Rolling back: {error:#}"));
+        let rolled_back = roll_back(installation, &previous, restarts_all, clock, say).await;
+        rolled_back.context("the change failed, and so did its rollback; run kubeadm reconfigure again")?;
+        return Err(error.context("the change was rolled back"));
+    }
+    Previous::discard(host)?;
     if !changes.extra_names.is_empty() {
         say(&format!(
             "[reconfigure] Adding {} to the API server's certificate",
@@ -153,27 +178,46 @@ pub async fn reconfigure(
         ));
         address::change_server_names(host, &[], &changes.extra_names, clock.now()).await?;
     }
-    changes.apply_to(&mut installation.features);
-    if installation.control_plane.is_none() {
-        proxy_identity::share_with_dns(host)?;
-    }
+    address::certify_kubelet(&installation, clock.now()).await?;
+    publish(&installation, changes, say).await
+}
+
+/// Writes the units, and removes or restarts the daemons that differ from `before`.
+async fn switch(
+    installation: &Installation,
+    before: &[Daemon],
+    restarts_all: bool,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
     installation.write_units()?;
     for daemon in before.iter().filter(|daemon| !installation.network.runs(daemon.name)) {
         say(&format!("[reconfigure] Removing {}", daemon.name));
-        systemd::remove(&host.units, &[daemon.unit()])?;
+        systemd::remove(&installation.host.units, &[daemon.unit()])?;
         if daemon.name == "kube-proxy" {
             program::run(&installation.host.program(daemon.name)?.to_string_lossy(), &["--cleanup"])?;
         }
     }
-    let kubeconfigs_changed = changes.address.is_some() || changes.api_server.is_some();
-    for daemon in
-        installation.daemons().iter().filter(|daemon| kubeconfigs_changed || !before.contains(daemon))
-    {
+    for daemon in installation.daemons().iter().filter(|daemon| restarts_all || !before.contains(daemon)) {
         say(&format!("[reconfigure] Restarting {}", daemon.name));
         systemd::restart(&daemon.unit(), systemd::START_TIMEOUT).await?;
     }
-    address::certify_kubelet(&installation, clock.now()).await?;
-    publish(&installation, changes, say).await
+    Ok(())
+}
+
+async fn roll_back(
+    mut installation: Installation,
+    previous: &Previous,
+    restarts_all: bool,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let attempted = installation.daemons();
+    previous.restore_settings(&mut installation);
+    if restarts_all {
+        previous.restore_address(&mut installation, clock.now()).await?;
+    }
+    switch(&installation, &attempted, restarts_all, say).await?;
+    Previous::discard(&installation.host)
 }
 
 /// Records the changes that concern the whole cluster.
@@ -204,6 +248,29 @@ async fn publish(installation: &Installation, changes: &Changes, say: &dyn Fn(&s
         publish_features(&init::admin(host)?, &installation.node.name, changes).await?;
         say("[reconfigure] If the cluster has other control planes, run the same command on each");
     }
+    Ok(())
+}
+
+async fn use_address(
+    installation: &mut Installation,
+    wanted: NodeAddress,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let address = match wanted {
+        NodeAddress::Detected => {
+            host::default_route_address().context("this host has no IPv4 default route")?
+        }
+        NodeAddress::Pinned(address) => address,
+    };
+    ensure!(
+        host::has_address(address) && !address.is_loopback(),
+        "{address} is not an external address of this host"
+    );
+    say(&format!("[reconfigure] Using the address {address}"));
+    address::move_control_plane(installation, address, clock.now()).await?;
+    installation.node.address = address;
+    installation.detects_address = matches!(wanted, NodeAddress::Detected);
     Ok(())
 }
 
