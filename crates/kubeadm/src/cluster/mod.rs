@@ -3,6 +3,7 @@
 pub mod addons;
 pub(crate) mod backup;
 pub mod bootstrap_token;
+pub(crate) mod cert_sans;
 pub(crate) mod cluster_info;
 pub mod configuration;
 pub mod daemons;

@@ -7,6 +7,7 @@ use daemon::Clock;
 
 use super::credentials::{self, bare};
 use super::{CertificateKey, Options, Setup, admin, check, start_control_plane, start_node, upload_certs};
+use crate::cluster::cert_sans;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::{self, Feature};
@@ -54,7 +55,8 @@ pub(crate) async fn join_with(
     check_members(host, options, stranger, key, say).await?;
     say("[download-certs] Downloading the shared control plane certificates and keys");
     let encrypts = upload_certs::download(host, stranger, key).await?;
-    credentials::make(host, options, clock.now(), say)?;
+    let extra_names = [options.extra_names.clone(), cert_sans::read(&map)?].concat();
+    credentials::make(host, &Options { extra_names, ..options.clone() }, clock.now(), say)?;
     // The shared file decides: a key generated here could not decrypt what the others wrote.
     installation.features.remove(&Feature::SecretsEncryption);
     installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));

@@ -24,12 +24,12 @@ use serde_json::json;
 use crate::cluster::addons::{self, DnsServers};
 use crate::cluster::backup;
 use crate::cluster::bootstrap_token::{self, Token, TokenSpec};
-use crate::cluster::cluster_info;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::daemons::Daemon;
 use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, NetworkConfig};
+use crate::cluster::{cert_sans, cluster_info};
 use crate::commands::token;
 use crate::host::installation::Installation;
 use crate::host::preflight::{self, Role};
@@ -238,6 +238,7 @@ pub async fn init_with(
         (features::CONFIG_MAP_KEY.to_owned(), features::list(&setup.features)),
         (extra_args::CONFIG_MAP_KEY.to_owned(), setup.extra_args.to_config_map_value()?),
     ]);
+    cert_sans::add(&mut map, &options.extra_names)?;
     client.create(&map).await.context("cannot store the configuration")?;
     next_steps(host, options, &setup.network)
 }

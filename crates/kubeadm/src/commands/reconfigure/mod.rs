@@ -13,12 +13,12 @@ use daemon::Clock;
 use rollback::Previous;
 use serde_json::json;
 
-use crate::cluster::addons;
 use crate::cluster::configuration::CONFIG_MAP;
 use crate::cluster::daemons::Daemon;
 use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, Backend, NetworkConfig};
+use crate::cluster::{addons, cert_sans};
 use crate::commands::init;
 use crate::host::installation::{self, Installation};
 use crate::host::{self, Host, NODE_KUBECONFIGS};
@@ -242,6 +242,15 @@ async fn publish(installation: &Installation, changes: &Changes, say: &dyn Fn(&s
             .context("cannot record the daemon flags")?;
         say(
             "[reconfigure] Hosts that join later get the cluster's daemon flags; on existing hosts, run the same command",
+        );
+    }
+    if !changes.extra_names.is_empty() {
+        let client = init::admin(host)?;
+        let mut map: ConfigMap = client.get("kube-system", CONFIG_MAP).await?;
+        cert_sans::add(&mut map, &changes.extra_names)?;
+        client.update(&map).await.context("cannot record the SANs")?;
+        say(
+            "[reconfigure] Control planes that join later get these SANs; on existing ones, run the same command",
         );
     }
     if changes.changes_control_plane_features() {
