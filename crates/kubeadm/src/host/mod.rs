@@ -8,6 +8,7 @@ pub mod installation;
 pub mod node;
 pub mod preflight;
 pub(crate) mod program;
+pub(crate) mod progress;
 pub(crate) mod proxy_identity;
 pub mod server_list;
 pub(crate) mod static_pods;

@@ -6,7 +6,9 @@ use client::Client;
 use daemon::Clock;
 
 use super::credentials::{self, bare};
-use super::{CertificateKey, Options, Setup, admin, check, start_control_plane, start_node, upload_certs};
+use super::{
+    CertificateKey, Options, Setup, admin, check_attempt, start_control_plane, start_node, upload_certs,
+};
 use crate::cluster::cert_sans;
 use crate::cluster::configuration::{CONFIG_MAP, Cluster};
 use crate::cluster::extra_args::ExtraArgs;
@@ -15,6 +17,10 @@ use crate::cluster::network::NetworkConfig;
 use crate::commands::members::replace::{Joining, replace_dead_members};
 use crate::host::Host;
 use crate::host::preflight::fit_network;
+use crate::host::progress::{self, Progress};
+
+/// The command's name in the record of its progress.
+pub(crate) const COMMAND: &str = "join --control-plane";
 
 /// Makes it.
 ///
@@ -39,11 +45,14 @@ pub(crate) async fn join_with(
     key: &CertificateKey,
     (clock, say): (&dyn Clock, &dyn Fn(&str)),
 ) -> anyhow::Result<()> {
-    check(host, options, say)?;
     let map = stranger
         .get::<ConfigMap>("kube-system", CONFIG_MAP)
         .await
         .context("cannot read the cluster's features")?;
+    let mut fixed = options.fixed(COMMAND, host);
+    fixed.push(("cluster ID", map.metadata.uid.clone().unwrap_or_default()));
+    let is_resumed = progress::is_resumed(host, &fixed)?;
+    check_attempt(host, options, is_resumed, say)?;
     let network =
         fit_network(NetworkConfig::from_config_map(&map)?, &options.cluster, options.address, secondary_ip)?;
     let extra_args = ExtraArgs::from_config_map(&map)?.merged(own_args);
@@ -52,7 +61,11 @@ pub(crate) async fn join_with(
         &Setup { features: features::of_config_map(&map), pins_address, network, extra_args },
     );
     installation.check(&installation.extra_args)?;
-    check_members(host, options, stranger, key, say).await?;
+    // The check would take this host's own member, if that is down, for one to replace.
+    if !is_resumed {
+        check_members(host, options, stranger, key, say).await?;
+    }
+    let progress = Progress::begin(host, &fixed)?;
     say("[download-certs] Downloading the shared control plane certificates and keys");
     let encrypts = upload_certs::download(host, stranger, key).await?;
     let extra_names = [options.extra_names.clone(), cert_sans::read(&map)?].concat();
@@ -61,7 +74,8 @@ pub(crate) async fn join_with(
     installation.features.remove(&Feature::SecretsEncryption);
     installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));
     start_control_plane(&installation, say).await?;
-    start_node(&installation, &admin(host)?, options.taint, say).await
+    start_node(&installation, &admin(host)?, options.taint, say).await?;
+    progress.finish()
 }
 
 /// Takes the CA from a temporary directory, so that a refused host keeps no key.

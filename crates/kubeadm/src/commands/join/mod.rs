@@ -9,6 +9,7 @@ mod options;
 pub use options::Options;
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use api::types::core::v1::{ConfigMap, Node};
@@ -24,10 +25,15 @@ use crate::cluster::network::NetworkConfig;
 use crate::commands::init;
 use crate::host::installation::Installation;
 use crate::host::preflight::{self, Role};
+use crate::host::progress::{self, Progress};
 use crate::host::{self, Host};
-use crate::host::{node, proxy_identity};
+use crate::host::{node, proxy_identity, systemd};
+use crate::pki::certificate::Digest;
 use crate::pki::csr::{self, CertificateRequest};
 use crate::pki::{Pair, kubeconfigs};
+
+/// Time for a request whose failure does not stop the command.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A cluster that took this host's word.
 pub struct Joined {
@@ -68,8 +74,17 @@ pub async fn join_with(
     clock: &dyn Clock,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<String> {
+    let command = if options.control_plane.is_some() { init::JOIN_CONTROL_PLANE } else { "join" };
+    let mut fixed = vec![("command", command.to_owned()), ("node name", options.node_name.clone())];
+    let is_resumed = progress::is_resumed(host, &fixed)?;
+    if is_resumed {
+        say("[join] Resuming an unfinished kubeadm join");
+        start_own_member(host, say).await?;
+    } else if has_joined(host, options).await == Some(true) {
+        return Ok("[join] This host is a node of this cluster already; nothing was changed".to_owned());
+    }
     if let Some(key) = &options.control_plane {
-        let stranger = meet(options, say).await?;
+        let stranger = meet(options, is_resumed, say).await?;
         let cluster = stranger.cluster.clone();
         let own = init::options_to_join(options, cluster, stranger.address, options.taint)?;
         init::join_control_plane_with(
@@ -91,12 +106,15 @@ pub async fn join_with(
         serves_dns: true,
         programs: vec!["kubelet", "kubelet-logger", "kube-proxy", "kube-dns"],
     };
-    preflight::check(host, &role).judge(&options.ignored, say)?;
-    let joined = introduce(options, say).await?;
-    let map = joined.client.get("kube-system", CONFIG_MAP).await?;
+    preflight::check(host, &role).for_attempt(is_resumed).judge(&options.ignored, say)?;
+    let joined = request_certificates(options, meet(options, is_resumed, say).await?, say).await?;
+    let map: ConfigMap = joined.client.get("kube-system", CONFIG_MAP).await?;
     let network = NetworkConfig::from_config_map(&map)?;
     let network = preflight::fit_network(network, &joined.cluster, joined.address, secondary_ip)?;
-    preflight::Findings::default().with_routes(&joined.cluster).judge(&options.ignored, say)?;
+    preflight::Findings::default()
+        .with_routes(&joined.cluster)
+        .for_attempt(is_resumed)
+        .judge(&options.ignored, say)?;
     let installation = Installation {
         host: host.clone(),
         node: host.node(&options.node_name, joined.address, &joined.cluster, options.images.clone()),
@@ -109,6 +127,19 @@ pub async fn join_with(
         extra_args: host::static_pods::enable(host, ExtraArgs::from_config_map(&map)?.merged(own_args)),
     };
     installation.check(&installation.extra_args)?;
+    fixed.push(("cluster ID", map.metadata.uid.unwrap_or_default()));
+    install_worker(&installation, options, &joined, &fixed, say).await?;
+    Ok(next_steps().to_owned())
+}
+
+async fn install_worker(
+    installation: &Installation,
+    options: &Options,
+    joined: &Joined,
+    fixed: &[(&str, String)],
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let host = &installation.host;
     say("[tls-bootstrap] Requesting kube-proxy's client certificate");
     let bootstrap = session(&options.endpoint, &joined.authority, Some(options.token.reveal()), None);
     let subject = proxy_identity::subject(&options.node_name);
@@ -116,16 +147,41 @@ pub async fn join_with(
     let proxy = proxy.context(
         "cannot get kube-proxy's certificate (the control plane must not be older than this host)",
     )?;
+    let progress = Progress::begin(host, fixed)?;
     node::write_files(host, &joined.authority, &options.endpoint, &joined.credentials)?;
     proxy_identity::install(host, &proxy)?;
     kubeconfigs::share_server_list(host)?;
     proxy_identity::share_with_dns(host)?;
     say(&format!("[kubelet-start] Writing systemd units to {:?}", host.units.display()));
     installation.warn_about_root(say);
+    installation.stop_outdated()?;
     installation.write_units()?;
-    node::start_and_wait(&installation, &joined.client, say).await?;
+    node::start_and_wait(installation, &joined.client, say).await?;
     init::mark_upgraded(&joined.client, &options.node_name).await?;
-    Ok(next_steps().to_owned())
+    progress.finish()
+}
+
+/// Whether the same command has finished on this host; `None` if it is no node, or cannot get its Node.
+async fn has_joined(host: &Host, options: &Options) -> Option<bool> {
+    let installed = Installation::read(host).ok()??;
+    let authority = Digest::of_pem(&std::fs::read_to_string(host.pki.join("ca.crt")).ok()?).ok()?;
+    let is_same = options.digests.contains(&authority)
+        && installed.node.name == options.node_name
+        && installed.control_plane.is_some() == options.control_plane.is_some();
+    let client = own_client(host).ok()?.with_timeout(CHECK_TIMEOUT);
+    Some(is_same && client.find::<Node>("", &options.node_name).await.ok()?.is_some())
+}
+
+/// The store may have no quorum without the member that an earlier attempt added.
+async fn start_own_member(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    const UNIT: &str = "kube-apiserver.service";
+    if host.units.join(UNIT).exists() {
+        systemd::systemctl(&["daemon-reload"])?;
+        if let Err(error) = systemd::start(UNIT, CHECK_TIMEOUT).await {
+            say(&format!("\t[WARNING APIServer]: {error:#}"));
+        }
+    }
+    Ok(())
 }
 
 /// A cluster that was found, and knows the token.
@@ -153,7 +209,7 @@ fn session(endpoint: &str, authority: &str, token: Option<String>, pair: Option<
 }
 
 /// Finds the cluster and reads its settings.
-async fn meet(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Met> {
+async fn meet(options: &Options, is_resumed: bool, say: &dyn Fn(&str)) -> anyhow::Result<Met> {
     let endpoint = &options.endpoint;
     say(&format!("[discovery] Fetching the cluster's CA from {endpoint}"));
     discovery::wait_for_endpoint(endpoint, say).await;
@@ -165,7 +221,7 @@ async fn meet(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Met> {
     let map = client.get::<ConfigMap>("kube-system", CONFIG_MAP).await.map_err(explain)?;
     let cluster = Cluster::from_config_map(&map)?;
     let name = &options.node_name;
-    if client.find::<Node>("", name).await?.is_some_and(|node| node::is_ready(&node)) {
+    if !is_resumed && client.find::<Node>("", name).await?.is_some_and(|node| node::is_ready(&node)) {
         bail!(
             "a node with the name {name:?} is Ready in the cluster already; delete it (kubectl delete node {name}), \
              or choose another name with --node-name"
@@ -179,7 +235,11 @@ async fn meet(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Met> {
 /// # Errors
 /// The cluster is another, does not know the token, or signs nothing.
 pub async fn introduce(options: &Options, say: &dyn Fn(&str)) -> anyhow::Result<Joined> {
-    let Met { authority, cluster, address, client } = meet(options, say).await?;
+    request_certificates(options, meet(options, false, say).await?, say).await
+}
+
+async fn request_certificates(options: &Options, met: Met, say: &dyn Fn(&str)) -> anyhow::Result<Joined> {
+    let Met { authority, cluster, address, client } = met;
     let name = &options.node_name;
     say("[tls-bootstrap] Requesting the kubelet's client certificate");
     let own = csr::obtain(&client, name, &CertificateRequest::Client).await?;

@@ -51,6 +51,11 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
 
 /// Deletes the cluster's state and credentials, and reports each step.
 pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
+    // First, so that no command resumes on what an interrupted reset has left.
+    let unfinished = crate::host::progress::file(host);
+    if unfinished.exists() {
+        step(&format!("Deleting {}", unfinished.display()), remove(&unfinished));
+    }
     let proxy_state = host.kubelet_state.with_file_name("kube-proxy");
     // The next cluster on this host would start with the store of an interrupted restore.
     let incoming = client::membership::incoming_directory(&host.data);

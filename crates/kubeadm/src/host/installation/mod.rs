@@ -122,6 +122,16 @@ impl Installation {
         systemd::write(&self.host.units, &self.units())
     }
 
+    /// Stops the services whose units [`Self::write_units`] would change, so that starting them applies it.
+    pub(crate) fn stop_outdated(&self) -> anyhow::Result<()> {
+        for unit in self.units() {
+            if fs::read_to_string(self.host.units.join(&unit.name)).is_ok_and(|text| text != unit.text) {
+                systemd::systemctl(&["stop", &unit.name])?;
+            }
+        }
+        Ok(())
+    }
+
     fn write_json(&self, name: &str, value: &impl serde::Serialize) -> anyhow::Result<()> {
         files::write(&self.host.configuration.join(name), serde_json::to_string_pretty(value)? + "\n", 0o644)
     }

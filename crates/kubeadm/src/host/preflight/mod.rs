@@ -31,6 +31,17 @@ impl Findings {
         self.warnings.push(format!("[WARNING {name}]: {text}"));
     }
 
+    /// If the command resumes, drops the findings about the files, ports and routes of its earlier attempt.
+    pub(crate) fn for_attempt(mut self, is_resumed: bool) -> Self {
+        if is_resumed {
+            let own = ["[ERROR Port-", "[ERROR FileAvailable-", "[ERROR DirAvailable-", "[WARNING Routes]"];
+            for lines in [&mut self.errors, &mut self.warnings] {
+                lines.retain(|line| !own.iter().any(|prefix| line.starts_with(prefix)));
+            }
+        }
+        self
+    }
+
     /// Says the warnings, and fails with the errors unless they are to be ignored.
     ///
     /// # Errors
