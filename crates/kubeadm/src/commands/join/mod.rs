@@ -158,7 +158,21 @@ async fn install_worker(
     installation.write_units()?;
     node::start_and_wait(installation, &joined.client, say).await?;
     init::mark_upgraded(&joined.client, &options.node_name).await?;
+    warn_about_nat(host, say).await;
     progress.finish()
+}
+
+async fn warn_about_nat(host: &Host, say: &dyn Fn(&str)) {
+    let Ok(session) = Session::from_file(&host.kubeconfig("kubelet.conf")) else { return };
+    let probe = tokio::time::timeout(CHECK_TIMEOUT, client::failover::tunnel::is_needed(&session));
+    if matches!(probe.await, Ok(Ok(true))) {
+        say(
+            "\t[WARNING NAT]: the API server cannot connect to this node's kubelet, because of NAT or a firewall. \
+             Logs, exec, port-forward, metrics and webhooks use a tunnel that the kubelet opens. Behind NAT, Pods \
+             here and Pods on other nodes cannot reach each other, directly or through Services; see \"Workers \
+             behind NAT\" in docs/hosts.md",
+        );
+    }
 }
 
 /// Whether the same command has finished on this host; `None` if it is no node, or cannot get its Node.
