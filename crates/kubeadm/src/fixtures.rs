@@ -29,10 +29,9 @@ pub(crate) fn host(root: &Path) -> Host {
     }
 }
 
-/// Writes the credentials of a control plane at 10.0.0.1.
-pub(crate) fn control_plane(host: &Host) -> Installation {
-    daemon::tls::install_crypto();
-    let options = Options {
+/// The options of a control plane at 10.0.0.1.
+pub(crate) fn options() -> Options {
+    Options {
         address: [10, 0, 0, 1].into(),
         port: 7443,
         extra_names: vec!["api.example".to_owned()],
@@ -50,7 +49,13 @@ pub(crate) fn control_plane(host: &Host) -> Installation {
         images: Some("/srv/my images".into()),
         ignored: Vec::new(),
         joins: None,
-    };
+    }
+}
+
+/// Writes the credentials of a control plane with [`options`].
+pub(crate) fn control_plane(host: &Host) -> Installation {
+    daemon::tls::install_crypto();
+    let options = options();
     init::make_credentials(host, &options, NOW, &|_| {}).unwrap();
     options.installation(host, &Setup::default())
 }

@@ -19,25 +19,28 @@ use crate::pki::{Folder, Subject};
 pub fn make(host: &Host, options: &Options, now: Timestamp, say: &dyn Fn(&str)) -> anyhow::Result<()> {
     let pki = Folder::new(&host.pki);
     say(&format!("[certs] Using certificateDir folder {:?}", host.pki.display()));
-    let is_new = !pki.path("ca.crt").exists();
+    let announce = |name: &str, file: &str, what: &str| {
+        let action = if pki.path(file).exists() { "Using the existing" } else { "Generating" };
+        say(&format!("[certs] {action} {name:?} {what}"));
+    };
+    let announce_pair = |name: &str| announce(name, &format!("{name}.crt"), "certificate and key");
+    announce_pair("ca");
     let authority = pki.authority(now)?;
-    say(if is_new {
-        "[certs] Generating \"ca\" certificate and key"
-    } else {
-        "[certs] Using the existing \"ca\""
-    });
     let names = server_names(options);
-    say("[certs] Generating \"apiserver\" certificate and key");
-    say(&format!("[certs] apiserver serving cert is signed for {}", names.join(", ")));
+    announce_pair("apiserver");
+    if !pki.path("apiserver.crt").exists() {
+        say(&format!("[certs] apiserver serving cert is signed for {}", names.join(", ")));
+    }
     pki.ensure("apiserver", &authority, &Subject::server("kube-apiserver", names), now)?;
-    say("[certs] Generating \"apiserver-kubelet-client\" certificate and key");
+    announce_pair("apiserver-kubelet-client");
     let caller = Subject::client("kube-apiserver-kubelet-client", &["kubeadm:cluster-admins"]);
     pki.ensure("apiserver-kubelet-client", &authority, &caller, now)?;
-    say("[certs] Generating \"apiserver-store-client\" certificate and key");
+    announce_pair("apiserver-store-client");
     pki.ensure_store_client(&authority, now)?;
-    say("[certs] Generating \"front-proxy-ca\" and \"front-proxy-client\" certificates and keys");
+    announce_pair("front-proxy-ca");
+    announce_pair("front-proxy-client");
     pki.ensure_front_proxy(now)?;
-    say("[certs] Generating \"sa\" key and public key");
+    announce("sa", "sa.pub", "key and public key");
     pki.ensure_service_account_keys()?;
 
     say(&format!("[kubeconfig] Using kubeconfig folder {:?}", host.configuration.display()));
@@ -53,7 +56,8 @@ pub fn make(host: &Host, options: &Options, now: Timestamp, say: &dyn Fn(&str)) 
         ("kube-dns.conf", Subject::client("system:kube-dns", &[])),
     ];
     for (file, user) in users {
-        say(&format!("[kubeconfig] Writing {file:?} kubeconfig file"));
+        let action = if host.kubeconfig(file).exists() { "Using the existing" } else { "Writing" };
+        say(&format!("[kubeconfig] {action} {file:?} kubeconfig file"));
         let server = Server { cluster: "kubernetes", url: &url, others: None };
         kubeconfigs::ensure(&host.kubeconfig(file), server, &authority, &user, now)?;
     }
@@ -93,4 +97,26 @@ fn server_names(options: &Options) -> Vec<String> {
 /// A host's name or address as certificates have it.
 pub(super) fn bare(host: &str) -> String {
     host.trim_matches(['[', ']']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+    use crate::fixtures::{self, NOW};
+
+    #[test]
+    fn only_new_keys_are_called_generated() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        fixtures::control_plane(&host);
+        fs::remove_file(host.pki.join("apiserver.crt")).unwrap();
+        let lines = RefCell::new(Vec::new());
+        make(&host, &fixtures::options(), NOW, &|line: &str| lines.borrow_mut().push(line.to_owned()))
+            .unwrap();
+        let mut lines = lines.into_inner();
+        lines.retain(|line| line.contains("Generating"));
+        assert_eq!(lines, [r#"[certs] Generating "apiserver" certificate and key"#]);
+    }
 }
