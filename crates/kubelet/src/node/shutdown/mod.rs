@@ -81,8 +81,17 @@ async fn raise_limit(time: Duration) -> std::io::Result<()> {
     if status.success() { Ok(()) } else { Err(std::io::Error::other(format!("systemctl kill: {status}"))) }
 }
 
+/// A command that ends when its standard input closes. The kubelet's unit does not kill child processes,
+/// and an inhibitor that outlived a killed kubelet would delay every shutdown to the limit.
+fn child_command(program: &str) -> Command {
+    const SCRIPT: &str = r#"exec 3<&0; (read -r _ <&3; kill $$) >/dev/null 2>&1 & exec "$@" </dev/null"#;
+    let mut command = Command::new("sh");
+    command.args(["-c", SCRIPT, "sh", program]).stdin(Stdio::piped()).kill_on_drop(true);
+    command
+}
+
 fn inhibit() -> std::io::Result<Child> {
-    Command::new("systemd-inhibit")
+    child_command("systemd-inhibit")
         .args([
             "--what=shutdown",
             "--mode=delay",
@@ -91,8 +100,6 @@ fn inhibit() -> std::io::Result<Child> {
             "sleep",
             "infinity",
         ])
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
         .spawn()
 }
 
@@ -101,12 +108,10 @@ async fn wait(
     periods: Periods,
     is_ending: &watch::Sender<bool>,
 ) -> std::io::Result<()> {
-    let mut monitor = Command::new("busctl")
+    let mut monitor = child_command("busctl")
         .args(["--system", "--json=short", "monitor", "--match", SHUTDOWN_SIGNAL])
-        .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
-        .kill_on_drop(true)
         .spawn()?;
     let Some(output) = monitor.stdout.take() else { return Ok(()) };
     let mut lock = Some(inhibit()?);
@@ -170,6 +175,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_child_ends_with_its_standard_input() {
+        let mut child = child_command("sleep").arg("1000").spawn().expect("starts");
+        drop(child.stdin.take());
+        let status = tokio::time::timeout(Duration::from_secs(30), child.wait()).await.expect("ends");
+        assert!(status.expect("a status").code().is_none());
+    }
 
     #[test]
     fn critical_pods_stop_last() {
