@@ -19,6 +19,10 @@ pub(crate) const CONFIG_MAP_KEY: &str = "CortenExtraArgs";
 pub const THIS_KUBELET: &str = "node-kubelet";
 /// On by default upstream, and off in kube-apiserver for the sake of older clusters.
 pub(crate) const EXTEND_TOKENS: &str = "service-account-extend-token-expiration";
+/// The kubelet's periods of graceful node shutdown, with their values in a new cluster. Regular Pods get
+/// the difference, which exceeds their default grace period.
+const SHUTDOWN_PERIODS: [(&str, &str); 2] =
+    [("shutdown-grace-period", "60s"), ("shutdown-grace-period-critical-pods", "20s")];
 /// The scope of defaults that kubeadm chose for this node. It sorts first, so the other scopes override it.
 const KUBELET_DEFAULTS: &str = "default-kubelet";
 /// Flags that certificates and other daemons depend on, with the kubeadm flag that sets each.
@@ -66,12 +70,19 @@ impl FromStr for ExtraArg {
 pub struct ExtraArgs(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
 impl ExtraArgs {
-    /// `self`, over the upstream defaults that only new clusters get. They are stored like the operator's
+    /// `self`, over the defaults that only new clusters get. They are stored like the operator's
     /// flags, so joining hosts and restores get them, and an upgrade does not.
     #[must_use]
     pub fn over_new_cluster_defaults(&self) -> Self {
         let extend_tokens = ExtraArg { name: EXTEND_TOKENS.to_owned(), value: Some("true".to_owned()) };
-        Self::default().with("kube-apiserver", &[extend_tokens]).merged(self)
+        let mut defaults = Self::default().with("kube-apiserver", &[extend_tokens]);
+        // One period of the operator's may not fit the other's default, and flags would override their file.
+        if !self.of("kubelet").any(|(name, _)| name.starts_with(SHUTDOWN_PERIODS[0].0) || name == "config") {
+            let periods = SHUTDOWN_PERIODS
+                .map(|(name, value)| ExtraArg { name: name.to_owned(), value: Some(value.to_owned()) });
+            defaults = defaults.with("kubelet", &periods);
+        }
+        defaults.merged(self)
     }
 
     /// Adds flags of a daemon.
@@ -180,6 +191,24 @@ impl ExtraArgs {
     }
 }
 
+/// Refuses a change of the kubelet's shutdown periods that leaves regular Pods no time.
+pub(crate) fn check_shutdown_periods(before: &[Daemon], after: &[Daemon]) -> anyhow::Result<()> {
+    let periods = |daemons: &[Daemon]| {
+        let kubelet = daemons.iter().find(|daemon| daemon.name == "kubelet");
+        SHUTDOWN_PERIODS.map(|(name, _)| kubelet?.flag(name).and_then(api::duration::parse))
+    };
+    if let changed @ [Some(all), Some(critical)] = periods(after)
+        && changed != periods(before)
+    {
+        ensure!(
+            all.is_zero() || critical < all,
+            "kubelet --shutdown-grace-period ({all:?}) must exceed --shutdown-grace-period-critical-pods \
+             ({critical:?}); set both"
+        );
+    }
+    Ok(())
+}
+
 fn managed_by(daemon: &str, flag: &str) -> Option<&'static str> {
     MANAGED.iter().find(|managed| (managed.0, managed.1) == (daemon, flag)).map(|managed| managed.2)
 }
@@ -212,6 +241,31 @@ mod tests {
         };
         assert_eq!(value("a=1").as_deref(), Some("true"));
         assert_eq!(value(&format!("{EXTEND_TOKENS}=false")).as_deref(), Some("false"));
+    }
+
+    #[test]
+    fn a_new_cluster_shuts_pods_down_gracefully_unless_told_otherwise() {
+        let kubelet = |flags: &ExtraArgs| {
+            let mut kubelet = Daemon { name: "kubelet", flags: Vec::new() };
+            flags.configure(&mut kubelet);
+            [kubelet]
+        };
+        let arguments = |flags: &ExtraArgs| Vec::from_iter(kubelet(flags)[0].arguments());
+        let new = ExtraArgs::default().over_new_cluster_defaults();
+        assert_eq!(
+            arguments(&new),
+            ["--shutdown-grace-period=60s", "--shutdown-grace-period-critical-pods=20s"]
+        );
+        let short = flags("kubelet", "shutdown-grace-period=10s");
+        assert_eq!(arguments(&short.over_new_cluster_defaults()), ["--shutdown-grace-period=10s"]);
+        for (period, is_valid) in [("10s", false), ("0s", true), ("2m", true)] {
+            let changed = new.clone().merged(&flags("kubelet", &format!("shutdown-grace-period={period}")));
+            assert_eq!(
+                check_shutdown_periods(&kubelet(&new), &kubelet(&changed)).is_ok(),
+                is_valid,
+                "{period}"
+            );
+        }
     }
 
     #[test]

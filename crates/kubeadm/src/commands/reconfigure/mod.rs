@@ -142,6 +142,7 @@ pub async fn reconfigure(
     changes.apply_to_network(&mut installation.network)?;
     installation.extra_args = installation.extra_args.merged(&changes.extra_args);
     installation.check(&changes.extra_args)?;
+    extra_args::check_shutdown_periods(&before, &installation.daemons())?;
     if let Some(wanted) = changes.address {
         use_address(&mut installation, wanted, clock, say).await?;
     }
