@@ -45,7 +45,9 @@ class Cluster:
         return self.in_web(f"PGCONNECT_TIMEOUT=20 psql -h postgres -U postgres -qAtc {shlex.quote(statement)}")
 
     def containers(self):
-        statuses = [status for pod in self.get("pods")["items"] for status in pod["status"]["containerStatuses"]]
+        # A graceful shutdown leaves failed Pods, and one that the node rejected has no containers.
+        pods = [pod for pod in self.get("pods")["items"] if pod["status"]["phase"] != "Failed"]
+        statuses = [status for pod in pods for status in pod["status"]["containerStatuses"]]
         return sorted((status["containerID"], list(status["state"])) for status in statuses)
 
     def trust_registry(self, guest):

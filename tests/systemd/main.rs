@@ -6,6 +6,7 @@
 //! The hosts are those of [`testkit::systemd`], with the real package installed. Needs root.
 
 mod backups;
+mod hosts;
 mod manual;
 mod members;
 mod offline;
@@ -31,8 +32,10 @@ fn wait(what: &str, mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::
     testkit::poll_blocking(what, TIMEOUT, || testkit::holds(holds()?))
 }
 
+/// Uses the host's own API server: with `--server`, kubectl does not fail over.
 fn kubectl(machine: &Machine, arguments: &str) -> anyhow::Result<String> {
-    machine.run(&format!("kubectl --kubeconfig=/etc/kubernetes/admin.conf {arguments}"))
+    let server = "$(sed -n 's/^ *server: //p' /etc/kubernetes/admin.conf)";
+    machine.run(&format!("kubectl --kubeconfig=/etc/kubernetes/admin.conf --server={server} {arguments}"))
 }
 
 fn is_ready(machine: &Machine, node: &str) -> anyhow::Result<bool> {

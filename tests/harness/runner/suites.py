@@ -139,6 +139,8 @@ SLOW_SUITES = [
           (*SYSTEMD, tool("garage"), tool("restic"), tool("postgresql")), DEBUG, Build("systemd", "--test systemd")),
     Suite("power-cuts", "200 power cuts under the store", 'tests/power-cuts "$CORTEN_BIN"',
           (LOOP_DEVICES,), DEBUG, is_check=True),
+    Suite("host-procedures", "interrupted commands, a worker behind NAT, and kubectl without the first control plane",
+          'CORTEN_HOSTS_SUITE=all "$TEST" hosts::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
     Suite("store-simulation", "2,000 seeds of the store's simulation",
           "SEEDS=${SEEDS:-2000} cargo test --locked --workspace --lib simulation::many_seeds", (COMPILER,)),
     Suite("soak", "three control planes under partitions, pauses and kills", 'tests/control-plane/soak.py "$CORTEN_BIN"',
