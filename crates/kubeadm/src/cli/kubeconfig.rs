@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use daemon::{Clock as _, SystemClock};
 use kubeadm::cluster::bootstrap_token;
+use kubeadm::host::server_list;
 use kubeadm::pki::kubeconfigs::{self, Server};
 use kubeadm::pki::{Folder, Subject, bundle};
 
@@ -36,7 +37,8 @@ pub(crate) fn run(Command::User { client_name, org, validity_period }: Command) 
     let server = Server { cluster: "kubernetes", url: &admin.server, others: None };
     let subject = Subject::client(client_name, org.as_deref().as_slice());
     let pair = authority.issue_for(&subject, now, Some(validity_period))?;
-    print!("{}", kubeconfigs::with_pair(server, authority.pem(), &subject.name, &pair)?);
+    let kubeconfig = kubeconfigs::with_pair(server, authority.pem(), &subject.name, &pair)?;
+    print!("{}", server_list::add_to(&kubeconfig)?);
     let id = bundle::certificate_id(&pair.certificate)?;
     writeln!(std::io::stderr(), "To revoke this certificate: kubeadm certs revoke {id}")?;
     Ok(())
