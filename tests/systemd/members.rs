@@ -197,16 +197,47 @@ impl Hosts {
         self.worker_reaches(2)
     }
 
+    /// The cluster is silent during a trial and its repetition, and within reach afterwards.
+    fn try_a_restore(&mut self) -> anyhow::Result<()> {
+        self.boot(&[6])?;
+        self.run(2, "kubeadm backup --schedule yearly --dir /srv/shared")?;
+        self.back_up(2)?;
+        self.write(2, "after-the-backup")?;
+        for file in [BACKUP, PASSPHRASE] {
+            self.host(2)?.copy(file, self.host(6)?)?;
+        }
+        let members = |action: &str| {
+            [2, 3, 4].into_iter().try_for_each(|number| {
+                self.run(number, &format!("systemctl {action} kube-apiserver")).map(drop)
+            })
+        };
+        members("stop")?;
+        for _ in 0..2 {
+            let output = self.run(6, &format!("{RESTORE} --force --node-name host6"))?;
+            ensure!(output.contains("Backups to /var/lib/corten/backups resume"), "{output}");
+        }
+        members("start --no-block")?;
+        self.are_the_members(&[2, 3, 4])?;
+        // A successor would announce itself before it is ready.
+        self.run(6, "systemctl restart kube-apiserver")?;
+        self.are_the_members(&[6])?;
+        self.has(3, "after-the-backup", "diverged")?;
+        self.worker_reaches(2)?;
+        self.lose(6)
+    }
+
     fn rebuild_at_a_new_address(&mut self) -> anyhow::Result<()> {
         self.boot(&[5])?;
         for file in [BACKUP, PASSPHRASE] {
             self.host(2)?.copy(file, self.host(5)?)?;
         }
-        let refusal = self.host(5)?.refused(RESTORE)?;
+        let refusal = self.host(5)?.refused(&format!("{RESTORE} --force"))?;
+        ensure!(refusal.contains("--replace-cluster"), "{refusal}");
+        let refusal = self.host(5)?.refused(&format!("{RESTORE} --replace-cluster"))?;
         ensure!(refusal.contains("--force"), "{refusal}");
         [2, 3, 4].into_iter().try_for_each(|number| self.lose(number))?;
         let lines = ["Writing systemd units", "Starting kube-scheduler"];
-        self.interrupt(5, &format!("{RESTORE} --node-name host5"), &lines)?;
+        self.interrupt(5, &format!("{RESTORE} --replace-cluster --node-name host5"), &lines)?;
         self.are_the_members(&[5])?;
         self.worker_reaches(5)
     }
@@ -223,6 +254,7 @@ fn story(hosts: &mut Hosts) -> anyhow::Result<()> {
     step("one restore rolls all back", hosts.roll_back(&[2, 3, 4]))?;
     step("an interrupted restore is run again", hosts.interrupt_a_rollback())?;
     step("the majority returns after a recovery", hosts.recover())?;
+    step("a trial leaves the cluster alone", hosts.try_a_restore())?;
     step("the worker finds a rebuilt control plane", hosts.rebuild_at_a_new_address())?;
     step("why explains a failed backup and a full disk", health::failed_backup_and_full_disk())
 }

@@ -61,6 +61,8 @@ pub struct StoreCluster {
     pub former_addresses: Vec<String>,
     /// Names of the members that were removed last.
     pub removed_names: Vec<String>,
+    /// Whether it began as a separate copy of a backup. Its Nodes may still belong to the original.
+    pub is_copy: bool,
 }
 
 impl StoreCluster {

@@ -72,6 +72,10 @@ pub(crate) struct RestoreFlags {
     /// On a new host: the API server's address; by default the lost host's, if this host has it.
     #[arg(long, value_name = "ADDRESS")]
     apiserver_advertise_address: Option<std::net::IpAddr>,
+    /// On a new host: take the place of the backup's cluster, whose control planes and workers follow this host
+    /// whenever it reaches them. Without this flag the result is a separate copy, as for a trial.
+    #[arg(long, requires = "file")]
+    replace_cluster: bool,
     #[command(flatten)]
     node: NodeFlags,
     #[command(flatten)]
@@ -181,14 +185,16 @@ pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
         node_name: flags.node.node_name,
         ignored: flags.node.ignore_preflight_errors,
     };
-    let force = flags.force;
+    let (force, replaces_cluster) = (flags.force, flags.replace_cluster);
     let confirm = |question: &kubeadm::commands::members::Question| force.confirm(question);
     block_on(async {
         let source = Source::fetch(&host, &file, &s3, &say).await?;
         if options.passphrase.is_none() {
             options.passphrase = source.host_passphrase(&host)?;
         }
-        backup::restore_confirmed(&host, source.path(), &options, SystemClock.now(), &confirm, &say).await?;
+        let now = SystemClock.now();
+        backup::restore_confirmed(&host, source.path(), &options, now, replaces_cluster, &confirm, &say)
+            .await?;
         source.finish(&host, &volumes, &s3, &say).await
     })
 }

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::archive::{self, Passphrase};
 use super::manifest::{ControlPlane, Manifest};
 use super::rollback::{self, Rollback};
-use super::trailer;
+use super::{scheduler, trailer};
 use crate::cluster::bootstrap_token::Token;
 use crate::cluster::configuration::Cluster;
 use crate::cluster::extra_args::ExtraArgs;
@@ -87,10 +87,11 @@ pub async fn restore_with(
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    restore_confirmed(host, backup, options, now, &unattended, say).await
+    restore_confirmed(host, backup, options, now, false, &unattended, say).await
 }
 
-/// Like [`restore_with`], and rolls the other control planes back too if `confirm` agrees.
+/// Like [`restore_with`], and rolls the other control planes back too if `confirm` agrees. On a host that is
+/// no member, the result is a separate copy unless `replaces_cluster` is set.
 ///
 /// # Errors
 /// As [`restore_with`], or `confirm` refuses.
@@ -99,6 +100,7 @@ pub async fn restore_confirmed(
     backup: &Path,
     options: &RestoreOptions,
     now: Timestamp,
+    replaces_cluster: bool,
     confirm: Confirm<'_>,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
@@ -117,10 +119,12 @@ pub async fn restore_confirmed(
         "this host has the CA of another cluster in {}; nothing was changed. Run kubeadm reset, then restore again",
         host.pki.display()
     );
-    let others = Rollback::confirm(host, &manifest, &store, confirm, say).await?;
+    let is_complete = is_installed && !rollback::rebuilding_file(host).exists();
+    let others =
+        Rollback::confirm(host, &manifest, &store, is_complete, replaces_cluster, confirm, say).await?;
     match (&manifest.control_plane, manifest.has_ca_of(host)) {
-        (Some(lost), _) if !is_installed || rollback::rebuilding_file(host).exists() => {
-            rebuild(host, (&manifest, lost), &store, options, now, say).await?;
+        (Some(lost), _) if !is_complete => {
+            rebuild(host, (&manifest, lost), &store, options, others.is_separate, now, say).await?;
         }
         (_, same_ca) => {
             if same_ca != Some(true) {
@@ -133,7 +137,7 @@ pub async fn restore_confirmed(
             }
             others.add_encryption_keys(host, &manifest)?;
             match is_installed {
-                true => restart_with(host, &manifest, &store, now, say).await?,
+                true => restart_with(host, &manifest, &store, others.is_separate, now, say).await?,
                 false => swap_store(host, &store, now, say)?,
             }
         }
@@ -189,6 +193,7 @@ async fn restart_with(
     host: &Host,
     manifest: &Manifest,
     store: &Path,
+    is_separate: bool,
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
@@ -214,6 +219,9 @@ async fn restart_with(
     )?;
     // The backup may be of an earlier release, and may know nothing of this host.
     let client = init::admin(host)?;
+    if is_separate {
+        scheduler::leave_destination(host, &client, say).await?;
+    }
     init::ensure_roles(&client).await?;
     node::wait_until_ready(&client, &installation.node.name, say).await?;
     init::mark(&client, &installation.node.name, false, say).await
@@ -225,6 +233,7 @@ async fn rebuild(
     (manifest, lost): (&Manifest, &ControlPlane),
     store: &Path,
     options: &RestoreOptions,
+    is_separate: bool,
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
@@ -253,18 +262,22 @@ async fn rebuild(
     swap_store(host, store, now, say)?;
     init::start_control_plane(&installation, say).await?;
     let client = init::admin(host)?;
+    if is_separate {
+        scheduler::leave_destination(host, &client, say).await?;
+    }
     init::ensure_roles(&client).await?;
     init::start_node(&installation, &client, false, say).await?;
     fs::remove_file(&unfinished).with_context(|| format!("cannot remove {}", unfinished.display()))?;
     if options.address != lost.address {
+        let by_hand = format!("kubeadm reconfigure --api-server {}", options.own_endpoint());
         let remedy = match options.cluster.shared_endpoint() {
-            Some(endpoint) => format!("point {endpoint} at this host"),
-            None => {
-                let own = options.own_endpoint();
+            Some(endpoint) => format!("if it is lost, point {endpoint} at this host"),
+            None if is_separate => {
                 format!(
-                    "workers are told the new address. On one that stays NotReady: kubeadm reconfigure --api-server {own}"
+                    "if it is lost, restore again with --replace-cluster, or run on each worker: {by_hand}"
                 )
             }
+            None => format!("workers are told the new address. On one that stays NotReady: {by_hand}"),
         };
         say(&format!("\t[WARNING Address]: the control plane was at {}; {remedy}", lost.address));
     }

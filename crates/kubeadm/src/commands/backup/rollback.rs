@@ -1,4 +1,7 @@
 //! The other control planes' part in a restore: they are checked first, and follow the restored store.
+//!
+//! On a host that is no member, the restored store is a separate copy unless the operator says that it replaces
+//! the cluster. Silence is no consent: an isolated trial sees the same as the recovery of a lost cluster.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -40,15 +43,21 @@ pub(super) fn rebuilding_file(host: &Host) -> PathBuf {
 }
 
 /// A restore that the operator has confirmed.
-pub(super) struct Rollback(Survey);
+pub(super) struct Rollback {
+    found: Survey,
+    /// Whether the backup's cluster, if it still runs, goes on beside this one.
+    pub(super) is_separate: bool,
+}
 
 impl Rollback {
     /// Checks the members of this host's cluster, or else of the backup's, and asks. Then it marks the
-    /// unpacked `store` as their successor.
+    /// unpacked `store` as their successor, or as a copy. `is_installed` is false while a host is rebuilt.
     pub(super) async fn confirm(
         host: &Host,
         manifest: &Manifest,
         store: &Path,
+        is_installed: bool,
+        replaces_cluster: bool,
         confirm: Confirm<'_>,
         say: &dyn Fn(&str),
     ) -> anyhow::Result<Self> {
@@ -64,25 +73,36 @@ impl Rollback {
             host.pki.clone()
         } else {
             // Without the cluster's CA, the store is a cluster of its own.
-            return Ok(Self(Survey::default()));
+            ensure!(!replaces_cluster, "--replace-cluster needs an encrypted backup, which holds the CA");
+            return Self::copy(store);
         };
         say("[restore] Checking the other control planes");
         let has_store = host.data.exists();
         let backed_up = survey::member_file(store)?.unwrap_or_default().cluster;
-        let mut cluster = if has_store { survey::own_cluster(host).await? } else { StoreCluster::default() };
-        if cluster.members.is_empty() {
-            cluster.members = backed_up.members;
-        }
+        let own = if has_store { survey::own_cluster(host).await? } else { StoreCluster::default() };
+        let cluster = predecessor(own, &backed_up, replaces_cluster)?;
         let mut found = Survey::take(cluster, &survey::credentials(&pki)?).await;
         if found.cluster.id == 0 {
             found.cluster.id = backed_up.id;
         }
-        if let Some(question) = question(&found, has_store)? {
+        let is_successor = replaces_cluster || is_installed && found.includes_this_host();
+        if let Some(question) = question(&found, has_store, is_successor)? {
             confirm(&question)?;
+        }
+        if !is_successor {
+            return Self::copy(store);
         }
         let file = MemberFile { cluster: found.cluster.clone(), is_founding: true, ..MemberFile::default() };
         file.write(store).context("cannot record the other members")?;
-        Ok(Self(found))
+        Ok(Self { is_separate: !found.cluster.is_related_to(&backed_up), found })
+    }
+
+    /// Lets `store` start with an unrelated cluster ID, and without any address of the backup's members.
+    fn copy(store: &Path) -> anyhow::Result<Self> {
+        let cluster = StoreCluster { is_copy: true, ..StoreCluster::default() };
+        let file = MemberFile { cluster, ..MemberFile::default() };
+        file.write(store).context("cannot mark the store as a copy")?;
+        Ok(Self { found: Survey::default(), is_separate: true })
     }
 
     /// Adds the backup's encryption keys to this host's. The other control planes need them before they join.
@@ -91,11 +111,11 @@ impl Rollback {
         let before = fs::read(&path).ok();
         manifest.add_encryption_keys(host)?;
         ensure!(
-            self.0.others.is_empty() || fs::read(&path).ok() == before,
+            self.found.others.is_empty() || fs::read(&path).ok() == before,
             "the backup needs encryption keys that the cluster no longer had, so they were added to {}. The store \
              is unchanged. Copy that file to {}, then restore again",
             path.display(),
-            self.0.answering(|_| true).join(", ")
+            self.found.answering(|_| true).join(", ")
         );
         Ok(())
     }
@@ -104,7 +124,7 @@ impl Rollback {
     pub(super) async fn finish(&self, host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         // Without units, nothing has been started.
         let Ok(own_name) = node::installed_name(host) else { return Ok(()) };
-        for other in self.0.reports() {
+        for other in self.found.reports() {
             let member = label(&other.name, &other.address);
             if other.name == own_name {
                 say(&format!(
@@ -140,9 +160,35 @@ async fn votes(client: &Client, address: &str) {
     }
 }
 
+/// The cluster to check: this host's `own`, or the backup's if the host has none, or only a copy to give up.
+fn predecessor(
+    mut own: StoreCluster,
+    backed_up: &StoreCluster,
+    replaces_cluster: bool,
+) -> anyhow::Result<StoreCluster> {
+    if replaces_cluster && own.id != 0 && !own.is_related_to(backed_up) {
+        ensure!(
+            own.members.len() <= 1,
+            "this host's cluster is not the backup's, and has other control planes; nothing was changed. Reset \
+             them first, or leave out --replace-cluster"
+        );
+        return Ok(backed_up.clone());
+    }
+    if own.members.is_empty() {
+        own.members.clone_from(&backed_up.members);
+    }
+    own.is_copy &= !replaces_cluster;
+    Ok(own)
+}
+
 /// The question to ask, if the restore replaces anything; or why there must be no restore.
-fn question(found: &Survey, has_store: bool) -> anyhow::Result<Option<Question>> {
+fn question(found: &Survey, has_store: bool, is_successor: bool) -> anyhow::Result<Option<Question>> {
     let answering = found.answering(|_| true).join(", ");
+    ensure!(
+        is_successor || answering.is_empty(),
+        "the cluster is running on {answering}, and this host is none of its members; nothing was changed. To roll \
+         that cluster back, add --replace-cluster. For a trial, use a network that does not reach it"
+    );
     let mut earlier = found.answering(|answer| *answer == Answer::EarlierRelease);
     earlier.extend((found.own == Some(Answer::EarlierRelease)).then(|| "this host".to_owned()));
     ensure!(
@@ -161,7 +207,15 @@ fn question(found: &Survey, has_store: bool) -> anyhow::Result<Option<Question>>
              their stores aside."
         ));
     }
-    lines.extend(found.silence_warning());
+    if is_successor {
+        lines.extend(found.silence_warning());
+    } else {
+        lines.push(
+            "This host becomes a separate copy of the cluster: other control planes do not follow it, and workers \
+             are not told its address. If the cluster is lost, restore with --replace-cluster instead."
+                .to_owned(),
+        );
+    }
     Ok((!lines.is_empty()).then(|| Question { text: lines.join("\n"), is_required: !answering.is_empty() }))
 }
 
@@ -180,10 +234,33 @@ mod tests {
             ("another cannot follow", 3, vec![(1, Some(2)), (2, Some(2)), (3, None)], None),
             ("this host cannot lead them", 3, vec![(1, None), (2, Some(2))], None),
         ] {
-            let asked = question(&survey(size, &answers), true).ok().flatten();
+            let asked = question(&survey(size, &answers), true, true).ok().flatten();
             assert_eq!(asked.map(|question| question.is_required), is_required, "{case}");
         }
-        assert_eq!(question(&survey(1, &[]), false).unwrap(), None, "a new host at the lost one's address");
+        let asked = question(&survey(1, &[]), false, true).unwrap();
+        assert_eq!(asked, None, "a new host at the lost one's address");
+    }
+
+    #[test]
+    fn a_copy_is_announced_and_never_made_beside_its_running_cluster() {
+        let asked = question(&survey(3, &[]), false, false).unwrap().unwrap();
+        assert!(asked.text.contains("separate copy") && !asked.is_required, "{asked:?}");
+        let refusal = question(&survey(3, &[(2, Some(2))]), false, false).unwrap_err().to_string();
+        assert!(refusal.contains("add --replace-cluster"), "{refusal}");
+
+        let store = tempfile::tempdir().unwrap();
+        assert!(Rollback::copy(store.path()).unwrap().is_separate);
+        let file = MemberFile::read(store.path()).unwrap().unwrap();
+        assert!(file.cluster.is_copy && !file.is_founding && file.cluster.addresses().next().is_none());
+    }
+
+    #[test]
+    fn a_copy_replaces_its_original_only_on_request() {
+        let original = survey(3, &[]).cluster;
+        let copy = |size: u64| StoreCluster { id: 1 << 32, is_copy: true, ..survey(size, &[]).cluster };
+        assert_eq!(predecessor(copy(1), &original, false).unwrap(), copy(1));
+        assert_eq!(predecessor(copy(1), &original, true).unwrap(), original);
+        assert!(predecessor(copy(2), &original, true).is_err(), "its other member would stay behind");
     }
 
     #[test]

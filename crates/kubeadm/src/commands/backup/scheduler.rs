@@ -20,7 +20,7 @@ use super::location::Location;
 use super::run::{BackupOptions, Console, REQUEST_TIMEOUT, run};
 use super::s3_options::S3Options;
 use super::status::{self, Run};
-use super::{check_own_cluster, volumes};
+use super::{check_own_cluster, rollback, volumes};
 use crate::cluster::backup::{self as settings, Keys, NAME, NAMESPACE, Schedule};
 use crate::commands::init;
 use crate::host::units::{self, BACKUP};
@@ -104,7 +104,7 @@ pub(super) async fn follow(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         // A restore or an upgrade is at work.
-        if installation::try_lock(host).is_none() {
+        if installation::try_lock(host).is_none() || rollback::rebuilding_file(host).exists() {
             continue;
         }
         let failure = check(host, &mut installed, clock.now(), say).await.err();
@@ -114,6 +114,28 @@ pub(super) async fn follow(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
         }
         last_failure = failure;
     }
+}
+
+/// Sends a separate cluster's backups to the default directory. In the original's destination they would
+/// displace its backups, and count as its newest.
+pub(super) async fn leave_destination(
+    host: &Host,
+    client: &Client,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let found = client.find::<ConfigMap>(NAMESPACE, NAME).await.context("cannot read the backup schedule")?;
+    // A schedule that cannot be read starts no run.
+    let schedule = found.and_then(|map| Schedule::of(&map).ok().flatten());
+    let own = settings::directory(host).display().to_string();
+    let Some(old) = schedule.filter(|schedule| schedule.destination != own) else { return Ok(()) };
+    let Schedule { calendar, destination, volumes, .. } = &old;
+    let warning = format!(
+        "\t[WARNING Schedule]: this is a separate cluster, so its backups go to {own}, without volumes. If the \
+         original is lost, run: kubeadm backup --schedule '{calendar}' --volumes={volumes} --dir {destination}"
+    );
+    Schedule { destination: own, volumes: false, ..old }.store(client).await?;
+    say(&warning);
+    Ok(())
 }
 
 /// Lets a restored schedule continue at its next time, instead of catching up on a half-restored cluster.

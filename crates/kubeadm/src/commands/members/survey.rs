@@ -73,6 +73,11 @@ impl Survey {
         }
     }
 
+    /// Whether this host has the address of a present or former member.
+    pub(crate) fn includes_this_host(&self) -> bool {
+        self.cluster.addresses().any(|address| is_local(address))
+    }
+
     /// The report of this host's API server.
     pub(crate) fn own_report(&self) -> Option<&Report> {
         self.own.as_ref().and_then(report)

@@ -165,7 +165,7 @@ impl Membership {
     }
 
     /// The last step before requests are served: predecessors stop, and a successor can stop this server.
-    /// Returns whether this member's cluster is a successor itself.
+    /// Returns whether this member's cluster is a successor that may claim its Nodes.
     pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<bool> {
         self.cache.get_or_init(|| Arc::downgrade(cache));
         self.probe_all().await;
@@ -174,7 +174,8 @@ impl Membership {
             !self.is_superseded(),
             "this member's cluster was replaced; the next start joins its successor"
         );
-        Ok(self.file.lock().cluster.epoch > 0)
+        let file = self.file.lock();
+        Ok(file.cluster.epoch > 0 && !file.cluster.is_copy)
     }
 
     /// Handles the report of an authenticated member, and returns this one's.

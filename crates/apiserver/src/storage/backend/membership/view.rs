@@ -19,7 +19,8 @@ pub(super) enum Relation {
 /// Takes over the cluster ID and the members of the opened store. `now` is in milliseconds since 1970.
 pub(super) fn follow(file: &mut MemberFile, id: u64, members: Vec<StoreMember>, now: u64) {
     if id != file.cluster.id {
-        let before = std::mem::replace(&mut file.cluster, StoreCluster { id, ..StoreCluster::default() });
+        let new = StoreCluster { id, is_copy: file.cluster.is_copy, ..StoreCluster::default() };
+        let before = std::mem::replace(&mut file.cluster, new);
         file.members_with_node.clear();
         if file.is_founding && !members.is_empty() {
             file.cluster.epoch = now.max(before.epoch.saturating_add(1));
@@ -53,6 +54,7 @@ pub(super) fn merge(file: &mut MemberFile, other: &Report) -> Relation {
     let relation = if other.cluster.epoch < own.epoch { Relation::Behind } else { Relation::Other };
     if other.cluster.id == own.id {
         own.epoch = own.epoch.max(other.cluster.epoch);
+        own.is_copy |= other.cluster.is_copy;
         if file.successor.is_some() && other.is_serving {
             own.members.clone_from(&other.cluster.members);
         }
@@ -143,6 +145,18 @@ mod tests {
             follow(&mut own, id, members(&ids), 100);
             assert_eq!((own.cluster.epoch, own.cluster.former_addresses.len()), (0, 0), "{case}");
         }
+    }
+
+    #[test]
+    fn a_copy_stays_one_through_a_recovery_and_on_members_that_join() {
+        let mut own = MemberFile::default();
+        own.cluster.is_copy = true;
+        follow(&mut own, 1, members(&[1]), 100);
+        own.is_founding = true;
+        follow(&mut own, 2, members(&[1]), 200);
+        let mut joined = file(2, 0, &[1, 2]);
+        merge(&mut joined, &Report { cluster: own.cluster, ..Report::default() });
+        assert_eq!((joined.cluster.epoch, joined.cluster.is_copy), (200, true));
     }
 
     #[test]
