@@ -48,6 +48,7 @@ fn goes_where_it_is_sent(host: &Machine) -> anyhow::Result<()> {
 
 fn keeps_keys_out_of_sight(host: &Machine) -> anyhow::Result<()> {
     let before = host.run(&format!("ls {DIRECTORY}"))?;
+    host.run("kubeadm backup /root/plain && kubeadm backup --unencrypted /root/asked")?;
     // As on a cluster from an earlier release.
     host.run("kubeadm backup --unschedule")?;
     kubectl(host, "delete secret -n kube-system corten-backup")?;
@@ -55,13 +56,15 @@ fn keeps_keys_out_of_sight(host: &Machine) -> anyhow::Result<()> {
     host.refused("kubeadm backup --scheduled")?;
     host.run("kubeadm upgrade apply && ls /var/lib/corten/upgrade-backups/*.backup")?;
     ensure!(host.run(&format!("ls {DIRECTORY}"))? == before, "the upgrade's backup is among the others");
-    host.run("kubeadm backup /root/plain && kubeadm backup --unencrypted /root/asked")?;
     let found = host.run(&format!("{FIND_KEY} /root /var/lib/corten/*backups"))?;
     ensure!(found.trim() == "/root/asked", "the key is in: {found}");
     Ok(())
 }
 
-fn leaves_an_old_timer_as_it_was(host: &Machine) -> anyhow::Result<()> {
+fn leaves_old_scripts_and_timers_as_they_were(host: &Machine) -> anyhow::Result<()> {
+    let output =
+        host.run(&format!("kubeadm backup --dir /srv/script --keep 1 2>&1 && {FIND_KEY} /srv/script"))?;
+    ensure!(output.contains("warning: the backup is unencrypted"), "{output}");
     let program = std::path::Path::new("/usr/bin/kubeadm");
     for unit in kubeadm::commands::backup::schedule(program, std::path::Path::new("/srv/old"), "yearly", 2) {
         host.write(&format!("/etc/systemd/system/{}", unit.name), &unit.text)?;
@@ -69,7 +72,10 @@ fn leaves_an_old_timer_as_it_was(host: &Machine) -> anyhow::Result<()> {
     host.run(&format!(
         "systemctl daemon-reload && systemctl start corten-backup.service && {FIND_KEY} /srv/old"
     ))?;
-    host.run("kubeadm backup --unschedule && test ! -e /etc/systemd/system/corten-backup.timer").map(drop)
+    host.run("kubeadm backup --unschedule && test ! -e /etc/systemd/system/corten-backup.timer")?;
+    let warnings = host.run("kubeadm backup --schedule yearly --keep 2 2>&1 >/dev/null")?;
+    ensure!(warnings.contains("/etc/kubernetes/backup-passphrase"), "{warnings}");
+    Ok(())
 }
 
 #[test]
@@ -82,6 +88,8 @@ fn backups_are_safe_by_default() -> anyhow::Result<()> {
     step("a new cluster has a schedule", is_scheduled_by_default(&host))
         .and_then(|()| step("URLs and standard output", goes_where_it_is_sent(&host)))
         .and_then(|()| step("no key is in clear unless asked for", keeps_keys_out_of_sight(&host)))
-        .and_then(|()| step("a timer of release 0.2.0", leaves_an_old_timer_as_it_was(&host)))
+        .and_then(|()| {
+            step("scripts and timers of release 0.2.0", leaves_old_scripts_and_timers_as_they_were(&host))
+        })
         .inspect_err(|_| eprintln!("{}", host.last_words()))
 }

@@ -56,12 +56,10 @@ const PARTIAL_SUFFIX: &str = ".part";
 #[derive(Clone, Copy)]
 enum Contents<'a> {
     /// Without `requires_pki`, a cluster that has lost its quorum gives a backup that cannot rebuild a host.
-    Encrypted {
-        passphrase: &'a Passphrase,
-        requires_pki: bool,
-    },
+    Encrypted { passphrase: &'a Passphrase, requires_pki: bool },
     /// The keys of encrypted Secrets, unencrypted.
     KeysInClear,
+    /// For the backup of an upgrade, which nobody has asked for.
     WithoutKeys,
 }
 
@@ -202,13 +200,9 @@ fn unencrypted_manifest(
     match &manifest {
         Ok(_) if has_keys => warn(
             "the backup is unencrypted: whoever has it can read its Secrets, and it lacks the CA key that a lost \
-             control plane needs",
+             control plane needs. To encrypt backups, give --passphrase-file, or run: kubeadm backup --schedule WHEN",
         ),
-        Ok(_) => warn(
-            "the backup is unencrypted, so it holds no keys: it cannot rebuild a lost control plane, and its \
-             encrypted Secrets need this host's encryption.yaml. Give --passphrase-file, or --unencrypted to \
-             include that file in clear",
-        ),
+        Ok(_) => {}
         Err(error) => {
             warn(&format!("the backup has neither the PKI nor the keys of encrypted Secrets: {error:#}"))
         }

@@ -17,7 +17,6 @@ use super::s3_options::S3Options;
 use super::status::{self, Run, Success};
 use super::{Contents, check_own_cluster, file_name, fill, host_passphrase, volumes, write_atomically};
 use crate::cluster::backup::{self as settings, Keys, Schedule};
-use crate::host::units::BACKUP;
 use crate::host::{self, Host, calendar, node};
 
 /// How long the API server may take to return the settings, or to record a run.
@@ -183,22 +182,17 @@ impl Runner<'_> {
         destination: Option<&Destination>,
         name: &str,
     ) -> anyhow::Result<u64> {
-        let unencrypted =
-            options.unencrypted || options.passphrase_file.is_none() && is_host_timer(self.host);
         let passphrase = match (&options.passphrase_file, keys) {
             (Some(file), _) => Some(Passphrase::read(file)?),
-            (None, Some(keys)) if !unencrypted => Some(self.cluster_passphrase(keys)?),
-            (None, None) if !unencrypted && self.has_pki => host_passphrase(self.host)?,
-            (None, _) => None,
+            _ if options.unencrypted || !self.has_pki => None,
+            (None, Some(keys)) => Some(self.cluster_passphrase(keys)?),
+            (None, None) => host_passphrase(self.host)?,
         };
-        let contents = match &passphrase {
-            Some(passphrase) => Contents::Encrypted {
-                passphrase,
-                requires_pki: keys.is_some() || options.passphrase_file.is_some(),
-            },
-            None if unencrypted => Contents::KeysInClear,
-            None => Contents::WithoutKeys,
-        };
+        // A cluster of an earlier release has no passphrase, and its scripts rely on backups with the keys.
+        let contents = passphrase.as_ref().map_or(Contents::KeysInClear, |passphrase| Contents::Encrypted {
+            passphrase,
+            requires_pki: keys.is_some() || options.passphrase_file.is_some(),
+        });
         let Console { warn, progress, .. } = *self.console;
         if let Some(Location::Local(directory)) = destination.map(|destination| &destination.location) {
             let write =
@@ -268,12 +262,4 @@ fn options_of(schedule: &Schedule) -> BackupOptions {
         volumes: Some(schedule.volumes),
         ..BackupOptions::default()
     }
-}
-
-/// Whether the timer of release 0.2.0 or earlier started this process. One without a passphrase was set up
-/// for unencrypted backups, and an upgrade must not take the keys out of them.
-fn is_host_timer(host: &Host) -> bool {
-    let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let service = fs::read_to_string(host.units.join(format!("{BACKUP}.service"))).unwrap_or_default();
-    cgroups.contains(&format!("/{BACKUP}.service")) && service.contains("--keep=")
 }

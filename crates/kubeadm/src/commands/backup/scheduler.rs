@@ -44,7 +44,9 @@ pub async fn set_schedule(
     calendar::next_elapse(expression).context("--schedule")?;
     let client = Client::new(session, "kubeadm")?.with_timeout(REQUEST_TIMEOUT);
     let previous = Schedule::load(&client).await?;
-    let mut keys = Keys::load(&client).await?.unwrap_or_else(|| Keys::generate(host));
+    let stored = Keys::load(&client).await?;
+    let is_generated = stored.is_none() && options.passphrase_file.is_none();
+    let mut keys = stored.unwrap_or_else(|| Keys::generate(host));
     let directory =
         options.directory.clone().or_else(|| Some(PathBuf::from(&previous.as_ref()?.destination)));
     let location = match Location::parse(&directory.unwrap_or_else(|| settings::directory(host)))? {
@@ -77,6 +79,13 @@ pub async fn set_schedule(
     schedule.store(&client).await?;
     install_service(host, console.say)?;
     describe(host, &schedule, console.say);
+    if is_generated {
+        (console.warn)(&format!(
+            "the cluster now has a backup passphrase. Without a copy of {}, no backup can be restored unless it \
+             was taken with --unencrypted or --passphrase-file",
+            settings::passphrase_file(host).display()
+        ));
+    }
     let first = run(host, session, &BackupOptions::default(), true, clock, console).await;
     first.context("the schedule is set, but its first backup failed")
 }
