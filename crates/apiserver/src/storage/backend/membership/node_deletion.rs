@@ -25,13 +25,11 @@ struct Observed {
 fn removable(members: &[Observed]) -> Option<&StoreMember> {
     let is_live = |one: &Observed| one.unreachable_for.is_zero();
     let is_removable = |one: &&Observed| {
-        // The Node of that name belongs to the host that replaced this one.
-        let is_replaced = members.iter().any(|other| is_live(other) && other.member.name == one.member.name);
         let voters =
             || members.iter().filter(|other| !other.member.is_learner && other.member.id != one.member.id);
         one.unreachable_for >= GRACE_PERIOD
             && one.had_node
-            && (!one.has_node || is_replaced)
+            && !one.has_node
             && voters().filter(|voter| is_live(voter)).count() > voters().count() / 2
     };
     members.iter().find(is_removable).map(|one| &one.member)
@@ -84,7 +82,7 @@ mod tests {
             ("a restart", vec![a, b, ("c", 29, true, false)], None),
             ("a Node that is only NotReady", vec![a, b, ("c", 900, true, true)], None),
             ("an API server without a kubelet", vec![a, b, ("c", 900, false, false)], None),
-            ("a new host has its name", vec![a, b, ("b", 30, true, true)], Some(2)),
+            ("two members with the default name", vec![a, b, ("b", 30, true, true)], None),
             ("no quorum would be left", vec![a, ("b", 5, true, true), ("c", 30, true, false)], None),
         ] {
             let observe =
