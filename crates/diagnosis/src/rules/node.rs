@@ -116,8 +116,9 @@ fn bad_condition(node: &Node, bad: &NodeCondition) -> Finding {
         "PIDPressure" => {
             finding.remedy("stop the Pod that leaks processes, and set the kubelet's podPidsLimit")
         }
-        "NetworkUnavailable" => finding
-            .remedy("check kube-proxy or the CNI plugin on the host, and the firewall between the Nodes"),
+        "NetworkUnavailable" => finding.remedy(
+            "check kube-proxy or the CNI plugin on the host, and for a firewall or NAT between the Nodes",
+        ),
         _ => finding,
     }
     .inspect(kubectl!("", "describe", node.reference()))
