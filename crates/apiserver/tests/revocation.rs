@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::Reason;
 use api::types::core::v1::Namespace;
 use api::types::rbac::v1::ClusterRoleBinding;
-use client::{Client, DeleteOptions};
+use client::{Client, DeleteOptions, Material, Session};
 use daemon::{Clock as _, SystemClock};
 use http_body_util::BodyExt as _;
 use kubeadm::commands::init::ensure_roles;
@@ -51,6 +51,30 @@ async fn one_certificate_is_refused_by_every_server_and_its_watch_ends() -> anyh
     second.restart().await?;
     poll("the restarted server refuses it", TIMEOUT, async || holds(is_refused(&second, &leaked).await?))
         .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_client_uses_its_renewed_certificate_after_the_old_one_expires() -> anyhow::Result<()> {
+    let (plane, directory) = (ControlPlane::start().await?, tempfile::tempdir()?);
+    let file = directory.path().join("client.pem");
+    let renew = |lifetime| -> anyhow::Result<()> {
+        let subject = Subject::client("jane", &["system:masters"]);
+        let pair = plane.authority().issue_for(&subject, SystemClock.now(), lifetime)?;
+        Ok(std::fs::write(&file, pair.certificate + &pair.key)?)
+    };
+    renew(Some(Duration::from_secs(2)))?;
+    let identity = Some((Material::File(file.clone()), Material::File(file.clone())));
+    let client = Client::new(&Session { identity, ..plane.session_with(None, None) }, "test")?;
+    poll("the certificate expires", TIMEOUT, async || {
+        let answer = client.get::<Namespace>("", "default").await;
+        holds(answer.is_err_and(|status| status.reason == Reason::Unauthorized))
+    })
+    .await?;
+    renew(None)?;
+    poll("the renewed one is used", TIMEOUT, async || {
+        holds(client.get::<Namespace>("", "default").await.is_ok())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

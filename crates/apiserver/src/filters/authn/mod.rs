@@ -16,12 +16,14 @@ mod x509;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::Status;
 use daemon::Clock;
 use daemon::server::Peer;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use tokio::time::Instant;
 
 pub use bootstrap_token::{BootstrapTokenError, BootstrapTokens};
 pub use flags::AuthenticationFlags;
@@ -152,8 +154,9 @@ impl Authenticator {
         Self { revocations: Some(revocations), ..self }
     }
 
-    /// The identity in the verified certificate of a client or a front proxy.
-    fn identity<'a>(&self, peer: &'a Peer) -> Option<&'a x509::Identity> {
+    /// The identity in the verified certificate of a client or a front proxy, and the time of its
+    /// connection's first request.
+    fn connection<'a>(&self, peer: &'a Peer) -> Option<&'a (Option<x509::Identity>, Instant)> {
         let parse = || {
             let chain = peer.certificates.as_ref().or(peer.front_proxy.as_ref())?;
             let identity = x509::identity(chain.first()?)?;
@@ -162,7 +165,22 @@ impl Authenticator {
             }
             Some(identity)
         };
-        peer.remember(parse)?.as_ref()
+        peer.remember(|| (parse(), Instant::now()))
+    }
+
+    fn identity<'a>(&self, peer: &'a Peer) -> Option<&'a x509::Identity> {
+        self.connection(peer)?.0.as_ref()
+    }
+
+    /// Makes a client whose certificate is refused connect again, because only then does it present a
+    /// renewed one.
+    fn refuse_certificate(&self, peer: &Peer) -> Status {
+        // A call that meets the GOAWAY fails with a transport error, which would hide the cause from a command.
+        const MIN_AGE: Duration = Duration::from_secs(3);
+        if self.connection(peer).is_some_and(|(_, since)| since.elapsed() >= MIN_AGE) {
+            peer.go_away();
+        }
+        Status::unauthorized()
     }
 
     /// Whether the peer's certificate is revoked. If it is revoked later, the connection is closed.
@@ -215,7 +233,7 @@ impl Authenticator {
             None if has_ended || peer.refused.is_some() => {
                 let why = peer.refused.as_deref().unwrap_or("it has expired or is revoked");
                 tracing::debug!(peer = %peer.address, why, "client certificate authentication failed");
-                Err(Status::unauthorized())
+                Err(self.refuse_certificate(peer))
             }
             None => Ok(Arc::new(User::anonymous())),
         }

@@ -103,6 +103,10 @@ impl StartupListener {
     async fn member(&self, request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
         // The list is in the store, so a server that is still starting cannot know it.
         let is_revoked = self.front.borrow().as_ref().is_some_and(|front| front.is_revoked(peer));
+        if is_revoked || peer.refused.is_some() {
+            // Only a new connection brings the member's renewed certificate.
+            peer.go_away();
+        }
         if is_revoked || !is_certified_for(peer, MEMBERS) {
             return refused(&Status::unauthorized());
         }
