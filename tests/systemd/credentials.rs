@@ -125,6 +125,22 @@ fn grow(hosts: &[Machine]) -> anyhow::Result<()> {
     first.run("kubeadm backup --passphrase-file /root/passphrase /root/before.backup").map(drop)
 }
 
+/// A member revokes its own certificate, and then another's, which its monitor must learn elsewhere.
+fn revoke_members(hosts: &[Machine]) -> anyhow::Result<()> {
+    const FILE: &str = "/etc/kubernetes/pki/apiserver-store-client.crt";
+    let held = |host: &Machine| host.run(&format!("cat {FILE}"));
+    hosts[1].write("/root/other.crt", &held(&hosts[2])?)?;
+    for (index, target) in [(1, "apiserver-store-client"), (2, "/root/other.crt")] {
+        let (host, before) = (&hosts[index], held(&hosts[index])?);
+        hosts[1].run(&format!("kubeadm certs revoke {target}"))?;
+        wait("the member has a new certificate", || Ok(held(host)? != before))?;
+        wait("the member writes again", || {
+            kubectl(host, &format!("annotate namespace default --overwrite member={index}")).map(|_| true)
+        })?;
+    }
+    Ok(())
+}
+
 fn rotate_secrets_key(hosts: &[Machine]) -> anyhow::Result<()> {
     let version = || kubectl(&hosts[0], "get secret early -o jsonpath={.metadata.resourceVersion}");
     let before = version()?;
@@ -248,6 +264,7 @@ fn story(hosts: &[Machine]) -> anyhow::Result<()> {
     step("certificates are revoked", revokes(&hosts[0]))?;
     if hosts.len() > 1 {
         step("three control planes and a worker", grow(hosts))?;
+        step("store members' certificates are revoked", revoke_members(hosts))?;
         step("the Secrets key", rotate_secrets_key(hosts))?;
         step("the ServiceAccount key", rotate_service_account_key(hosts))?;
         step("the CA", rotate_ca(hosts))?;

@@ -43,13 +43,16 @@ pub async fn revoke(host: &Host, target: &str, now: Timestamp, say: &dyn Fn(&str
     let session = own_session(host, now)?;
     let client = connect(&session)?;
     let members = client.members().await.context("cannot list the API servers")?;
-    add(&client, Entries::from([(id.clone(), note.clone())]))
-        .await
-        .context("cannot revoke the certificate")?;
+    // Renewal comes first, because a store member whose certificate is refused serves no request. The copy
+    // comes before that, so that an interruption cannot lose the old certificate's ID.
     let lock = installation::lock(host)?;
-    let revoked = merge_copy(host, &client).await?;
-    renew_revoked(host, &revoked, now, say).await?;
+    let revoked = extend_copy(host, Entries::from([(id.clone(), note.clone())]))?;
+    let renewed = renew_revoked(host, &revoked, now, say).await;
     drop(lock);
+    add(&client, revoked)
+        .await
+        .context("cannot list the certificate yet; kubeadm-monitor.service on this host keeps trying")?;
+    renewed.context("the certificate is revoked, but this host still uses it")?;
     let mut earlier = Vec::new();
     for member in members {
         let server = format!("https://{}", member.address);
@@ -75,11 +78,14 @@ pub async fn revoke(host: &Host, target: &str, now: Timestamp, say: &dyn Fn(&str
 
 /// Makes the cluster's list and this host's copy equal, and renews this host's revoked certificates.
 pub(super) async fn synchronize(host: &Host, now: Timestamp, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let revoked = merge_copy(host, &connect(&own_session(host, now)?)?).await?;
-    let Some(_lock) = (!revoked.is_empty()).then(|| installation::try_lock(host)).flatten() else {
-        return Ok(());
-    };
-    renew_revoked(host, &revoked, now, say).await
+    let merged = merge_copy(host, now).await;
+    let revoked = extend_copy(host, Entries::new())?;
+    if !revoked.is_empty()
+        && let Some(_lock) = installation::try_lock(host)
+    {
+        renew_revoked(host, &revoked, now, say).await?;
+    }
+    merged
 }
 
 /// The digest to list, and its note.
@@ -136,12 +142,13 @@ fn certificate_in(path: &Path) -> anyhow::Result<String> {
     Ok(String::from_utf8(certificate.read()?)?)
 }
 
-/// A session with a certificate that is never stored, because any stored one may be the revoked one.
+/// A session with a certificate that is never stored, because any stored one may be the revoked one. It fails
+/// over as the kubelet does, because this host's API server may have lost its place in the store with it.
 fn own_session(host: &Host, now: Timestamp) -> anyhow::Result<Session> {
     let subject = Subject::client("kubeadm-revocation", &["system:masters"]);
     let pair = Folder::new(&host.pki).authority(now)?.issue(&subject, now)?;
     let identity = (Material::Bytes(pair.certificate.into_bytes()), Material::Bytes(pair.key.into_bytes()));
-    Ok(Session { identity: Some(identity), ..Session::from_file(&host.kubeconfig("super-admin.conf"))? })
+    Ok(Session { identity: Some(identity), ..Session::from_file(&host.kubeconfig("kubelet.conf"))? })
 }
 
 fn connect(session: &Session) -> anyhow::Result<Client> {
@@ -171,24 +178,32 @@ fn copy_file(host: &Host) -> PathBuf {
     host.kubelet_pki().join("revoked-certificates.json")
 }
 
-/// Returns the union of the cluster's list and this host's copy, which both have afterwards.
-async fn merge_copy(host: &Host, client: &Client) -> anyhow::Result<Entries> {
+/// Adds entries to this host's copy, and returns all that it has.
+fn extend_copy(host: &Host, entries: Entries) -> anyhow::Result<Entries> {
     let path = copy_file(host);
     let mut copy: LocalCopy = if path.exists() {
         decode_versioned(&read(&path)?, &path.to_string_lossy())?
     } else {
         LocalCopy::default()
     };
-    let known = listed(client).await.context("cannot read the revoked certificates")?;
-    let (copied, in_cluster) = (copy.revoked.len(), known.len());
-    copy.revoked.extend(known);
-    if copy.revoked.len() > copied {
+    let before = copy.revoked.len();
+    copy.revoked.extend(entries);
+    if copy.revoked.len() > before {
         write_secret(&path, &encode_versioned(&copy)?)?;
     }
-    if copy.revoked.len() > in_cluster {
-        add(client, copy.revoked.clone()).await.context("cannot list the revoked certificates again")?;
-    }
     Ok(copy.revoked)
+}
+
+/// Gives the cluster's list and this host's copy each other's entries.
+async fn merge_copy(host: &Host, now: Timestamp) -> anyhow::Result<()> {
+    let client = connect(&own_session(host, now)?)?;
+    let known = listed(&client).await.context("cannot read the revoked certificates")?;
+    let in_cluster = known.len();
+    let all = extend_copy(host, known)?;
+    if all.len() > in_cluster {
+        add(&client, all).await.context("cannot list the revoked certificates again")?;
+    }
+    Ok(())
 }
 
 async fn renew_revoked(
@@ -210,6 +225,19 @@ async fn renew_revoked(
 mod tests {
     use super::*;
     use crate::fixtures;
+
+    #[tokio::test]
+    async fn a_host_renews_its_revoked_certificate_without_an_api_server() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        fixtures::control_plane(&host);
+        std::fs::remove_file(host.kubeconfig("kubelet.conf")).unwrap();
+        let id = || identify(&host, crate::pki::STORE_CLIENT, &|_| {}).unwrap();
+        let revoked = id();
+        extend_copy(&host, Entries::from([revoked.clone()])).unwrap();
+        assert!(synchronize(&host, fixtures::NOW, &|_| {}).await.is_err());
+        assert_ne!(id().0, revoked.0);
+    }
 
     #[test]
     fn only_client_certificates_of_this_cluster_are_revoked() {
