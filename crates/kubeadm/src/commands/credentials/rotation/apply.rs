@@ -114,7 +114,9 @@ pub(super) fn needs_restart(step: &Step, daemon: &str) -> bool {
 fn new_authority<'a>(host: &Host, step: &'a Step) -> anyhow::Result<&'a str> {
     let [new, cross] = bundle::blocks(&step.public)[..] else { anyhow::bail!("the announced CA is damaged") };
     let trusted = read(&host.pki.join("ca.crt"))?;
-    let is_vouched_for = certificate::read(cross)?.is_authority
+    // Anybody can put a trusted key into a certificate with another name, which would then verify no server.
+    let is_vouched_for = bundle::issuer(new, new).is_some()
+        && certificate::read(cross)?.is_authority
         && Digest::of_pem(cross)? == Digest::of_pem(new)?
         && bundle::issuer(cross, &trusted).is_some();
     ensure!(is_vouched_for || trusted.contains(new), "no CA that this host trusts has signed the new one");

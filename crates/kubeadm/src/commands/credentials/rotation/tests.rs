@@ -93,6 +93,18 @@ fn a_host_refuses_a_foreign_ca_and_files_that_are_not_its_own() {
     assert!(apply::check(&host, &daemons, &step).is_err());
 }
 
+#[test]
+fn a_host_refuses_its_own_ca_key_in_somebody_elses_certificate() {
+    let root = tempfile::tempdir().unwrap();
+    let host = control_plane(&root, "host");
+    let public_key = rcgen::KeyPair::from_pem(&file(&host, "ca.key")).unwrap();
+    let stranger =
+        rcgen::Issuer::new(rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    let forged = rcgen::CertificateParams::default().signed_by(&public_key, &stranger).unwrap();
+    let step = Step { public: forged.pem() + &file(&host, "ca.crt"), ..start(&host, Credential::Ca).0 };
+    assert!(apply::check(&host, &[], &step).is_err());
+}
+
 #[tokio::test]
 async fn a_key_is_accepted_before_it_is_used() {
     let root = tempfile::tempdir().unwrap();
