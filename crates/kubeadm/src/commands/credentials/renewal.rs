@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api::types::core::v1::Node;
-use client::{Client, Material, Patch, Session, Trust};
+use client::{Client, Material, Patch, Session, Trust, failover};
 use daemon::Clock;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -107,7 +107,7 @@ pub async fn renew_with_token(
     let trusted = if digests.is_empty() {
         read(&host.pki.join("ca.crt"))?
     } else {
-        discovery::find(session.server.trim_start_matches("https://"), digests).await?.authority
+        discover(&session, digests).await?
     };
     session.trust = Trust::Authority(Material::Bytes(trusted.clone().into_bytes()));
     (session.identity, session.token) = (None, Some(Material::Bytes(token.reveal().into_bytes())));
@@ -138,4 +138,46 @@ pub async fn renew_with_token(
         }
     }
     certs::renew(host, "kubelet-serving", None, now, say).await
+}
+
+/// The CA with one of the digests, from any known API server: the one that this host joined through may be gone.
+async fn discover(session: &Session, digests: &[Digest]) -> anyhow::Result<String> {
+    let mut servers = session.servers_file.as_deref().map(failover::known_servers).unwrap_or_default();
+    servers.retain(|server| *server != session.server);
+    let mut errors = Vec::new();
+    for server in [&session.server].into_iter().chain(&servers) {
+        match discovery::find(server.trim_start_matches("https://"), digests).await {
+            Ok(found) => return Ok(found.authority),
+            Err(error) => errors.push(format!("{error:#}")),
+        }
+    }
+    anyhow::bail!("no API server has shown the CA: {}", errors.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures;
+
+    #[tokio::test]
+    async fn every_known_server_is_asked_for_the_ca() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        fixtures::control_plane(&host);
+        // Bound but not listening, so that they refuse connections.
+        let sockets = [(); 2].map(|()| tokio::net::TcpSocket::new_v4().unwrap());
+        let [first, other] = sockets.each_ref().map(|socket| {
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            socket.local_addr().unwrap()
+        });
+        let file = root.path().join("api-servers");
+        std::fs::write(&file, format!("https://{other}\n")).unwrap();
+        let session = Session {
+            server: format!("https://{first}"),
+            servers_file: Some(file),
+            ..Session::from_file(&host.kubeconfig("kubelet.conf")).unwrap()
+        };
+        let error = discover(&session, &[]).await.unwrap_err().to_string();
+        assert!(error.contains(&first.to_string()) && error.contains(&other.to_string()), "{error}");
+    }
 }
