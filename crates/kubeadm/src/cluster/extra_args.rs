@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::str::FromStr;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use api::types::core::v1::ConfigMap;
@@ -136,6 +137,28 @@ impl ExtraArgs {
         self
     }
 
+    /// Like [`Self::merged`], but refuses a change of the shutdown periods that leaves regular Pods no time.
+    pub(crate) fn changed_by(self, changes: &Self) -> anyhow::Result<Self> {
+        let before = self.shutdown_periods();
+        let changed = self.merged(changes);
+        if let after @ [Some(all), Some(critical)] = changed.shutdown_periods()
+            && after != before
+        {
+            ensure!(
+                all.is_zero() || critical < all,
+                "kubelet --shutdown-grace-period ({all:?}) must exceed --shutdown-grace-period-critical-pods \
+                 ({critical:?}); set both"
+            );
+        }
+        Ok(changed)
+    }
+
+    fn shutdown_periods(&self) -> [Option<Duration>; 2] {
+        let mut kubelet = Daemon { name: "kubelet", flags: Vec::new() };
+        self.configure(&mut kubelet);
+        SHUTDOWN_PERIODS.map(|(name, _)| kubelet.flag(name).and_then(api::duration::parse))
+    }
+
     fn of<'a>(&'a self, daemon: &'a str) -> impl Iterator<Item = (&'a String, &'a Vec<String>)> {
         let scopes = self.0.iter().filter(move |(scope, _)| {
             scope.trim_start_matches("node-").trim_start_matches("default-") == daemon
@@ -191,24 +214,6 @@ impl ExtraArgs {
     }
 }
 
-/// Refuses a change of the kubelet's shutdown periods that leaves regular Pods no time.
-pub(crate) fn check_shutdown_periods(before: &[Daemon], after: &[Daemon]) -> anyhow::Result<()> {
-    let periods = |daemons: &[Daemon]| {
-        let kubelet = daemons.iter().find(|daemon| daemon.name == "kubelet");
-        SHUTDOWN_PERIODS.map(|(name, _)| kubelet?.flag(name).and_then(api::duration::parse))
-    };
-    if let changed @ [Some(all), Some(critical)] = periods(after)
-        && changed != periods(before)
-    {
-        ensure!(
-            all.is_zero() || critical < all,
-            "kubelet --shutdown-grace-period ({all:?}) must exceed --shutdown-grace-period-critical-pods \
-             ({critical:?}); set both"
-        );
-    }
-    Ok(())
-}
-
 fn managed_by(daemon: &str, flag: &str) -> Option<&'static str> {
     MANAGED.iter().find(|managed| (managed.0, managed.1) == (daemon, flag)).map(|managed| managed.2)
 }
@@ -259,12 +264,10 @@ mod tests {
         let short = flags("kubelet", "shutdown-grace-period=10s");
         assert_eq!(arguments(&short.over_new_cluster_defaults()), ["--shutdown-grace-period=10s"]);
         for (period, is_valid) in [("10s", false), ("0s", true), ("2m", true)] {
-            let changed = new.clone().merged(&flags("kubelet", &format!("shutdown-grace-period={period}")));
-            assert_eq!(
-                check_shutdown_periods(&kubelet(&new), &kubelet(&changed)).is_ok(),
-                is_valid,
-                "{period}"
-            );
+            for scope in ["kubelet", THIS_KUBELET] {
+                let change = flags(scope, &format!("shutdown-grace-period={period}"));
+                assert_eq!(new.clone().changed_by(&change).is_ok(), is_valid, "{scope} {period}");
+            }
         }
     }
 

@@ -55,7 +55,7 @@ pub(crate) async fn join_with(
     check_attempt(host, options, is_resumed, say)?;
     let network =
         fit_network(NetworkConfig::from_config_map(&map)?, &options.cluster, options.address, secondary_ip)?;
-    let extra_args = ExtraArgs::from_config_map(&map)?.merged(own_args);
+    let extra_args = ExtraArgs::from_config_map(&map)?.changed_by(own_args)?;
     let mut installation = options.installation(
         host,
         &Setup { features: features::of_config_map(&map), pins_address, network, extra_args },

@@ -124,7 +124,7 @@ pub async fn join_with(
             && network.secondary_node_ip.is_none()
             && host::default_route_address() == Some(joined.address),
         network,
-        extra_args: host::static_pods::enable(host, ExtraArgs::from_config_map(&map)?.merged(own_args)),
+        extra_args: host::static_pods::enable(host, ExtraArgs::from_config_map(&map)?.changed_by(own_args)?),
     };
     installation.check(&installation.extra_args)?;
     fixed.push(("cluster ID", map.metadata.uid.unwrap_or_default()));

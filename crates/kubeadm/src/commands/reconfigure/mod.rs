@@ -140,9 +140,8 @@ pub async fn reconfigure(
         Previous::of(&installation, unready.map(|daemon| daemon.name.to_owned()).collect())
     });
     changes.apply_to_network(&mut installation.network)?;
-    installation.extra_args = installation.extra_args.merged(&changes.extra_args);
+    installation.extra_args = installation.extra_args.changed_by(&changes.extra_args)?;
     installation.check(&changes.extra_args)?;
-    extra_args::check_shutdown_periods(&before, &installation.daemons())?;
     if let Some(wanted) = changes.address {
         use_address(&mut installation, wanted, clock, say).await?;
     }
