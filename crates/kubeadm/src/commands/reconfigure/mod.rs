@@ -5,6 +5,7 @@
 mod rollback;
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use api::types::core::v1::ConfigMap;
@@ -24,7 +25,7 @@ use crate::host::installation::{self, Installation};
 use crate::host::{self, Host, NODE_KUBECONFIGS};
 use crate::host::{address, systemd};
 use crate::host::{preflight, program, proxy_identity};
-use crate::pki::kubeconfigs;
+use crate::pki::{bundle, kubeconfigs};
 
 /// The address of a host.
 #[derive(Clone, Copy, Debug)]
@@ -142,6 +143,7 @@ pub async fn reconfigure(
     changes.apply_to_network(&mut installation.network)?;
     installation.extra_args = installation.extra_args.changed_by(&changes.extra_args)?;
     installation.check(&changes.extra_args)?;
+    check_token_keys(host, &before, &installation.daemons())?;
     if let Some(wanted) = changes.address {
         use_address(&mut installation, wanted, clock, say).await?;
     }
@@ -180,6 +182,29 @@ pub async fn reconfigure(
     }
     address::certify_kubelet(&installation, clock.now()).await?;
     publish(&installation, changes, say).await
+}
+
+/// Refuses a change after which the API server would reject the ServiceAccount tokens that it signs. No
+/// rollback would follow, because the server still becomes ready.
+fn check_token_keys(host: &Host, before: &[Daemon], after: &[Daemon]) -> anyhow::Result<()> {
+    let private = host.pki.join("sa.key");
+    let rejects_own_tokens = |daemon: &Daemon| {
+        let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+        let own = [read(&host.pki.join("sa.pub")), read(&private)];
+        let has_own_key = |text: String| {
+            own.iter().any(|pem| bundle::blocks(pem).first().is_some_and(|key| text.contains(*key)))
+        };
+        let files = daemon.flags.iter().filter(|(flag, _)| flag == "service-account-key-file");
+        daemon.flag("service-account-signing-key-file").map(Path::new) == Some(private.as_path())
+            && !files.map(|(_, path)| read(Path::new(path))).any(has_own_key)
+    };
+    ensure!(
+        before.iter().any(rejects_own_tokens) || !after.iter().any(rejects_own_tokens),
+        "this service-account-key-file replaces {}, so every token would be refused. To accept another key too, \
+         give the flag once for each file. To replace the key: kubeadm certs rotate service-account-key",
+        host.pki.join("sa.pub").display()
+    );
+    Ok(())
 }
 
 /// Writes the units, and removes or restarts the daemons that differ from `before`.
@@ -334,4 +359,31 @@ async fn publish_features(client: &Client, node: &str, changes: &Changes) -> any
         .await
         .map(drop)
         .context("cannot record the features")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::extra_args::ExtraArg;
+    use crate::fixtures;
+
+    #[test]
+    fn the_signing_key_stays_among_the_accepted_ones() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let mut installation = fixtures::control_plane(&host);
+        let before = installation.daemons();
+        let other = rcgen::KeyPair::generate().unwrap().public_key_pem();
+        std::fs::write(host.pki.join("sa2.pub"), other).unwrap();
+        for (files, is_valid) in [("sa2.pub", false), ("sa.pub sa2.pub", true), ("sa.key", true)] {
+            let flag = |file: &str| -> ExtraArg {
+                format!("service-account-key-file={}", host.pki.join(file).display()).parse().unwrap()
+            };
+            let flags: Vec<ExtraArg> = files.split(' ').map(flag).collect();
+            installation.extra_args = ExtraArgs::default().with("kube-apiserver", &flags);
+            let after = installation.daemons();
+            assert_eq!(check_token_keys(&host, &before, &after).is_ok(), is_valid, "{files}");
+            assert!(check_token_keys(&host, &after, &after).is_ok(), "{files}");
+        }
+    }
 }
