@@ -62,6 +62,15 @@ impl Changes {
         self.enable.iter().chain(&self.disable).any(|feature| !feature.is_network())
     }
 
+    /// The message after a rollback. The new API server stays, because it has answered and the old one may not.
+    const fn rolled_back(&self) -> &'static str {
+        if self.api_server.is_some() {
+            "the change was rolled back, except for --api-server"
+        } else {
+            "the change was rolled back"
+        }
+    }
+
     fn apply_to(&self, features: &mut Features) {
         features.extend(self.enable.iter().filter(|feature| !feature.is_network()));
         features.retain(|feature| !self.disable.contains(feature));
@@ -170,7 +179,7 @@ pub async fn reconfigure(
         say(&format!("[reconfigure] Rolling back: {error:#}"));
         let rolled_back = roll_back(installation, &previous, restarts_all, clock, say).await;
         rolled_back.context("the change failed, and so did its rollback; run kubeadm reconfigure again")?;
-        return Err(error.context("the change was rolled back"));
+        return Err(error.context(changes.rolled_back()));
     }
     Previous::discard(host)?;
     if !changes.extra_names.is_empty() {
@@ -366,6 +375,13 @@ mod tests {
     use super::*;
     use crate::cluster::extra_args::ExtraArg;
     use crate::fixtures;
+
+    #[test]
+    fn a_rollback_names_the_api_server_that_it_keeps() {
+        let changes = Changes { api_server: Some("10.0.0.2:6443".to_owned()), ..Changes::default() };
+        assert!(changes.rolled_back().contains("--api-server"));
+        assert!(!Changes::default().rolled_back().contains("--api-server"));
+    }
 
     #[test]
     fn the_signing_key_stays_among_the_accepted_ones() {
