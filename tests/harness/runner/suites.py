@@ -43,6 +43,8 @@ LINTS = [
           (tool("shellcheck"), tool("ruff", PIP), tool("mypy", PIP)), is_check=True),
     Suite("workflows", "actionlint on the GitHub Actions workflows", "actionlint .github/workflows/*.yaml",
           (tool("actionlint"), tool("shellcheck")), is_check=True),
+    Suite("alerts", "the alert rules, with promtool", "promtool test rules tests/alerts.yml",
+          (tool("promtool"),), is_check=True),
     Suite("licenses", "cargo-deny: banned crates, licenses and sources",
           "cargo-deny --locked --log-level error check bans licenses sources",
           (COMPILER, tool("cargo-deny")), is_check=True),
