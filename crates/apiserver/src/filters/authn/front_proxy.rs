@@ -44,7 +44,7 @@ impl FrontProxyFlags {
     pub(super) fn user(&self, peer: &Peer, headers: &mut HeaderMap, now: Timestamp) -> Option<User> {
         let leaf = peer.front_proxy.as_ref()?.first()?;
         let name = first(headers, &self.requestheader_username_headers)?;
-        let Identity { user: proxy, until } = x509::identity(leaf)?;
+        let Identity { user: proxy, until, .. } = x509::identity(leaf)?;
         if until < now {
             return None;
         }
