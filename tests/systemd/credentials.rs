@@ -1,14 +1,12 @@
 //! The runbooks of docs/credentials.md. The rotations of three control planes and a worker run with
 //! `CORTEN_CREDENTIALS_SUITE=all`.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, ensure};
 use testkit::systemd::{Fabric, IMAGES, Machine, Testbed};
 
-use crate::{APPLICATION, is_ready, kubectl, step, wait};
+use crate::writer::while_writing;
+use crate::{APPLICATION, interrupt, is_ready, kubectl, step, wait};
 
-const LONGEST_GAP_MILLISECONDS: u64 = 10_000;
 const AS_SUPER_ADMIN: &str = "export KUBECONFIG=/etc/kubernetes/super-admin.conf;";
 const TOKEN_SECRET: &str = r#"{"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
     "metadata": {"name": "kept", "annotations": {"kubernetes.io/service-account.name": "default"}}}"#;
@@ -44,63 +42,18 @@ fn join_command(host: &Machine, flags: &str) -> anyhow::Result<String> {
     Ok(host.run(&format!("kubeadm token create --print-join-command {flags}"))?.trim().to_owned())
 }
 
-/// Runs `rotation` beside a writer, none of whose acknowledged writes may be lost or late.
-fn while_writing(
-    hosts: &[Machine],
-    name: &str,
-    rotation: impl FnOnce() -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let first = &hosts[0];
-    let addresses =
-        kubectl(first, "get endpointslice kubernetes -o 'jsonpath={.endpoints[*].addresses[0]}'")?;
-    kubectl(first, &format!("create namespace {name}"))?;
-    first.run(&format!("systemd-run --unit {name} sh /root/writer.sh {name} {addresses}"))?;
-    let log = || first.run(&format!("cat /root/{name}.log"));
-    wait("the first write", || Ok(!log()?.is_empty()))?;
-    rotation()?;
-    let length = log()?.len();
-    wait("a write after the rotation", || Ok(log()?.len() > length))?;
-    first.run(&format!("systemctl stop {name}"))?;
-
-    let log = log()?;
-    let writes: Vec<(&str, &str)> = log.lines().filter_map(|line| line.split_once(' ')).collect();
-    let times = writes.iter().map(|(time, _)| time.parse()).collect::<Result<Vec<u64>, _>>()?;
-    let gap = times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().context("too few writes")?;
-    eprintln!("{name}: {} writes; the longest gap is {gap} ms", writes.len());
-    ensure!(gap <= LONGEST_GAP_MILLISECONDS, "no write succeeded for {gap} ms");
-    for host in &hosts[..3] {
-        let listed = kubectl(host, &format!("get secrets -n {name} -o name"))?;
-        let stored: BTreeSet<&str> = listed.lines().filter_map(|line| line.strip_prefix("secret/")).collect();
-        let lost = writes.iter().find(|(_, name)| !stored.contains(name));
-        ensure!(lost.is_none(), "{} has lost {lost:?}", host.name());
-    }
-    Ok(())
-}
-
-/// Kills the command when it has printed each of `lines`.
-fn interrupt(host: &Machine, command: &str, lines: &[&str]) -> anyhow::Result<()> {
-    lines.iter().try_for_each(|line| {
-        let script = format!(
-            ": > /root/log; {command} >> /root/log 2>&1 & \
-             while kill -0 $! && ! grep -q '{line}' /root/log; do sleep 0.02; done; \
-             kill -9 $!; wait; cat /root/log; grep -q '{line}' /root/log"
-        );
-        host.run(&script).map(drop)
-    })
-}
-
 fn accepts_token(host: &Machine, token: &str) -> bool {
     let flags =
         "--kubeconfig=/dev/null --server=https://127.0.0.1:6443 --certificate-authority=/root/first-ca.crt";
     host.run(&format!("kubectl {flags} --token={} auth whoami", token.trim())).is_ok()
 }
 
-fn containers(host: &Machine) -> anyhow::Result<String> {
+pub(crate) fn containers(host: &Machine) -> anyhow::Result<String> {
     host.run("ctr -n k8s.io tasks list | sort")
 }
 
 /// The kubelet takes Pods' requests, and the API server verifies it.
-fn worker_serves(hosts: &[Machine]) -> anyhow::Result<()> {
+pub(crate) fn worker_serves(hosts: &[Machine]) -> anyhow::Result<()> {
     let (first, worker) = (&hosts[0], hosts[3].name());
     wait("the worker serves logs", || {
         let pod =
@@ -114,14 +67,12 @@ fn grow(hosts: &[Machine]) -> anyhow::Result<()> {
     for (host, flags) in hosts[1..].iter().zip(["--control-plane", "--control-plane", ""]) {
         host.run(&format!("{} --image-archives {IMAGES}", join_command(first, flags)?))?;
     }
-    first.write("/root/writer.sh", include_str!("writer.sh"))?;
     first.write("/root/application.yaml", APPLICATION)?;
     first.write("/root/token.json", TOKEN_SECRET)?;
     kubectl(first, "apply -f /root/application.yaml -f /root/token.json")?;
     kubectl(first, "create secret generic early --from-literal=word=early")?;
     worker_serves(hosts)?;
     first.write("/root/passphrase", "correct horse\n")?;
-    first.run("cp /etc/kubernetes/pki/ca.crt /root/first-ca.crt")?;
     first.run("kubeadm backup --passphrase-file /root/passphrase /root/before.backup").map(drop)
 }
 

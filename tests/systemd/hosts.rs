@@ -4,7 +4,7 @@
 use anyhow::{Context as _, ensure};
 use testkit::systemd::{Fabric, IMAGES, Machine, Testbed};
 
-use crate::{is_ready, kubectl, running, step, wait};
+use crate::{interrupt, is_ready, kubectl, running, step, wait};
 
 const ADMIN: &str = "/etc/kubernetes/admin.conf";
 const EARLY_COPY: &str = "/root/early.conf";
@@ -28,18 +28,6 @@ spec:
       lifecycle: {preStop: {exec: {command: [sh, -c, 'echo stopped > /host/pre-stop']}}}
 ";
 
-/// Runs a command, and kills it when it has printed `words`.
-fn interrupt(host: &Machine, command: &str, words: &str) -> anyhow::Result<()> {
-    let script = format!(
-        ": > /root/output; {command} >> /root/output 2>&1 & pid=$!; \
-         until grep -qF '{words}' /root/output || ! kill -0 $pid; do sleep 0.01; done; \
-         kill -KILL $pid; wait; cat /root/output"
-    );
-    let output = host.run(&script)?;
-    ensure!(output.contains(words), "{command} ended before {words:?}:\n{output}");
-    Ok(())
-}
-
 fn join_command(plane: &Machine, flags: &str) -> anyhow::Result<String> {
     let command = plane.run(&format!("kubeadm token create --print-join-command {flags}"))?;
     Ok(format!("{} --image-archives {IMAGES}", command.trim()))
@@ -47,11 +35,11 @@ fn join_command(plane: &Machine, flags: &str) -> anyhow::Result<String> {
 
 fn init_resumes(plane: &Machine) -> anyhow::Result<()> {
     let init = format!("kubeadm init --image-archives {IMAGES} --apiserver-cert-extra-sans k8s.example");
-    interrupt(plane, &init, "[certs]")?;
+    interrupt(plane, &init, &["[certs]"])?;
     let error = plane.refused(&format!("{init} --node-name other"))?;
     ensure!(error.contains("unfinished installation"), "{error}");
     for words in ["Starting kube-apiserver", "[addons]", "Starting kubelet"] {
-        interrupt(plane, &init, words)?;
+        interrupt(plane, &init, &[words])?;
     }
     let output = plane.run(&init)?;
     ensure!(output.contains("Resuming") && output.contains("kubeadm join"), "{output}");
@@ -67,7 +55,7 @@ fn init_resumes(plane: &Machine) -> anyhow::Result<()> {
 fn a_worker_joins_behind_nat(plane: &Machine, worker: &Machine) -> anyhow::Result<()> {
     worker.run(&format!("ip address add {PRIVATE_ADDRESS}/32 dev host0"))?;
     let join = format!("{} --node-ip {PRIVATE_ADDRESS}", join_command(plane, "")?);
-    interrupt(worker, &join, "[kubelet-check]")?;
+    interrupt(worker, &join, &["[kubelet-check]"])?;
     wait("the unfinished worker is Ready", || is_ready(plane, worker.name()))?;
     let output = worker.run(&join)?;
     ensure!(output.contains("[WARNING NAT]"), "{output}");
@@ -94,7 +82,7 @@ fn reconfigure_rolls_back(plane: &Machine) -> anyhow::Result<()> {
     let before = settings()?;
     for is_interrupted in [false, true] {
         if is_interrupted {
-            interrupt(plane, BAD_FLAG, "Restarting kube-apiserver")?;
+            interrupt(plane, BAD_FLAG, &["Restarting kube-apiserver"])?;
         }
         let error = plane.refused(BAD_FLAG)?;
         ensure!(error.contains("the change was rolled back"), "{error}");
@@ -107,7 +95,7 @@ fn reconfigure_rolls_back(plane: &Machine) -> anyhow::Result<()> {
 fn a_control_plane_joins(first: &Machine, host: &Machine) -> anyhow::Result<()> {
     let join = join_command(first, "--control-plane")?;
     for words in ["[download-certs]", "Starting kube-apiserver", "Starting kubelet"] {
-        interrupt(host, &join, words)?;
+        interrupt(host, &join, &[words])?;
     }
     host.run(&join)?;
     let names = host.run("openssl x509 -in /etc/kubernetes/pki/apiserver.crt -noout -ext subjectAltName")?;

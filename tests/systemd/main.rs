@@ -6,6 +6,7 @@
 //! The hosts are those of [`testkit::systemd`], with the real package installed. Needs root.
 
 mod backups;
+mod credentials;
 mod hosts;
 mod manual;
 mod members;
@@ -15,10 +16,10 @@ mod package;
 mod planes;
 mod reconfigure;
 mod recovery;
+mod rolling_upgrade;
 mod routed;
 mod tutorial;
-
-mod credentials;
+mod writer;
 
 use anyhow::{Context as _, ensure};
 use testkit::systemd::{Fabric, IMAGES, Machine, TIMEOUT, Testbed};
@@ -44,6 +45,18 @@ fn is_ready(machine: &Machine, node: &str) -> anyhow::Result<bool> {
         let mut cells = line.split_whitespace();
         cells.next() == Some(node) && cells.next() == Some("Ready")
     }))
+}
+
+/// Runs a command once for each of `lines`, and kills it when it has printed that line.
+fn interrupt(host: &Machine, command: &str, lines: &[&str]) -> anyhow::Result<()> {
+    lines.iter().try_for_each(|line| {
+        let script = format!(
+            ": > /root/log; {command} >> /root/log 2>&1 & \
+             while kill -0 $! && ! grep -qF '{line}' /root/log; do sleep 0.01; done; \
+             kill -KILL $!; wait; cat /root/log; grep -qF '{line}' /root/log"
+        );
+        host.run(&script).map(drop)
+    })
 }
 
 /// The daemon runs, has told systemd that it is ready, and this is its process.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use testkit::systemd::{Fabric, IMAGES, Machine, Testbed};
 
-use crate::{is_ready, kubectl, step, wait};
+use crate::{interrupt, is_ready, kubectl, step, wait, writer};
 
 const BACKUP: &str = "/root/cluster.backup";
 const PASSPHRASE: &str = "/root/passphrase";
@@ -136,6 +136,7 @@ impl Hosts {
     }
 
     fn replace_a_lost_host(&mut self) -> anyhow::Result<()> {
+        writer::start(self.host(2)?, "replacement")?;
         self.lose(1)?;
         self.boot(&[4])?;
         wait("host1 is unreachable", || {
@@ -151,21 +152,13 @@ impl Hosts {
         self.are_the_members(&[2, 3])?;
         self.run(2, "kubeadm members remove host1")?;
         self.join(2, 4)?;
-        self.are_the_members(&[2, 3, 4])
+        self.are_the_members(&[2, 3, 4])?;
+        writer::check(self.host(2)?, "replacement", [self.host(2)?, self.host(3)?, self.host(4)?])
     }
 
     /// Kills the command when it has printed each of `lines`, then lets it finish.
     fn interrupt(&self, number: u8, command: &str, lines: &[&str]) -> anyhow::Result<()> {
-        for line in lines {
-            self.run(
-                number,
-                &format!(
-                    ": > /root/log; {command} >> /root/log 2>&1 & \
-                     while kill -0 $! && ! grep -q '{line}' /root/log; do sleep 0.02; done; \
-                     kill -9 $!; wait; cat /root/log; grep -q '{line}' /root/log"
-                ),
-            )?;
-        }
+        interrupt(self.host(number)?, command, lines)?;
         self.run(number, command).map(drop)
     }
 

@@ -87,14 +87,7 @@ impl Site {
 
     /// Kills a command once it has printed each of the lines, and then lets it finish.
     fn interrupt(&self, number: u8, command: &str, lines: &[&str]) -> anyhow::Result<String> {
-        for line in lines {
-            let script = format!(
-                ": > /root/log; {command} >> /root/log 2>&1 & \
-                 while kill -0 $! && ! grep -q '{line}' /root/log; do sleep 0.02; done; \
-                 kill -9 $!; wait; cat /root/log; grep -q '{line}' /root/log"
-            );
-            self.run(number, &script)?;
-        }
+        crate::interrupt(self.host(number)?, command, lines)?;
         self.run(number, command)
     }
 

@@ -169,7 +169,7 @@ SLOW_SUITES = [
           GUESTS),
 ]
 
-RELEASED = given("CORTEN_PREVIOUS_PROGRAMS", "a directory with the programs of release 0.1.0")
+RELEASED = given("CORTEN_PREVIOUS_PROGRAMS", "a directory with the programs of an earlier release")
 
 MANUAL_SUITES = [
     Suite("conformance", "upstream's conformance tests in $E2E_TEST", 'tests/conformance "$E2E_TEST" "$CORTEN_BIN"',
@@ -189,6 +189,8 @@ MANUAL_SUITES = [
           (RELEASED, *CONTROL_PLANE), DEBUG),
     Suite("network-upgrade", "the Pod network through an upgrade from $CORTEN_PREVIOUS_PROGRAMS",
           'tests/network "$CORTEN_BIN" upgrade', (RELEASED, *SYSTEMD, COMPILER), DEBUG),
+    Suite("rolling-upgrade", "a writer beside three control planes that upgrade from $CORTEN_PREVIOUS_PROGRAMS",
+          '"$TEST" --ignored rolling_upgrade::', (RELEASED, *SYSTEMD), DEBUG, Build("systemd", "--test systemd")),
     Suite("hosts-upgrade", "two guests through an upgrade from $CORTEN_PREVIOUS_PROGRAMS",
           'tests/hosts --upgrade-from "$CORTEN_PREVIOUS_PROGRAMS"', (RELEASED, *GUESTS)),
     Suite("bench", "benchmarks of the store, the API server, a cluster and the load", "tests/bench",
