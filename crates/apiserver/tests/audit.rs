@@ -20,7 +20,7 @@ rules:
 - {level: Metadata, resources: [{group: '', resources: [secrets]}]}
 - {level: RequestResponse, resources: [{group: '', resources: [configmaps, pods]}]}
 - {level: Metadata, resources: [{group: ''}, {group: authentication.k8s.io}]}
-- {level: Metadata, nonResourceURLs: [/version]}
+- {level: Metadata, nonResourceURLs: [/version, /corten.objects.v1.Objects/Get]}
 ";
 
 fn flags(folder: &Path, more: &[&str]) -> Vec<String> {
@@ -172,6 +172,22 @@ async fn watches_begin_and_end_and_grpc_is_recorded_alike() {
         (&found["responseStatus"]["code"], &found["user"]["username"]),
         (&json!(404), &json!("admin"))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grpc_calls_that_fail_early_are_recorded_as_failures() {
+    let (plane, _) = plane(&["--audit-log-path=DIR/audit/audit.log"]).await;
+    let mut objects = plane.admin().expect("client").objects();
+    let target = Some(client::Target { version: "v1".into(), resource: "pods".into(), ..Default::default() });
+    let list =
+        wire::objects::ListRequest { target, resource_version_match: "x".into(), ..Default::default() };
+    assert!(objects.list(list).await.is_err());
+    let code =
+        event(&plane, "list", "/api/v1/pods?resourceVersionMatch=x")["responseStatus"]["code"].as_u64();
+    assert!(code >= Some(400), "{code:?}");
+    assert!(objects.get(wire::objects::GetRequest::default()).await.is_err());
+    let found = event(&plane, "post", "/corten.objects.v1.Objects/Get");
+    assert!(found["responseStatus"]["code"].as_u64() >= Some(400), "{found:#}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -108,6 +108,7 @@ impl ApiService {
         super::heartbeats::align(ask, self.registry().cache()).await;
         let throttled = |busy| {
             metrics::update(|sample| sample.is_throttled = true);
+            audit::code_only(429);
             RejectedRequest::Busy(busy)
         };
         let capacity = match &self.filters().limit {

@@ -78,12 +78,14 @@ impl Router {
                 Box::pin(self.administration(&user, peer, request.map(tonic::body::Body::new))).await;
             return answered.unwrap_or_else(|status| refused(&status));
         }
-        let sender = match RequestOrigin::new(user, request.headers_mut()) {
+        let method = request.uri().clone();
+        let sender = match RequestOrigin::new(Arc::clone(&user), request.headers_mut()) {
             Ok(sender) => sender,
             Err(status) => return refused(&status),
         };
         if request.uri().path().starts_with("/corten.history.") {
             let attributes = RequestAttributes::non_resource("get", request.uri().path());
+            audit::record_as(|| vec![RequestAttributes::non_resource("get", change_history::REVISION_PATH)]);
             if let Err(status) = admit(&self.api_service, &sender, &attributes, Reading::default()).await {
                 return status.into_http::<tonic::body::Body>().map(boxed);
             }
@@ -104,6 +106,9 @@ impl Router {
             let Ok(answered) = answering.await else { return refused(&late()) };
             answered.map(|response| grpc::metrics::measure(uri, started, response))
         };
+        if answered.as_ref().is_ok_and(|response| response.headers().contains_key("grpc-status")) {
+            Box::pin(audit::begin_malformed(&user, method.path())).await;
+        }
         match answered {
             Ok(response) if is_too_large(response.headers()) => refused(&Status::too_large(MAX_BODY)),
             Ok(response) => response.map(boxed),

@@ -1,5 +1,6 @@
 //! Identity × verb × resource × subresource × name × namespace, as real requests (writes as dry
-//! runs). REST and gRPC must refuse exactly what upstream's kube-apiserver refuses.
+//! runs). REST and gRPC must refuse exactly what upstream's kube-apiserver refuses, and leave the
+//! same audit events.
 //!
 //! `matrix.txt` records upstream's answers; `tests/authorization/run` asks it again.
 
@@ -14,7 +15,7 @@ use testkit::{ApiServers, ControlPlane, KUBEADM_FLAGS, ProcessControlPlane, Rest
 use wire::node::{self, exec_input, port_forward_data};
 use wire::objects as pb;
 
-use super::create_all;
+use super::{audit_events, create_all};
 
 const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/authorization/matrix.txt");
 const NODE: &str = "system:node:mine";
@@ -58,7 +59,7 @@ async fn rest_and_grpc_refuse_what_upstream_refuses() -> anyhow::Result<()> {
     let record = std::fs::read_to_string(RECORD)?;
     let lines: Vec<&str> = record.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(lines.len(), cases.len(), "run tests/authorization/run");
-    let plane = ControlPlane::start().await?;
+    let mut plane = ControlPlane::start_with(audit_events::flags).await?;
     let clients = populate(&plane).await?;
     let (mut wrong, mut differences) = (Vec::new(), 0);
     for (case, line) in cases.iter().zip(lines) {
@@ -78,7 +79,9 @@ async fn rest_and_grpc_refuse_what_upstream_refuses() -> anyhow::Result<()> {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     eprintln!("{} cases, {differences} known differences", cases.len() * USERS.len());
-    Ok(())
+    drop(clients);
+    plane.stop().await?;
+    audit_events::assert_equal(plane.folder())
 }
 
 /// Whether Corten allows a request on which it differs from the recorded version.
@@ -247,7 +250,7 @@ impl Case {
             "watch" => (Method::GET, json, "watch=true"),
             "create" => (Method::POST, json, "dryRun=All"),
             "update" => (Method::PUT, json, "dryRun=All"),
-            "patch" => (Method::PATCH, "application/merge-patch+json", "dryRun=All"),
+            "patch" => (Method::PATCH, "application/merge-patch+json", "dryRun=All&fieldManager=matrix"),
             "apply" => (Method::PATCH, "application/apply-patch+yaml", "dryRun=All&fieldManager=matrix"),
             _ => (Method::DELETE, json, "dryRun=All"),
         };
@@ -257,21 +260,37 @@ impl Case {
             self.path_name(),
             self.subresource
         );
-        let url = format!("{}?fieldSelector={}&{query}", path.trim_end_matches('/'), self.field_selector());
+        let selector = format!("fieldSelector={}", self.field_selector().replace('=', "%3D"));
+        // The options of the gRPC call, sorted as client-go sorts them.
+        let mut parameters: Vec<&str> = match self.subresource.as_str() {
+            "exec" | "attach" => vec!["command=true", "container=c"],
+            "portforward" => vec!["ports=80"],
+            "log" => vec!["container=c"],
+            _ => query.split('&').chain([selector.as_str()]).collect(),
+        };
+        parameters.retain(|parameter| !parameter.is_empty() && !parameter.ends_with('='));
+        parameters.sort_unstable();
+        let url = format!("{}?{}", path.trim_end_matches('/'), parameters.join("&"));
+        let url = url.trim_end_matches('?');
         let headers = [("content-type", media)];
         if self.verb == "watch" {
-            return rest.open(method, &url, &headers, "").await.expect("an answer").status().as_u16();
+            return rest.open(method, url, &headers, "").await.expect("an answer").status().as_u16();
         }
-        rest.send(method, &url, &headers, self.body()).await.expect("an answer").code
+        rest.send(method, url, &headers, self.body()).await.expect("an answer").code
     }
 
     async fn over_grpc(&self, client: &Client) -> u16 {
         let pod = Some(node::PodRef {
             namespace: self.namespace.into(),
             name: self.name.into(),
+            container: "c".into(),
             ..Default::default()
         });
-        let start = exec_input::Input::Start(node::ExecStart { pod: pod.clone(), ..Default::default() });
+        let start = exec_input::Input::Start(node::ExecStart {
+            pod: pod.clone(),
+            command: vec!["true".into()],
+            ..Default::default()
+        });
         let exec = tokio_stream::once(node::ExecInput { input: Some(start) });
         let outcome = match self.subresource.as_str() {
             "log" => client.node().logs(node::LogsRequest { pod, ..Default::default() }).await.map(drop),

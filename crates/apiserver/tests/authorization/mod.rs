@@ -1,5 +1,6 @@
 //! Authorization, over REST and gRPC.
 
+mod audit_events;
 mod matrix;
 mod privileges;
 mod routes;

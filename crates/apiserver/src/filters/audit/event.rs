@@ -5,19 +5,34 @@ use std::collections::BTreeMap;
 use api::Status;
 use bytes::Bytes;
 use jiff::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::policy::{Level, Stage};
 use crate::filters::authn::User;
-use crate::request::RequestAttributes;
+use crate::request::{RequestAttributes, is_collection_verb};
 
 /// The longest user agent that is recorded.
 const LONGEST_AGENT: usize = 1024;
 const SHORTENED: &str = "...TRUNCATED";
 /// Says that the bodies were left out because the event would have been too large.
 const TRUNCATED: &str = "audit.k8s.io/truncated";
+/// The characters that client-go escapes in a path segment.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
 
 /// What is known of a request by the time of an event.
 #[derive(Clone, Debug, Serialize)]
@@ -144,6 +159,18 @@ impl Event {
         }
     }
 
+    pub(super) fn append_query(&mut self, query: &str) {
+        if !query.is_empty() {
+            self.uri.push('?');
+            self.uri.push_str(query);
+        }
+    }
+
+    /// The status code, once it is known.
+    pub(super) fn code(&self) -> Option<u64> {
+        self.response_status.as_ref()?.get("code")?.as_u64()
+    }
+
     pub(super) fn impersonates(&mut self, user: &User, constraint: &str) {
         self.impersonated_user = Some(user.into());
         if !constraint.is_empty() {
@@ -234,17 +261,21 @@ fn uri_of(ask: &RequestAttributes) -> String {
     if ask.resource.is_empty() {
         return ask.path.clone();
     }
-    let root = if ask.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", ask.group) };
-    let mut path = format!("{root}/{}", ask.version);
-    if !ask.namespace.is_empty() && ask.resource != "namespaces" {
-        path = format!("{path}/namespaces/{}", ask.namespace);
-    }
-    for part in [&ask.resource, &ask.name, &ask.subresource] {
-        if !part.is_empty() {
-            path = format!("{path}/{part}");
-        }
-    }
-    path
+    let is_namespace = ask.group.is_empty() && ask.resource == "namespaces";
+    let namespace = if is_namespace { "" } else { ask.namespace.as_str() };
+    let segments = [
+        if ask.group.is_empty() { "api" } else { "apis" },
+        ask.group.as_str(),
+        ask.version.as_str(),
+        if namespace.is_empty() { "" } else { "namespaces" },
+        namespace,
+        ask.resource.as_str(),
+        // The name of a list or watch is in its field selector.
+        if is_collection_verb(&ask.verb) { "" } else { ask.name.as_str() },
+        ask.subresource.as_str(),
+    ];
+    let segments = segments.into_iter().filter(|segment| !segment.is_empty());
+    segments.map(|segment| format!("/{}", utf8_percent_encode(segment, SEGMENT))).collect()
 }
 
 /// A body as JSON for an event; `omits` leaves its managed fields out.

@@ -99,6 +99,12 @@ struct Visit {
     record: OnceLock<Record>,
     /// Annotations from authentication, which precedes the record.
     early_annotations: Mutex<Vec<(String, String)>>,
+    /// The REST query of a gRPC call.
+    query: OnceLock<String>,
+    /// See [`record_as`].
+    aliases: OnceLock<Vec<RequestAttributes>>,
+    /// Whether the policy was consulted.
+    is_judged: AtomicBool,
     /// Whether the connection went on as something else, with which the request ends.
     is_in_session: AtomicBool,
 }
@@ -120,7 +126,46 @@ struct Record {
     is_long: bool,
     /// Whoever sent it did not say who they are: it has one event only.
     is_unknown: bool,
+    /// The status code of a gRPC call that succeeds without naming one.
+    success_code: u16,
+    /// See [`code_only`].
+    is_code_only: AtomicBool,
     event: Mutex<Event>,
+}
+
+impl Record {
+    fn failed(&self, status: &Status) {
+        if self.is_code_only.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut event = self.event.lock();
+        if self.is_unknown {
+            return event.answered(status.code);
+        }
+        event.failed(status);
+        if self.decision.level >= Level::RequestResponse {
+            event.response_object = event::body(&status.to_bytes(), false);
+        }
+    }
+
+    /// Records the status of a response, and returns whether it is a success.
+    fn responded(&self, response: &Response<HttpResponse>) -> bool {
+        let headers = response.headers();
+        let content_type = headers.get(header::CONTENT_TYPE);
+        if !content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+            self.event.lock().answered(response.status().as_u16());
+            return response.status().as_u16() < 400;
+        }
+        // The HTTP status of a gRPC response is always 200.
+        let code = self.event.lock().code();
+        let error = tonic::Status::from_header_map(headers).filter(|status| status.code() != tonic::Code::Ok);
+        match &error {
+            Some(error) if code.is_none_or(|code| code < 400) => self.failed(&client::of_grpc(error)),
+            None if code.is_none() => self.event.lock().answered(self.success_code),
+            _ => {}
+        }
+        error.is_none()
+    }
 }
 
 fn is_long(ask: &RequestAttributes) -> bool {
@@ -148,6 +193,9 @@ impl Audit {
             arrival,
             record: OnceLock::new(),
             early_annotations: Mutex::default(),
+            query: OnceLock::new(),
+            aliases: OnceLock::new(),
+            is_judged: AtomicBool::new(false),
             is_in_session: AtomicBool::new(false),
         });
         let trail = Trail { visit: Arc::clone(&visit), is_over: false };
@@ -192,16 +240,27 @@ fn arrival(headers: &HeaderMap, uri: &str, peer: std::net::SocketAddr, at: jiff:
 
 impl Visit {
     fn begin(&self, user: Option<&User>, ask: &RequestAttributes) -> Option<&Record> {
-        let decision = self.audit.policy.judge(user, ask);
+        self.is_judged.store(true, Ordering::Relaxed);
+        let aliases = self.aliases.get().map(Vec::as_slice).unwrap_or_default();
+        let decisions = aliases.iter().chain([ask]).map(|one| self.audit.policy.judge(user, one));
+        let decision = decisions.max_by_key(|decision| decision.level).unwrap_or_default();
         let level = decision.level;
         self.audit.metrics.levels.get_or_create(&OfLevel { level: level.name() }).inc();
         if level == Level::None {
             return None;
         }
-        let mut event = Event::new(level, &self.arrival, user, ask);
+        let mut event = Event::new(level, &self.arrival, user, aliases.first().unwrap_or(ask));
+        event.append_query(self.query.get().map_or("", String::as_str));
         event.annotations.extend(self.early_annotations.lock().drain(..));
-        let record =
-            Record { decision, is_long: is_long(ask), is_unknown: user.is_none(), event: Mutex::new(event) };
+        let is_upgrade = matches!(ask.subresource.as_str(), "attach" | "exec" | "portforward");
+        let record = Record {
+            decision,
+            is_long: is_long(ask),
+            is_unknown: user.is_none(),
+            success_code: if is_upgrade { 101 } else { 200 },
+            is_code_only: AtomicBool::new(false),
+            event: Mutex::new(event),
+        };
         Some(self.record.get_or_init(|| record))
     }
 
@@ -253,24 +312,13 @@ impl Trail {
             self.is_over = true;
             return response;
         };
-        let is_grpc = response
-            .headers()
-            .get(header::CONTENT_TYPE)
-            .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-        {
-            let mut event = record.event.lock();
-            let is_told = event.response_status.as_ref().is_some_and(|told| told.get("code").is_some());
-            // Over gRPC every answer's code is 200: what the verb said counts.
-            if !is_grpc || !is_told {
-                event.answered(response.status().as_u16());
-            }
-        }
+        let is_success = record.responded(&response);
         if record.is_unknown {
             self.is_over = true;
             self.visit.pass(Stage::ResponseStarted).await;
             return response;
         }
-        if record.is_long && response.status().as_u16() < 400 {
+        if record.is_long && is_success {
             self.visit.pass(Stage::ResponseStarted).await;
             if self.visit.is_in_session.load(Ordering::Acquire) {
                 self.is_over = true;
@@ -356,6 +404,48 @@ pub(crate) async fn begin(user: &User, ask: &RequestAttributes) -> Result<(), St
     }
     visit.audit.metrics.rejected.inc();
     Err(Status::internal("failed to store audit event"))
+}
+
+/// Begins the record of a gRPC call that was refused before its attributes were known.
+pub(crate) async fn begin_malformed(user: &User, method: &str) {
+    if HERE.try_with(|visit| !visit.is_judged.load(Ordering::Relaxed)).unwrap_or(false) {
+        // The call has failed already.
+        let _ = begin(user, &RequestAttributes::non_resource("post", method)).await;
+    }
+}
+
+/// Sets the query in the `requestURI` of a gRPC call.
+pub(crate) fn set_query(query: impl FnOnce() -> String) {
+    // Without an audit log there is no visit.
+    let _ = HERE.try_with(|visit| match visit.record.get() {
+        Some(record) => record.event.lock().append_query(&query()),
+        None => drop(visit.query.set(query())),
+    });
+}
+
+/// Before [`begin`], names the requests that the current one stands for. Its events describe the first,
+/// and have the highest level that the policy gives to any of them or to the request itself.
+pub(crate) fn record_as(aliases: impl FnOnce() -> Vec<RequestAttributes>) {
+    // Without an audit log there is no visit.
+    let _ = HERE.try_with(|visit| visit.aliases.set(aliases()).is_ok());
+}
+
+/// Replaces the authorization decision, for a route that authorizes its resources after its path.
+pub(crate) fn authorized(is_allowed: bool, reason: &str) {
+    with(|record| {
+        let mut event = record.event.lock();
+        let decision = if is_allowed { "allow" } else { "forbid" };
+        event.annotations.insert("authorization.k8s.io/decision".to_owned(), decision.to_owned());
+        event.annotations.insert("authorization.k8s.io/reason".to_owned(), reason.to_owned());
+    });
+}
+
+/// Records a response whose body is no Status of this server over REST: a proxied or throttled one.
+pub(crate) fn code_only(code: u16) {
+    with(|record| {
+        record.is_code_only.store(true, Ordering::Relaxed);
+        record.event.lock().answered(code);
+    });
 }
 
 /// Begins the record of a request of somebody who could not be told.
@@ -458,14 +548,5 @@ pub(crate) fn response_object(code: u16, json: impl FnOnce() -> Bytes) {
 
 /// Notes that the request at hand failed.
 pub(crate) fn failed(status: &Status) {
-    with(|record| {
-        let mut event = record.event.lock();
-        if record.is_unknown {
-            return event.answered(status.code);
-        }
-        event.failed(status);
-        if record.decision.level >= Level::RequestResponse {
-            event.response_object = event::body(&status.to_bytes(), false);
-        }
-    });
+    with(|record| record.failed(status));
 }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use wire::objects as pb;
 
 use crate::extensions::aggregation::{Aggregation, Remote};
+use crate::filters::audit;
 use crate::filters::authn::User;
 use crate::registry::FieldValidation;
 use crate::request::Target;
@@ -133,6 +134,7 @@ impl AggregatedApi<'_> {
         let request = request.body(body).map_err(Status::internal)?;
         let answer = self.aggregation.forward(&self.remote, self.user, request).await?;
         let code = answer.status();
+        audit::code_only(code.as_u16());
         if code.is_success() {
             return Ok(answer);
         }

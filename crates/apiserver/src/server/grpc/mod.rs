@@ -5,6 +5,7 @@ mod list_pages;
 pub(crate) mod metrics;
 mod node;
 mod objects;
+mod rest_query;
 mod verdicts;
 
 use std::sync::Arc;

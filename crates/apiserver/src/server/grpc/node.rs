@@ -14,6 +14,7 @@ use wire::node::{
     StatsRequest, exec_input, port_forward_data,
 };
 
+use super::rest_query::audited;
 use super::{admit, refused, sender_of};
 use crate::filters::chain::RequestOrigin;
 use crate::filters::flow_control::Reading;
@@ -68,11 +69,12 @@ impl NodeHandler {
         let sender = sender_of(&request)?;
         let mut inputs = request.into_inner();
         let first = inputs.message().await?.and_then(|message| message.input);
-        let Some(exec_input::Input::Start(mut start)) = first else {
+        let Some(exec_input::Input::Start(start)) = first else {
             return Err(tonic::Status::invalid_argument(
                 "the first message must name the Pod and the command",
             ));
         };
+        let mut start = audited(start);
         let subresource = if attach { "attach" } else { "exec" };
         let options = exec_options(&start);
         let located = self.locate(&sender, "create", subresource, start.pod.as_ref(), options).await?;
@@ -130,7 +132,7 @@ impl Node for NodeHandler {
 
     async fn logs(&self, request: Request<LogsRequest>) -> Reply<Self::LogsStream> {
         let sender = sender_of(&request)?;
-        let mut request = request.into_inner();
+        let mut request = audited(request.into_inner());
         let options = Object::default();
         let located = self.locate(&sender, "get", "log", request.pod.as_ref(), options).await?;
         let wanted = request.pod.as_ref().map(|pod| pod.container.clone());
@@ -155,9 +157,10 @@ impl Node for NodeHandler {
         let sender = sender_of(&request)?;
         let mut inputs = request.into_inner();
         let first = inputs.message().await?.and_then(|message| message.message);
-        let Some(port_forward_data::Message::Start(mut start)) = first else {
+        let Some(port_forward_data::Message::Start(start)) = first else {
             return Err(tonic::Status::invalid_argument("the first message must name the Pod and the port"));
         };
+        let mut start = audited(start);
         let mut options = Object::default();
         options.set("ports", vec![start.port]);
         let located = self.locate(&sender, "create", "portforward", start.pod.as_ref(), options).await?;

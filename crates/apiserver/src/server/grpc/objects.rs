@@ -16,6 +16,7 @@ use wire::objects::objects_server::Objects;
 
 use super::aggregated::{AggregatedApis, With};
 use super::list_pages::{pages, table_page};
+use super::rest_query::audited;
 use super::{admit, refused, sender_of};
 use crate::filters::chain::{RequestGuard, RequestOrigin};
 use crate::filters::flow_control::Reading;
@@ -117,6 +118,13 @@ fn target(target: Option<pb::Target>) -> Result<Target, tonic::Status> {
     Ok(Target { group, version, resource, subresource, namespace, name })
 }
 
+fn document_path(request: &pb::OpenApiRequest) -> String {
+    match request.group.as_str() {
+        "" => format!("/openapi/v3/api/{}", request.version),
+        group => format!("/openapi/v3/apis/{group}/{}", request.version),
+    }
+}
+
 fn writer(guard: &RequestGuard, field_manager: &str, field_validation: i32) -> Caller {
     crate::request::options::set("fieldManager", field_manager);
     crate::request::options::set("fieldValidation", format!("{:?}", validation(field_validation)));
@@ -165,7 +173,7 @@ impl Objects for ObjectsHandler {
 
     async fn get(&self, request: Request<pb::GetRequest>) -> Reply<pb::Object> {
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target)?;
         let entered = self.enter(&sender, "get", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
@@ -189,7 +197,7 @@ impl Objects for ObjectsHandler {
     async fn list(&self, request: Request<pb::ListRequest>) -> Reply<Self::ListStream> {
         let omits = request.metadata().contains_key(OMIT_MANAGED_FIELDS);
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target)?;
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
         let reading = Reading { limit, ..Reading::default() };
@@ -231,7 +239,7 @@ impl Objects for ObjectsHandler {
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Reply<Self::WatchStream> {
         let omits = request.metadata().contains_key(OMIT_MANAGED_FIELDS);
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target.clone())?;
         let sends_initial =
             request.send_initial_events || matches!(request.resource_version.as_str(), "" | "0");
@@ -280,7 +288,7 @@ impl Objects for ObjectsHandler {
 
     async fn create(&self, request: Request<pb::CreateRequest>) -> Reply<pb::Object> {
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target)?;
         let entered = self.enter(&sender, "create", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
@@ -306,7 +314,7 @@ impl Objects for ObjectsHandler {
 
     async fn update(&self, request: Request<pb::UpdateRequest>) -> Reply<pb::Object> {
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target)?;
         let entered = self.enter(&sender, "update", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
@@ -333,8 +341,11 @@ impl Objects for ObjectsHandler {
     async fn patch(&self, request: Request<pb::PatchRequest>) -> Reply<pb::Object> {
         use pb::patch_request::Type;
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
-        let kind = match request.r#type() {
+        let request = audited(request.into_inner());
+        let patch_type = request.r#type();
+        let target = target(request.target)?;
+        let entered = self.enter(&sender, "patch", &target).await?;
+        let kind = match patch_type {
             Type::Json => PatchKind::Json,
             Type::Merge => PatchKind::Merge,
             Type::StrategicMerge => PatchKind::Strategic,
@@ -349,8 +360,6 @@ impl Objects for ObjectsHandler {
                 return Err(refused(Status::new(Reason::UnsupportedMediaType, "the patch type is required")));
             }
         };
-        let target = target(request.target)?;
-        let entered = self.enter(&sender, "patch", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
             let media = match kind {
                 PatchKind::Json => "application/json-patch+json",
@@ -378,7 +387,7 @@ impl Objects for ObjectsHandler {
 
     async fn delete(&self, request: Request<pb::DeleteRequest>) -> Reply<pb::Object> {
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target)?;
         let entered = self.enter(&sender, "delete", &target).await?;
         if let Some(other) = self.others.find(&entered.user, &target) {
@@ -396,7 +405,7 @@ impl Objects for ObjectsHandler {
 
     async fn delete_collection(&self, request: Request<pb::DeleteCollectionRequest>) -> Reply<pb::Object> {
         let sender = sender_of(&request)?;
-        let request = request.into_inner();
+        let request = audited(request.into_inner());
         let target = target(request.target)?;
         let selectors = (request.label_selector.as_str(), request.field_selector.as_str());
         let entered = self
@@ -440,7 +449,7 @@ impl Objects for ObjectsHandler {
     }
 
     async fn open_api(&self, request: Request<pb::OpenApiRequest>) -> Reply<pb::Object> {
-        let entered = self.enter_path(&request, "/openapi/v3").await?;
+        let entered = self.enter_path(&request, &document_path(request.get_ref())).await?;
         let request = request.into_inner();
         let target =
             Target { group: request.group.clone(), version: request.version.clone(), ..Target::default() };

@@ -8,6 +8,7 @@ use tonic::{Request, Response};
 use wire::history::history_server::History;
 use wire::history::{RevisionAtRequest, RevisionAtResponse};
 
+use crate::filters::audit;
 use crate::service::ApiService;
 
 /// The gRPC form of the revision endpoint.
@@ -29,6 +30,7 @@ impl History for HistoryHandler {
     ) -> Result<Response<RevisionAtResponse>, tonic::Status> {
         let millis = i64::try_from(request.into_inner().time).ok();
         let time = millis.and_then(|millis| Timestamp::from_millisecond(millis).ok());
+        audit::set_query(|| time.map(|time| format!("time={time}").replace(':', "%3A")).unwrap_or_default());
         let registry = self.service.registry();
         let found = async { registry.history()?.revisions.at(time, registry.clock().now()).await };
         let revision = found.await.map_err(|status| to_grpc(&status))?.revision;
