@@ -21,6 +21,17 @@ impl Embedded {
         self.host.blocking(move || shared.mvcc.changed_keys(start, &end, &revisions)).await
     }
 
+    /// The age and the bytes beyond which revisions are compacted.
+    pub fn history_limits(&self) -> (std::time::Duration, u64) {
+        (self.config.history, self.config.history_max_size)
+    }
+
+    /// Whether the revisions after `revision` hold more than `bytes`, as the size limit of the history
+    /// counts them.
+    pub fn history_exceeds(&self, bytes: u64, revision: u64) -> bool {
+        self.shared().is_ok_and(|shared| shared.mvcc.history().compaction_for(bytes, revision).is_some())
+    }
+
     /// The change of `key` at exactly `revision`, and the revision of its preceding change, which may
     /// be a deletion. `previous` fills [`Event::previous`]. May read from disk.
     ///
