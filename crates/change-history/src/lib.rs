@@ -15,5 +15,7 @@ mod undo;
 
 pub use fields::{FieldChange, diff};
 pub use secrets::{is_secret, mask_secrets};
-pub use types::{CHANGES_PATH, Change, ChangeList, ChangeQuery, Operation, REVISION_PATH, RevisionAt};
+pub use types::{
+    CHANGES_PATH, Change, ChangeList, ChangeQuery, Erasure, Operation, REVISION_PATH, Reach, RevisionAt,
+};
 pub use undo::{Undo, recreated, restored, reverted, without_allocations};

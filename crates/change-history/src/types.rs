@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use crate::fields::{FieldChange, diff};
 
-/// Takes a [`ChangeQuery`] and returns a [`ChangeList`].
+/// Takes a [`ChangeQuery`] and returns a [`ChangeList`] with a [`Reach`] in the field `reach`. A `DELETE`
+/// that names one object returns an [`Erasure`].
 pub const CHANGES_PATH: &str = "/corten/history/v1/changes";
 /// Takes an optional `time` parameter and returns a [`RevisionAt`].
 pub const REVISION_PATH: &str = "/corten/history/v1/revision";
@@ -76,6 +77,31 @@ pub struct ChangeList {
     /// Other reasons why the list may be incomplete.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// How far back the answer to a query is complete. Older changes may be missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Reach {
+    /// All changes after this time are retained.
+    pub all_since: String,
+    /// People's changes after this time are retained.
+    pub people_since: String,
+    /// The query names an object whose past was erased.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub erased: bool,
+}
+
+/// The result of erasing an object's past.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", default)]
+pub struct Erasure {
+    /// The changes up to this revision are erased.
+    pub revision: u64,
+    /// The object exists, and its current state stays.
+    pub exists: bool,
+    /// The object, or a retained change to it, was found.
+    pub found: bool,
 }
 
 /// The effect of a write.
