@@ -79,6 +79,15 @@ pub(super) enum RecordError {
 }
 
 impl RecordError {
+    /// Takes the format version from the front of `data`.
+    pub(super) fn check_format(data: &mut &[u8], known: u8) -> Result<(), Self> {
+        match data.try_get_u8() {
+            Ok(version) if version == known => Ok(()),
+            Ok(version) if version > known => Err(Self::NewerFormat(version)),
+            _ => Err(Self::Damaged),
+        }
+    }
+
     pub(super) fn at(&self, key: &[u8]) -> StoreError {
         StoreError::Unreadable { key: key.escape_ascii().to_string(), why: self.to_string() }
     }
@@ -87,11 +96,8 @@ impl RecordError {
 impl Author {
     /// Takes an author from the front of `data`.
     pub(super) fn decode(data: &mut &[u8]) -> Result<Self, RecordError> {
-        match data.try_get_u8() {
-            Ok(FORMAT) => Self::decode_fields(data).ok_or(RecordError::Damaged),
-            Ok(version) if version > FORMAT => Err(RecordError::NewerFormat(version)),
-            _ => Err(RecordError::Damaged),
-        }
+        RecordError::check_format(data, FORMAT)?;
+        Self::decode_fields(data).ok_or(RecordError::Damaged)
     }
 
     fn decode_fields(data: &mut &[u8]) -> Option<Self> {

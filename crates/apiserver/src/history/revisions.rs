@@ -3,20 +3,18 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use api::Status;
 use bytes::Bytes;
-use change_history::RevisionAt;
 use jiff::Timestamp;
 use store::{Embedded, EventKind, KeyValue, RangeRequest, Store, StoreError};
 
 use super::author::Author;
 use crate::storage::encryption::Encryption;
-use crate::storage::stored::{Stored, store_failed};
+use crate::storage::stored::Stored;
 
 /// Consecutive revisions without an author, such as expiring Events, that a time lookup steps over.
 const MAX_UNATTRIBUTED: usize = 32;
 
-pub(crate) struct Revisions {
+pub(super) struct Revisions {
     pub(super) store: Arc<dyn Store>,
     pub(super) member: Option<Arc<Embedded>>,
     pub(super) encryption: Option<Arc<Encryption>>,
@@ -118,24 +116,17 @@ impl Revisions {
         Ok(found)
     }
 
-    /// Resolves `time`, or the present, to a revision.
-    pub(crate) async fn at(&self, time: Option<Timestamp>, now: Timestamp) -> Result<RevisionAt, Status> {
-        let failed = |error| store_failed(&error);
-        let newest = self.store.read_revision().await.map_err(failed)?;
-        let revision = match time.filter(|time| *time < now) {
-            Some(time) => self.find(time).await.map_err(failed)?.ok_or_else(|| {
-                Status::expired("that time is older than the revision history (--history of the API server)")
-            })?,
-            None => newest,
-        };
-        let oldest_revision = self.store.compacted_revision().max(1);
-        let oldest = self.oldest_time(oldest_revision, newest).await.map_err(failed)?;
-        let oldest_time = oldest.map(|time| format!("{time:.3}"));
-        Ok(RevisionAt { revision, oldest_revision, oldest_time, now: format!("{now:.3}") })
+    /// The revision at which to read without asking other members; 0, the newest, with an external etcd.
+    pub(super) fn local_revision(&self) -> u64 {
+        self.member.as_ref().map_or(0, |member| member.revision())
     }
 
     /// Takes growing steps over revisions that an earlier release wrote.
-    async fn oldest_time(&self, oldest: u64, newest: u64) -> Result<Option<Timestamp>, StoreError> {
+    pub(super) async fn oldest_time(
+        &self,
+        oldest: u64,
+        newest: u64,
+    ) -> Result<Option<Timestamp>, StoreError> {
         let mut offset = 0;
         while oldest + offset <= newest {
             if let Some((_, time)) = self.first_dated(oldest + offset..=newest).await? {

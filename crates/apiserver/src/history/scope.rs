@@ -5,68 +5,141 @@ use std::sync::Arc;
 
 use api::Status;
 use change_history::ChangeQuery;
+use jiff::Timestamp;
 use resources::Descriptor;
 
-use super::recorder::is_ephemeral;
-use crate::filters::authn::User;
-use crate::filters::authz::Authorizer;
+use super::access::{Reader, namespace_of};
+use super::keys::is_ephemeral;
+use crate::filters::audit;
 use crate::request::{Address, RequestAttributes};
 
 /// The authorized part of a query.
 #[derive(Default)]
 pub(crate) struct Scope {
-    pub(super) allowed: Vec<Address>,
+    pub(super) allowed: Vec<Source>,
     pub(super) forbidden: Vec<String>,
+    /// The creation of the namespace, if the user may not read further back.
+    pub(super) created: Option<Timestamp>,
+}
+
+/// An object or collection, and the oldest revision of it that the user may read.
+pub(super) struct Source {
+    pub(super) address: Address,
+    pub(super) first_revision: u64,
 }
 
 impl Scope {
     /// History needs `list`, as does a read at an earlier resource version.
     pub(crate) async fn authorize(
         query: &ChangeQuery,
-        mut kinds: Vec<Arc<Descriptor>>,
-        authorizer: &Authorizer,
-        user: &User,
+        kinds: Vec<Arc<Descriptor>>,
+        reader: &Reader<'_>,
     ) -> Result<Self, Status> {
         if [&query.namespace, &query.name].iter().any(|part| part.contains(['/', '%'])) {
             return Err(Status::bad_request("namespace and name may not contain '/' or '%'"));
         }
-        kinds.retain(|kind| kind.is_stored());
-        kinds.sort_by_key(|kind| kind.api_version() != kind.stored_version);
+        if query.resource.is_empty() && !(query.name.is_empty() && query.group.is_empty()) {
+            return Err(Status::bad_request("name and group need a resource"));
+        }
+        let (mut scope, mut addresses) = (Self::default(), addresses(query, kinds));
         if !query.resource.is_empty() {
-            let kind = kinds.iter().find(|kind| kind.group == query.group && kind.resource == query.resource);
-            let address = address(query, Arc::clone(kind.ok_or_else(Status::no_such_resource)?));
-            authorizer.check(user, &list_attributes(&address)).await?;
+            let address = addresses.pop().ok_or_else(Status::no_such_resource)?;
+            let attributes = list_attributes(&address);
+            let verdict = reader.authorizer.decide(reader.user, &attributes).await;
+            audit::authorized(verdict.is_allowed(), &verdict.reason);
+            if !verdict.is_allowed() {
+                return Err(match verdict.error.as_str() {
+                    "" => attributes.forbidden(reader.user, &verdict.reason),
+                    error => Status::internal(error),
+                });
+            }
             if address.kind.namespaced && address.namespace.is_empty() && !address.name.is_empty() {
                 return Err(Status::bad_request("the name of a namespaced object needs a namespace"));
             }
-            return Ok(Self { allowed: vec![address], forbidden: Vec::new() });
+            scope.add(address, reader).await?;
+            return Ok(scope);
         }
-        if !query.name.is_empty() || !query.group.is_empty() {
-            return Err(Status::bad_request("name and group need a resource"));
-        }
-        let (mut scope, mut seen) = (Self::default(), HashSet::new());
-        kinds.retain(|kind| !is_ephemeral(kind) && seen.insert(kind.storage.clone()));
-        for kind in kinds {
-            let mut address = address(query, kind);
-            if address.kind.qualified_resource() == "namespaces" {
-                address.name.clone_from(&query.namespace);
-            } else if address.namespace != query.namespace {
-                continue;
-            }
-            if authorizer.decide(user, &list_attributes(&address)).await.is_allowed() {
-                scope.allowed.push(address);
+        for address in addresses {
+            if reader.authorizer.decide(reader.user, &list_attributes(&address)).await.is_allowed() {
+                scope.add(address, reader).await?;
             } else {
                 scope.forbidden.push(address.kind.qualified_resource());
             }
         }
         if scope.allowed.is_empty() {
-            let (verb, resource) = ("list".to_owned(), "*".to_owned());
-            let namespace = query.namespace.clone();
-            let any = RequestAttributes { verb, resource, namespace, ..RequestAttributes::default() };
-            return Err(any.forbidden(user, "history needs permission to list at least one resource"));
+            let why = "history needs permission to list at least one resource";
+            audit::authorized(false, why);
+            return Err(any_resource(query).forbidden(reader.user, why));
         }
         Ok(scope)
     }
+
+    /// The object of a query that names one.
+    pub(crate) fn object(&self) -> Option<&Address> {
+        self.allowed.first().map(|source| &source.address).filter(|address| !address.name.is_empty())
+    }
+
+    async fn add(&mut self, address: Address, reader: &Reader<'_>) -> Result<(), Status> {
+        let attributes = list_attributes(&address);
+        let first_revision = reader.first_revision(&attributes).await?;
+        if first_revision > 0 && self.created.is_none() {
+            let namespace = reader.cache.resource("", "namespaces").get("", namespace_of(&attributes));
+            let namespace = namespace.and_then(|stored| stored.object().ok());
+            let created = namespace
+                .and_then(|object| api::time::parse(object.text(&["metadata", "creationTimestamp"])));
+            self.created = Some(created.unwrap_or_else(|| reader.history.clock.now()));
+        }
+        self.allowed.push(Source { address, first_revision });
+        Ok(())
+    }
+}
+
+/// The resource requests that a query stands for, beginning with the one that audit events show.
+pub(crate) fn audit_aliases(
+    query: &ChangeQuery,
+    kinds: Vec<Arc<Descriptor>>,
+    is_erasure: bool,
+) -> Vec<RequestAttributes> {
+    let mut aliases: Vec<_> = addresses(query, kinds).iter().map(list_attributes).collect();
+    if query.resource.is_empty() {
+        aliases.insert(0, any_resource(query));
+    }
+    if is_erasure {
+        aliases.iter_mut().for_each(|alias| alias.verb = "delete".to_owned());
+        let shown = aliases
+            .first()
+            .map(|first| RequestAttributes { subresource: "history".to_owned(), ..first.clone() });
+        aliases = shown.into_iter().chain(aliases).collect();
+    }
+    aliases
+}
+
+/// The one resource that a query names, or else all that it covers.
+fn addresses(query: &ChangeQuery, mut kinds: Vec<Arc<Descriptor>>) -> Vec<Address> {
+    kinds.retain(|kind| kind.is_stored());
+    kinds.sort_by_key(|kind| kind.api_version() != kind.stored_version);
+    if !query.resource.is_empty() {
+        let kind =
+            kinds.into_iter().find(|kind| kind.group == query.group && kind.resource == query.resource);
+        return kind.map(|kind| address(query, kind)).into_iter().collect();
+    }
+    let mut seen = HashSet::new();
+    kinds.retain(|kind| !is_ephemeral(&kind.storage.0, &kind.storage.1) && seen.insert(kind.storage.clone()));
+    let addresses = kinds.into_iter().filter_map(|kind| {
+        let mut address = address(query, kind);
+        if address.kind.qualified_resource() == "namespaces" {
+            address.name.clone_from(&query.namespace);
+        } else if address.namespace != query.namespace {
+            return None;
+        }
+        Some(address)
+    });
+    addresses.collect()
+}
+
+fn any_resource(query: &ChangeQuery) -> RequestAttributes {
+    let (verb, resource) = ("list".to_owned(), "*".to_owned());
+    RequestAttributes { verb, resource, namespace: query.namespace.clone(), ..RequestAttributes::default() }
 }
 
 fn address(query: &ChangeQuery, kind: Arc<Descriptor>) -> Address {

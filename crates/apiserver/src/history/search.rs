@@ -1,26 +1,29 @@
-//! Lists changes, newest first, by merging each key's chain of revisions with the archive.
+//! Lists changes, newest first, by merging each key's chain of revisions with the copies.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use change_history::{ChangeList, ChangeQuery};
+use change_history::{ChangeList, ChangeQuery, Reach};
 use jiff::Timestamp;
-use resources::Descriptor;
 use store::{KeyValue, RangeRequest, StoreError};
 
-use super::archive::Entry;
 use super::author::WriteKind;
 use super::folding::{Record, identify};
+use super::keys::prefix_of;
+use super::marks::Mark;
+use super::reach::reach;
 use super::recorder::History;
 use super::revisions::{KeyWrite, stored_json, unless_compacted};
-use super::scope::Scope;
-use crate::request::Address;
+use super::scope::{Scope, Source};
+use super::tier::Entry;
+use crate::storage::watch_cache::ROOT;
 
 const DEFAULT_LIMIT: u64 = 100;
-/// A page ends early after examining this many writes, or returning changes to this many bytes of objects.
+/// A page ends early after examining this many writes or bytes of objects, or at this size in JSON.
 const MAX_EXAMINED: usize = 20_000;
-const MAX_BYTES: usize = 8 << 20;
+const MAX_EXAMINED_BYTES: usize = 64 << 20;
+const MAX_BYTES: usize = 2 << 20;
 const ETCD_WARNING: &str = "with an external etcd, objects that a controller deleted may be missing";
 
 struct Search<'a> {
@@ -28,24 +31,26 @@ struct Search<'a> {
     query: &'a ChangeQuery,
     since: Option<Timestamp>,
     revisions: RangeInclusive<u64>,
+    erased: &'a BTreeMap<Bytes, Mark>,
     /// Writes still to be examined, by revision and key.
     pending: BTreeMap<(u64, Bytes), Candidate<'a>>,
 }
 
 struct Candidate<'a> {
-    kind: &'a Descriptor,
+    source: &'a Source,
     archived: Option<Entry>,
+    spilled: Option<Entry>,
     /// The value written, if known. It stays readable after the write itself is compacted.
     value: Option<KeyValue>,
 }
 
-/// One page of the changes in `scope`.
+/// One page of the changes in `scope`, and how far back they are complete.
 pub(crate) async fn search(
     history: &History,
     scope: Scope,
     query: &ChangeQuery,
     since: Option<Timestamp>,
-) -> Result<ChangeList, StoreError> {
+) -> Result<(ChangeList, Reach), StoreError> {
     let _permit = history.searches.acquire().await;
     let newest = history.revisions.store.read_revision().await?.min(query.max_revision.unwrap_or(u64::MAX));
     let floor = match since {
@@ -53,31 +58,42 @@ pub(crate) async fn search(
         None => None,
     };
     let revisions = floor.unwrap_or(0) + 1..=newest;
-    let mut search = Search { history, query, since, revisions, pending: BTreeMap::new() };
-    for address in &scope.allowed {
-        search.add(address).await?;
+    let erased = history.erasures.list(ROOT, 0).await?;
+    let mut search = Search { history, query, since, revisions, erased: &erased, pending: BTreeMap::new() };
+    for source in &scope.allowed {
+        search.add(source).await?;
     }
-    let mut list = ChangeList { forbidden: scope.forbidden, ..search.page().await? };
+    let page = search.page().await?;
+    // Last, so that it accounts for changes that were lost during the search.
+    let (reach, mut warnings) = reach(history, &scope, since, &erased).await?;
     if history.revisions.member.is_none() {
-        list.warnings.push(ETCD_WARNING.to_owned());
+        warnings.push(ETCD_WARNING.to_owned());
     }
-    Ok(list)
+    Ok((ChangeList { forbidden: scope.forbidden, warnings, ..page }, reach))
 }
 
 impl<'a> Search<'a> {
-    /// Queues the archived changes of an object or collection, and the newest write of each key.
-    async fn add(&mut self, address: &'a Address) -> Result<(), StoreError> {
-        let History { archive, revisions, .. } = self.history;
-        let (key, kind) = (address.key(), &*address.kind);
-        let (prefix, keys) = match address.name.as_str() {
-            "" => (key.clone(), RangeRequest::prefix(key)),
-            _ => (format!("{key}/"), RangeRequest::key(key)),
-        };
-        for entry in archive.entries(&prefix).await? {
+    /// Queues the copied changes of an object or collection, and the newest write of each key.
+    async fn add(&mut self, source: &'a Source) -> Result<(), StoreError> {
+        let History { archive, spill, revisions, clock, .. } = self.history;
+        let (key, prefix) = (source.address.key(), prefix_of(&source.address));
+        let keys =
+            if source.address.name.is_empty() { RangeRequest::prefix(key) } else { RangeRequest::key(key) };
+        for entry in archive.tier.entries(&prefix, 0).await? {
             if self.since.is_none_or(|since| entry.time >= since)
-                && let Some(candidate) = self.queue(kind, archive.object_key(&entry), entry.revision)
+                && let Some(candidate) = self.queue(source, entry.object_key.clone(), entry.revision)
             {
                 candidate.archived = Some(entry);
+            }
+        }
+        if spill.tier.is_enabled() {
+            let oldest = self.since.max(Some(spill.tier.retention.horizon(clock.now())));
+            for entry in spill.tier.entries(&prefix, 0).await? {
+                if Some(entry.time) >= oldest
+                    && let Some(candidate) = self.queue(source, entry.object_key.clone(), entry.revision)
+                {
+                    candidate.spilled = Some(entry);
+                }
             }
         }
         if self.reads_archive_only() {
@@ -85,29 +101,32 @@ impl<'a> Search<'a> {
         }
         if keys.is_single_key() {
             self.queue_value(
-                kind,
+                source,
                 unless_compacted(revisions.get(&keys.start, *self.revisions.end()).await)?,
             );
         }
         for (key, revision) in revisions.changed_keys(keys, self.revisions.clone()).await? {
-            self.queue(kind, key, revision);
+            self.queue(source, key, revision);
         }
         Ok(())
     }
 
     fn reads_archive_only(&self) -> bool {
-        self.query.people && self.query.name.is_empty() && !self.history.archive.retention.age.is_zero()
+        self.query.people && self.query.name.is_empty() && self.history.archive.tier.is_enabled()
     }
 
-    fn queue(&mut self, kind: &'a Descriptor, key: Bytes, revision: u64) -> Option<&mut Candidate<'a>> {
-        let candidate = Candidate { kind, archived: None, value: None };
-        self.revisions.contains(&revision).then(|| self.pending.entry((revision, key)).or_insert(candidate))
+    fn queue(&mut self, source: &'a Source, key: Bytes, revision: u64) -> Option<&mut Candidate<'a>> {
+        let is_readable = self.revisions.contains(&revision)
+            && revision >= source.first_revision
+            && self.erased.get(&key).is_none_or(|mark| revision > mark.revision);
+        let candidate = Candidate { source, archived: None, spilled: None, value: None };
+        is_readable.then(|| self.pending.entry((revision, key)).or_insert(candidate))
     }
 
     /// The whole history of one object ends with its oldest readable state, even without an author.
-    fn queue_value(&mut self, kind: &'a Descriptor, value: Option<KeyValue>) {
+    fn queue_value(&mut self, source: &'a Source, value: Option<KeyValue>) {
         if let Some(kv) = value.filter(|_| !self.query.name.is_empty() && self.since.is_none())
-            && let Some(candidate) = self.queue(kind, kv.key.clone(), kv.mod_revision)
+            && let Some(candidate) = self.queue(source, kv.key.clone(), kv.mod_revision)
         {
             candidate.value = Some(kv);
         }
@@ -116,22 +135,28 @@ impl<'a> Search<'a> {
     async fn page(mut self) -> Result<ChangeList, StoreError> {
         let limit = self.query.limit.filter(|limit| *limit > 0).unwrap_or(DEFAULT_LIMIT);
         let mut list = ChangeList::default();
-        let (mut examined, mut bytes, mut last) = (0, 0, 0);
+        let (mut examined, mut examined_bytes, mut bytes, mut last) = (0, 0, 0, 0);
         while let Some(((revision, key), candidate)) = self.pending.pop_last() {
-            let is_full = list.items.len() as u64 >= limit || examined >= MAX_EXAMINED || bytes >= MAX_BYTES;
+            let is_full = list.items.len() as u64 >= limit
+                || examined >= MAX_EXAMINED
+                || examined_bytes >= MAX_EXAMINED_BYTES
+                || bytes >= MAX_BYTES;
             if is_full && revision != last {
                 list.next = Some(revision);
                 break;
             }
             (examined, last) = (examined + 1, revision);
             tokio::task::yield_now().await;
-            let kind = candidate.kind;
-            let record = self.read(&key, revision, candidate).await?;
-            let Some(record) = record.filter(|record| self.matches(record)) else { continue };
-            let size = record.before.len() + record.after.len();
+            let source = candidate.source;
+            let Some(record) = self.read(&key, revision, candidate).await? else { continue };
+            examined_bytes += record.before.len() + record.after.len();
+            if !self.matches(&record) {
+                continue;
+            }
+            let kind = &*source.address.kind;
             match record.into_change(identify(kind, &key, revision), kind, self.query) {
                 Some(change) => {
-                    bytes += size;
+                    bytes += serde_json::to_vec(&change).map_or(0, |json| json.len());
                     list.items.push(change);
                 }
                 None => list.folded += 1,
@@ -154,12 +179,20 @@ impl<'a> Search<'a> {
     ) -> Result<Option<Record>, StoreError> {
         let revisions = &self.history.revisions;
         let author = revisions.author(revision).await?;
-        let Some(KeyWrite { before, after, preceding }) = revisions.write(key, revision).await? else {
+        let mut found = revisions.write(key, revision).await?.map(|write| (write, author));
+        if found.is_none()
+            && let Some(entry) = &candidate.spilled
+        {
+            found = self.history.spill.read(entry).await?;
+        }
+        let Some((KeyWrite { before, after, preceding }, author)) = found else {
             return self.read_compacted(revision, candidate).await;
         };
-        if let Some(preceding) = preceding.filter(|_| !self.reads_archive_only()) {
-            self.queue(candidate.kind, key.clone(), preceding);
-            self.queue_value(candidate.kind, before.clone());
+        if !self.reads_archive_only() {
+            if let Some(preceding) = preceding {
+                self.queue(candidate.source, key.clone(), preceding);
+            }
+            self.queue_value(candidate.source, before.clone());
         }
         let kind = kind_of(after.as_ref());
         Ok(Some(Record {

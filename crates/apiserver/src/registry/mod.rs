@@ -17,6 +17,7 @@ mod limits;
 mod masked;
 mod owners;
 mod paced;
+mod past;
 mod quota;
 mod read;
 pub mod service_allocator;

@@ -6,16 +6,11 @@ use api::{FieldSelector, LabelSelector, Status};
 use base64::Engine as _;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use store::RangeRequest;
 
-use super::{Registry, corrupt};
+use super::Registry;
 use crate::request::Address;
 use crate::storage::stored::{Entry, Stored, store_failed};
-use crate::storage::watch_cache;
 use crate::storage::watch_cache::{Resource, Selected};
-
-/// Keys read from the store at once.
-const BATCH: usize = 512;
 
 /// How a resource version is meant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +39,19 @@ pub struct ListQuery {
     pub resource_version: String,
     /// How that is meant.
     pub matching: Matching,
+}
+
+impl ListQuery {
+    /// The revision that the list may have to show exactly.
+    pub(crate) fn exact_revision(&self) -> Option<u64> {
+        let revision = match self.matching {
+            _ if !self.continue_token.is_empty() => Continue::decode(&self.continue_token).ok()?.rv,
+            Matching::NotOlderThan => 0,
+            Matching::Unset if self.limit == 0 => 0,
+            Matching::Unset | Matching::Exact => self.resource_version.parse().ok()?,
+        };
+        (revision > 0).then_some(revision)
+    }
 }
 
 /// A list, and everything that its metadata says.
@@ -82,7 +90,7 @@ pub struct Continue {
 }
 
 impl Continue {
-    fn encode(revision: u64, after: &str, now: Timestamp) -> String {
+    pub(super) fn encode(revision: u64, after: &str, now: Timestamp) -> String {
         let token = Self { v: "corten/v1".into(), rv: revision, start: after.into(), at: now.as_second() };
         let json = serde_json::to_vec(&token).unwrap_or_default();
         base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json)
@@ -281,67 +289,11 @@ impl Registry {
                 return Ok(page);
             }
         }
-        Ok(Box::pin(self.stored_page(address, selected, limit, revision, after)).await?.map(Entry::Plain))
-    }
-
-    /// A page from the store's history.
-    async fn stored_page(
-        &self,
-        address: &Address,
-        selected: &Selected,
-        limit: usize,
-        revision: u64,
-        after: &str,
-    ) -> Result<Listed, Status> {
-        let (group, resource) = &address.kind.storage;
-        let mut prefix = watch_cache::prefix(group, resource);
-        if !address.namespace.is_empty() {
-            prefix = format!("{prefix}{}/", address.namespace);
-        }
-        let mut request = RangeRequest::prefix(prefix.clone());
-        request.revision = revision;
-        if !after.is_empty() {
-            // Just behind the last key of the page before.
-            request.start = format!("{prefix}{after}\0").into();
-        }
-        let filtered = selected.is_filtered();
-        let mut objects = Vec::new();
-        loop {
-            request.limit = if limit == 0 { BATCH } else { (limit - objects.len()).max(1) };
-            let page = self.store.range(request.clone()).await.map_err(|error| match error {
-                store::StoreError::Compacted { .. } if after.is_empty() => store_failed(&error),
-                store::StoreError::Compacted { .. } => self.expired_token(after),
-                other => store_failed(&other),
-            })?;
-            let Some(last) = page.kvs.last().map(|kv| kv.key.clone()) else {
-                return Ok(Listed { objects, revision, continue_token: String::new(), remaining: None });
-            };
-            let seen = page.kvs.len() as u64;
-            for kv in &page.kvs {
-                let object =
-                    Stored::read(&kv.key, &kv.value, kv.mod_revision).map_err(|error| corrupt(&error))?;
-                if selected.includes(&object) {
-                    objects.push(object);
-                }
-            }
-            if !page.more {
-                return Ok(Listed { objects, revision, continue_token: String::new(), remaining: None });
-            }
-            if limit > 0 && objects.len() >= limit {
-                let rest = String::from_utf8_lossy(&last[prefix.len()..]).into_owned();
-                let remaining =
-                    (!filtered).then(|| usize::try_from(page.count.saturating_sub(seen)).unwrap_or(0));
-                let continue_token = Continue::encode(revision, &rest, self.clock.now());
-                return Ok(Listed { objects, revision, continue_token, remaining });
-            }
-            let mut next = last.to_vec();
-            next.push(0);
-            request.start = next.into();
-        }
+        Box::pin(self.stored_page(address, selected, limit, revision, after)).await
     }
 
     /// A token whose revision is gone, and one with which the list goes on otherwise.
-    fn expired_token(&self, after: &str) -> Status {
+    pub(super) fn expired_token(&self, after: &str) -> Status {
         let continue_token = Continue::encode(0, after, self.clock.now());
         let message = "The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter, or use the continue token in this response to retrieve the remainder of the results. Continuing with the provided token results in an inconsistent list - objects that were created, modified, or deleted between the time the first chunk was returned and now may show up in the list.";
         Status { continue_token, ..Status::expired(message) }

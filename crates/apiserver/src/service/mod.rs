@@ -3,6 +3,7 @@
 
 pub(crate) mod escalation;
 pub(crate) mod events;
+mod past;
 pub(crate) mod reviews;
 
 use std::sync::Arc;
@@ -278,6 +279,7 @@ impl ApiService {
     ) -> Result<(Arc<Descriptor>, Listed<Entry>), Status> {
         let attributes = target.selects("list", &query.labels, &query.fields);
         let address = self.allow_as(user, &attributes, target).await?.address;
+        self.check_past(user, &address, &attributes, query.exact_revision()).await?;
         let listed = self.registry.list_entries(&address, query).await?;
         audit::response_object(200, || list_json(&address.kind, &listed));
         Ok((address.kind, listed))
@@ -295,6 +297,7 @@ impl ApiService {
     ) -> Result<(Arc<Descriptor>, Watch), Status> {
         let attributes = target.selects("watch", &query.labels, &query.fields);
         let address = self.allow_as(user, &attributes, target).await?.address;
+        self.check_past(user, &address, &attributes, past::replays_from(query)).await?;
         let watch = self.registry.watch(&address, query).await?;
         Ok((address.kind, watch))
     }
@@ -524,6 +527,7 @@ impl ApiService {
         let attributes = target.selects("deletecollection", &query.labels, &query.fields);
         let allowed = self.allow_as(&caller.user, &attributes, target).await?;
         audit::request_options(options);
+        self.check_past(&caller.user, &allowed.address, &attributes, query.exact_revision()).await?;
         let items = self.registry.delete_collection(caller, &allowed.address, query, options).await?;
         Ok((allowed.address.kind, items))
     }

@@ -3,6 +3,7 @@
 mod availability;
 mod history;
 mod history_fixture;
+mod history_tenants;
 mod released_data;
 
 use api::types::core::v1::{ConfigMap, Event};

@@ -103,6 +103,7 @@ impl Rest {
         question: Question,
     ) -> Result<Response<HttpResponse>, Status> {
         let Question { query, parsed, asked, limit } = question;
+        history::describe(&self.api_service, &asked, &query);
         let user = match self.api_service.authenticator().authenticate(peer, request.headers_mut()).await {
             Ok(user) => user,
             Err(status) => {
@@ -219,6 +220,9 @@ impl Rest {
         incoming: &RestRequest,
     ) -> Result<Response<HttpResponse>, Status> {
         let path = asked.path.as_str();
+        if asked.verb == "delete" && path == change_history::CHANGES_PATH {
+            return Box::pin(history::erase(&self.api_service, incoming)).await;
+        }
         if asked.verb != "get" {
             return Err(Status::new(
                 api::Reason::MethodNotAllowed,
@@ -241,7 +245,7 @@ impl Rest {
                 Ok(response::respond(200, response::JSON, crate::request::body::full(page().1)))
             }
             _ if path == change_history::CHANGES_PATH => {
-                Ok(json(200, &Box::pin(history::changes(&self.api_service, incoming)).await?))
+                Box::pin(history::changes(&self.api_service, incoming)).await
             }
             _ if path == change_history::REVISION_PATH => {
                 Ok(json(200, &Box::pin(history::revision(&self.api_service, &incoming.query)).await?))

@@ -32,7 +32,7 @@ impl History for HistoryHandler {
         let time = millis.and_then(|millis| Timestamp::from_millisecond(millis).ok());
         audit::set_query(|| time.map(|time| format!("time={time}").replace(':', "%3A")).unwrap_or_default());
         let registry = self.service.registry();
-        let found = async { registry.history()?.revisions.at(time, registry.clock().now()).await };
+        let found = async { registry.history()?.revision_at(time).await };
         let revision = found.await.map_err(|status| to_grpc(&status))?.revision;
         Ok(Response::new(RevisionAtResponse { revision }))
     }
