@@ -110,6 +110,21 @@ def check_secrets(kubectl: Kubectl) -> None:
     assert kubectl.field("secret/db", ".data.key") == "Zmlyc3Q="
 
 
+def check_erasure(kubectl: Kubectl) -> None:
+    kubectl("create configmap leak --from-literal=password=marker")
+    kubectl("""patch configmap leak -p '{"data":{"password":null}}'""")
+    leaked = kubectl.changes("configmap/leak")[0]["revision"]
+    assert "cancelled" in kubectl("history configmap/leak --erase", succeeds=False)
+    assert "marker" in kubectl("history configmap/leak --diff")
+    assert "history erased" in kubectl("history configmap/leak --erase --yes")
+    page = json.loads(kubectl("history configmap/leak --diff -o json"))
+    assert page["items"] == [] and page["reach"]["erased"], page
+    for line in ["undo configmap/leak --yes", f"get configmap/leak --at {leaked}"]:
+        assert "erased" in kubectl(line, succeeds=False)
+    assert "not found" in kubectl("history configmap/absent --erase --yes", succeeds=False)
+    assert "reaches back to" in kubectl("undo configmap/never --yes", succeeds=False)
+
+
 def check_restore(plane: ControlPlane, kubectl: Kubectl) -> None:
     kubectl("create configmap settings --from-literal=mode=fast", "alice")
     kubectl("delete configmap settings", "bob")
@@ -121,6 +136,7 @@ def check_restore(plane: ControlPlane, kubectl: Kubectl) -> None:
     assert kubectl.changes("configmap/settings --diff --since 7d") == before
     kubectl("undo configmap/settings --yes")
     assert kubectl.field("configmap/settings", ".data.mode") == "fast"
+    assert kubectl.changes("configmap/leak --since 7d") == []
     assert kubectl.users("secret/db") == ["alice", "alice", "admin"]
     for flags in ["", f"--to {kubectl.changes('secret/db')[-1]['revision']}"]:
         assert "no longer retained" in kubectl(f"undo secret/db --yes {flags}", succeeds=False)
@@ -164,7 +180,7 @@ def main() -> None:
             plane.start_server()
             plane.start_controllers()
             kubectl = Kubectl(plane, options.programs)
-            for check in [check_rollout, check_concurrent_writes, check_deletions, check_secrets]:
+            for check in [check_rollout, check_concurrent_writes, check_deletions, check_secrets, check_erasure]:
                 results.step(check, kubectl)
             results.step(check_restore, plane, kubectl)
         if options.released:

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use change_history::{Change, ChangeList, ChangeQuery};
+use change_history::{Change, ChangeList, ChangeQuery, Erasure, Reach};
 use clap::Args;
+use http::Method;
 
 use super::Verb;
 use super::past::{self, Moment};
@@ -56,6 +57,12 @@ pub(crate) struct History {
     /// Omit the header row
     #[arg(long)]
     no_headers: bool,
+    /// Erase the object's past for good, and keep only its current state
+    #[arg(long, conflicts_with_all = ["all_namespaces", "since", "since_time", "at", "by", "people", "limit", "diff"])]
+    erase: bool,
+    /// With --erase, do not ask for confirmation
+    #[arg(short, long, requires = "erase")]
+    yes: bool,
 }
 
 impl Verb for History {
@@ -65,7 +72,10 @@ impl Verb for History {
             return Err(Error::message("history does not support -o name"));
         }
         let query = self.query(kube).await?;
-        let mut list = self.fetch(kube, query.clone()).await?;
+        if self.erase {
+            return self.erase_past(kube, &query).await;
+        }
+        let (mut list, reach) = self.fetch(kube, query.clone()).await?;
         for change in &mut list.items {
             if self.show_secrets {
                 past::reveal_secret(kube, change).await?;
@@ -75,7 +85,11 @@ impl Verb for History {
             }
         }
         if !format.is_table() {
-            return printers::write(&format.print(&serde_json::to_value(&list)?, !self.no_headers)?);
+            let mut document = serde_json::to_value(&list)?;
+            if let Some(reach) = &reach {
+                document["reach"] = serde_json::to_value(reach)?;
+            }
+            return printers::write(&format.print(&document, !self.no_headers)?);
         }
         if list.items.is_empty() {
             eprintln!("No changes found.");
@@ -84,7 +98,7 @@ impl Verb for History {
         } else {
             printers::write(&self.table(&list, &query, matches!(format, Format::Wide)))?;
         }
-        print_omissions(&list);
+        print_omissions(&list, reach.as_ref());
         Ok(())
     }
 }
@@ -120,7 +134,32 @@ impl History {
         Ok(ChangeQuery { group, resource, name: name.clone().unwrap_or_default(), ..query })
     }
 
-    async fn fetch(&self, kube: &Kube, mut query: ChangeQuery) -> Result<ChangeList, Error> {
+    async fn erase_past(&self, kube: &Kube, query: &ChangeQuery) -> Result<(), Error> {
+        if query.name.is_empty() {
+            return Err(Error::message("specify one object: kubectl history TYPE/NAME --erase"));
+        }
+        let label = format!("{}/{}", api::status::qualified(&query.group, &query.resource), query.name);
+        if !self.yes {
+            printers::line(format!("The past of {label} will be erased. This cannot be undone."))?;
+            if !super::delete::ask_to_continue()? {
+                return Err(Error::message("the erasure is cancelled; answer y, or pass --yes"));
+            }
+        }
+        let path = query.to_path();
+        let answer = kube.with_timeout(Box::pin(kube.rest()?.call(Method::DELETE, &path))).await?;
+        let erasure: Erasure = serde_json::from_value(answer)?;
+        if !erasure.found {
+            return Err(api::Status::not_found(&query.group, &query.resource, &query.name).into());
+        }
+        if erasure.exists {
+            eprintln!(
+                "Warning: the current state of {label} is kept; if it holds the value, change it and erase again"
+            );
+        }
+        printers::line(format!("{label} history erased"))
+    }
+
+    async fn fetch(&self, kube: &Kube, mut query: ChangeQuery) -> Result<(ChangeList, Option<Reach>), Error> {
         let has_period = self.since.is_some() || self.since_time.is_some();
         let limit = match self.limit {
             None if !has_period => DEFAULT_LIMIT,
@@ -128,21 +167,23 @@ impl History {
             Some(limit) => limit,
         };
         let mut list = ChangeList::default();
-        loop {
+        let reach = loop {
             query.limit = Some((limit - list.items.len()).min(PAGE) as u64);
-            let page = past::changes(kube, &query).await?;
+            let (page, reach) = past::changes(kube, &query).await?;
             list.items.extend(page.items);
             list = ChangeList { items: list.items, folded: list.folded + page.folded, ..page };
             query.max_revision = list.next;
             if list.next.is_none() || list.items.len() >= limit {
-                break;
+                break reach;
             }
-        }
+        };
         let is_filtered = has_period || self.people || self.by.is_some() || self.at.is_some();
-        if list.items.is_empty() && list.folded == 0 && !query.name.is_empty() && !is_filtered {
+        let is_erased = reach.as_ref().is_some_and(|reach| reach.erased);
+        if list.items.is_empty() && list.folded == 0 && !query.name.is_empty() && !is_filtered && !is_erased {
+            print_omissions(&list, reach.as_ref());
             return Err(api::Status::not_found(&query.group, &query.resource, &query.name).into());
         }
-        Ok(list)
+        Ok((list, reach))
     }
 
     /// Oldest first, like a log.
@@ -196,13 +237,16 @@ fn print_diff(change: &Change) -> Result<(), Error> {
     }
 }
 
-fn print_omissions(list: &ChangeList) {
+fn print_omissions(list: &ChangeList, reach: Option<&Reach>) {
     const NAMED: usize = 6;
     if list.folded > 0 {
         eprintln!("Status and controller updates folded: {}. Use --all to show them.", list.folded);
     }
     if list.next.is_some() {
         eprintln!("Older changes may exist. Use --limit or --since to show them.");
+    }
+    if let Some(reach) = reach {
+        eprintln!("The history {}.", past::describe_reach(reach));
     }
     let mut warnings = list.warnings.clone();
     if let Some(named) = list.forbidden.chunks(NAMED).next() {

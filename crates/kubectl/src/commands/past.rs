@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use api::Reason;
-use change_history::{CHANGES_PATH, Change, ChangeList, ChangeQuery, Operation};
+use change_history::{CHANGES_PATH, Change, ChangeList, ChangeQuery, Operation, Reach};
 use client::Target;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -80,10 +80,13 @@ pub(super) fn parse_age(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// One page of the change history.
-pub(super) async fn changes(kube: &Kube, query: &ChangeQuery) -> Result<ChangeList, Error> {
+/// One page of the change history, and its reach if the server names it.
+pub(super) async fn changes(kube: &Kube, query: &ChangeQuery) -> Result<(ChangeList, Option<Reach>), Error> {
     let error = match kube.document(&query.to_path()).await {
-        Ok(page) => return Ok(serde_json::from_value(page)?),
+        Ok(page) => {
+            let reach = serde_json::from_value(page["reach"].clone())?;
+            return Ok((serde_json::from_value(page)?, reach));
+        }
         Err(error) => error,
     };
     // A server without the endpoint has no RBAC rule for it either.
@@ -99,7 +102,18 @@ pub(super) async fn changes(kube: &Kube, query: &ChangeQuery) -> Result<ChangeLi
             "the server has no change history for this request; try kubectl history TYPE/NAME without filters",
         ));
     }
-    unattributed_change(kube, query).await
+    Ok((unattributed_change(kube, query).await?, None))
+}
+
+/// `reaches back to 2026-01-31T14:05:00Z, and for people's changes to 2026-01-24T15:05:00Z`.
+pub(super) fn describe_reach(reach: &Reach) -> String {
+    let [all, people] = [&reach.all_since, &reach.people_since]
+        .map(|time| api::time::parse(time).map_or_else(|| "an unknown time".to_owned(), api::time::format));
+    if all == people {
+        format!("reaches back to {all}")
+    } else {
+        format!("reaches back to {all}, and for people's changes to {people}")
+    }
 }
 
 /// A page of one change, from reads at exact resource versions, which every API server supports.

@@ -2,7 +2,7 @@
 
 use api::Reason;
 use change_history::{
-    Change, ChangeQuery, FieldChange, Operation, Undo, mask_secrets, recreated, restored, reverted,
+    Change, ChangeQuery, FieldChange, Operation, Reach, Undo, mask_secrets, recreated, restored, reverted,
 };
 use clap::Args;
 use client::Target;
@@ -202,7 +202,7 @@ async fn latest_change(kube: &Kube, target: &Target) -> Result<Change, Error> {
     let mut query = object_query(target);
     let mut removal: Option<Change> = None;
     loop {
-        let page = past::changes(kube, &query).await?;
+        let (page, reach) = past::changes(kube, &query).await?;
         for change in page.items {
             let is_terminating = |object: &Value| !object["metadata"]["deletionTimestamp"].is_null();
             let is_status = !change.fields.is_empty() && change.fields.iter().all(FieldChange::is_routine);
@@ -219,7 +219,10 @@ async fn latest_change(kube: &Kube, target: &Target) -> Result<Change, Error> {
         if page.next.is_none() {
             let Target { resource, name, .. } = target;
             return removal.ok_or_else(|| {
-                Error::message(format!("no change to undo is retained for {resource} {name:?}"))
+                not_retained(
+                    &format!("no change to undo is retained for {resource} {name:?}"),
+                    reach.as_ref(),
+                )
             });
         }
     }
@@ -228,12 +231,19 @@ async fn latest_change(kube: &Kube, target: &Target) -> Result<Change, Error> {
 async fn change_at(kube: &Kube, target: &Target, revision: u64) -> Result<Change, Error> {
     let query =
         ChangeQuery { max_revision: Some(revision), limit: Some(1), all: true, ..object_query(target) };
-    let change = past::changes(kube, &query).await?.items.pop().filter(|change| change.revision == revision);
+    let (mut page, reach) = past::changes(kube, &query).await?;
+    let change = page.items.pop().filter(|change| change.revision == revision);
     change.ok_or_else(|| {
         let Target { resource, name, .. } = target;
-        Error::message(format!(
-            "{resource} {name:?} has no retained revision {revision}; see kubectl history"
-        ))
+        not_retained(&format!("{resource} {name:?} has no retained revision {revision}"), reach.as_ref())
+    })
+}
+
+fn not_retained(message: &str, reach: Option<&Reach>) -> Error {
+    Error::message(match reach {
+        Some(reach) if reach.erased => format!("{message}; its past was erased"),
+        Some(reach) => format!("{message}; the history {}", past::describe_reach(reach)),
+        None => format!("{message}; see kubectl history"),
     })
 }
 

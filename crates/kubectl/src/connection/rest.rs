@@ -168,6 +168,11 @@ impl Rest {
         self.fetch(path, JSON).await
     }
 
+    /// The JSON answer to a request without a body.
+    pub(crate) async fn call(&self, method: Method, path: &str) -> Result<Value, Error> {
+        decode(self.send(path, request(method, JSON)).await?).await
+    }
+
     /// With `insecure`, the API server does not verify the kubelet's certificate.
     pub(crate) async fn pod_logs(
         &self,
