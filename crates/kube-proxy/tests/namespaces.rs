@@ -363,6 +363,46 @@ fn routes_of_ours_and_no_others() {
 }
 
 #[tokio::test]
+async fn a_wide_policy_holds_through_changes_and_a_restart() {
+    let world = World::new('p');
+    world.serve("pod1");
+    let computed = |last_port: i32| {
+        let block =
+            |index: i32| json!({"ipBlock": {"cidr": format!("198.18.{}.{}/31", index / 64, index % 64 * 4)}});
+        let mut from = Vec::from_iter((0..1000).map(block));
+        from.extend([0, 1].map(block));
+        from.push(json!({"ipBlock": {"cidr": "128.0.0.0/1", "except": ["198.19.0.0/16", "198.18.8.0/21"]}}));
+        from.push(json!({"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.244.2.0/24"]}}));
+        let ports = Vec::from_iter((0..20).map(|index| json!({"port": last_port - 2 * index})));
+        let policy =
+            json!({"metadata": {"namespace": "ns"}, "spec": {"ingress": [{"from": from, "ports": ports}]}});
+        let pod = json!({
+            "metadata": {"namespace": "ns"}, "spec": {"nodeName": "node", "containers": []}, "status": {"podIP": PODS[0]},
+        });
+        let pods = [PolicyPod::of(&api::json::from_value(&pod).expect("a Pod")).expect("it has an address")];
+        let policies = [std::sync::Arc::new(api::json::from_value(&policy).expect("a policy"))];
+        let state = kube_proxy::network_policy::evaluation::ClusterState {
+            policies: &policies,
+            pods: &pods,
+            namespaces: &BTreeMap::new(),
+        };
+        BTreeMap::from([(ObjectKey::new("", "policies"), rules::compute(state, "node"))])
+    };
+    let nft = Nft::in_namespace(&world.name("node"));
+    let mut programmer = Programmer::new(nft.clone());
+    programmer.update(computed(8081)).await.expect("programmed");
+    assert!(world.tcp("client", "10.244.1.2:8080").is_err(), "a port between two allowed ones");
+    let script = programmer.update(computed(8080)).await.expect("programmed");
+    assert!(
+        script.lines().count() < 10 && !script.contains("198.18."),
+        "the peers are not sent again: {script}"
+    );
+    assert!(world.tcp("client", "10.244.1.2:8080").is_ok());
+    assert!(world.tcp("pod2", "10.244.1.2:8080").is_err(), "an excepted address");
+    assert_eq!(Programmer::new(nft).update(computed(8080)).await.expect("read"), "");
+}
+
+#[tokio::test]
 async fn only_traffic_that_leaves_the_pod_cidr_is_masqueraded() {
     let world = World::new('d');
     world.serve("client");
@@ -386,7 +426,10 @@ async fn rejected_rules_block_no_other_object_and_policies_fail_closed() {
     let (key, mut broken) = rules("broken", spec("10.96.0.9", json!({})), &PODS);
     broken.chains.insert("broken".to_owned(), vec!["tcp dport 70000 return".to_owned()]);
     let mut policies = Rules::default();
-    for (pod, chain, line) in [(PODS[0], "valid", "return"), (PODS[1], "refused", "tcp dport 70000 return")] {
+    policies.sets.insert("ports".to_owned(), "type inet_service; elements = { 8080 };".to_owned());
+    for (pod, chain, line) in
+        [(PODS[0], "valid", "tcp dport @ports return"), (PODS[1], "refused", "tcp dport 70000 return")]
+    {
         policies.chains.insert(chain.to_owned(), vec![line.to_owned()]);
         policies.elements.insert(("ingress4".to_owned(), pod.to_owned()), format!("jump {chain}"));
     }

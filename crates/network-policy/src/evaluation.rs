@@ -60,7 +60,7 @@ pub enum Direction {
 }
 
 /// The other end of an allowed connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
     /// Every address.
     Any,
@@ -78,7 +78,7 @@ pub enum Peer {
 }
 
 /// The destination ports of an allowed connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ports {
     /// Every protocol and port.
     Any,
@@ -88,7 +88,22 @@ pub enum Ports {
     Range(Protocol, i32, i32),
 }
 
-/// Pods that are isolated in one direction, and the only connections that they are allowed.
+/// Allowed connections. Each entry allows all its ports for all its peers.
+#[derive(Debug, Default)]
+pub struct AllowList(BTreeMap<Vec<Peer>, BTreeSet<Ports>>);
+
+/// The isolated Pods of a node. A policy that selects several of them is evaluated once.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct NodeIsolation {
+    /// The evaluated policies.
+    pub lists: Vec<AllowList>,
+    /// The IPs of the isolated Pods, by direction and by the indexes of their lists.
+    pub addresses: BTreeMap<(Direction, Vec<usize>), Vec<IpAddr>>,
+}
+
+/// Pods that are isolated in one direction, with every allowed pair of a peer and ports. Its size
+/// is their product, so use [`AllowList`] for policies that tenants write.
 #[derive(Debug)]
 pub struct Isolation {
     /// The isolated direction.
@@ -153,31 +168,103 @@ pub fn merge_pods(published: &[Arc<Pod>], sandboxes: &[Pod]) -> Vec<PolicyPod> {
     pods
 }
 
-/// Evaluates all policies for the Pods of a node. Replicas are evaluated once.
+/// [`NodeIsolation::new`], with every pair of a peer and ports listed.
 pub fn evaluate(state: ClusterState<'_>, dns: &ClusterDns, node: &str) -> Vec<Isolation> {
-    let mut groups = BTreeMap::new();
-    for pod in state.pods.iter().filter(|pod| pod.node == node) {
-        for direction in [Direction::Ingress, Direction::Egress] {
-            let selecting: Vec<usize> = (0..state.policies.len())
-                .filter(|index| isolates(&state.policies[*index], pod, direction))
-                .collect();
-            if selecting.is_empty() {
-                continue;
+    let NodeIsolation { lists, addresses } = NodeIsolation::new(state, dns, node);
+    let expand = |((direction, indexes), addresses): ((Direction, Vec<usize>), Vec<IpAddr>)| {
+        let allowed = indexes.iter().flat_map(|index| lists[*index].pairs()).collect();
+        Isolation { direction, addresses, allowed }
+    };
+    addresses.into_iter().map(expand).collect()
+}
+
+impl NodeIsolation {
+    /// Evaluates all policies for the Pods of a node.
+    pub fn new(state: ClusterState<'_>, dns: &ClusterDns, node: &str) -> Self {
+        let (mut result, mut known) = (Self::default(), BTreeMap::new());
+        for pod in state.pods.iter().filter(|pod| pod.node == node) {
+            for direction in [Direction::Ingress, Direction::Egress] {
+                let mut indexes = Vec::new();
+                for (position, policy) in state.policies.iter().enumerate() {
+                    if !isolates(policy, pod, direction) {
+                        continue;
+                    }
+                    // Only the named ports of ingress rules depend on the selected Pod.
+                    let rules = policy_rules(policy, direction);
+                    let numbers: Vec<_> = rules
+                        .iter()
+                        .flat_map(|(_, ports)| *ports)
+                        .filter(|_| direction == Direction::Ingress)
+                        .filter_map(|port| Some((port_name(port)?, resolve_port(port, &pod.ports)?)))
+                        .collect();
+                    indexes.push(*known.entry((position, direction, numbers)).or_insert_with(|| {
+                        let policies = std::iter::once(&**policy);
+                        result.lists.push(AllowList::new(state, dns, pod, direction, policies));
+                        result.lists.len() - 1
+                    }));
+                }
+                if !indexes.is_empty() {
+                    result.addresses.entry((direction, indexes)).or_default().extend(&pod.addresses);
+                }
             }
-            let group =
-                groups.entry((direction, &pod.ports, selecting)).or_insert_with_key(|(.., selecting)| {
-                    Isolation::new(
-                        state,
-                        dns,
-                        pod,
-                        direction,
-                        selecting.iter().map(|index| &*state.policies[*index]),
-                    )
-                });
-            group.addresses.extend(&pod.addresses);
+        }
+        result
+    }
+}
+
+impl AllowList {
+    /// Evaluates the policies that isolate a Pod.
+    pub fn new<'a>(
+        state: ClusterState<'_>,
+        dns: &ClusterDns,
+        pod: &PolicyPod,
+        direction: Direction,
+        policies: impl Iterator<Item = &'a NetworkPolicy>,
+    ) -> Self {
+        let mut evaluator = Evaluator { state, dns, pod, direction, allowed: Self::default() };
+        for (peers, ports) in policies.flat_map(|policy| policy_rules(policy, direction)) {
+            evaluator.add_rule(peers, ports);
+        }
+        evaluator.allowed
+    }
+
+    /// The peers and ports of each entry. Neither is empty.
+    pub fn entries(&self) -> impl Iterator<Item = (&[Peer], &BTreeSet<Ports>)> {
+        self.0.iter().map(|(peers, ports)| (peers.as_slice(), ports))
+    }
+
+    /// Whether a connection with this remote address and destination port is allowed.
+    pub fn allows(&self, remote: IpAddr, protocol: Protocol, port: i32) -> bool {
+        self.allows_port(protocol, port, |peer| peer.covers(remote.into()))
+    }
+
+    /// Whether UDP queries to the built-in DNS are allowed.
+    pub fn allows_dns(&self) -> bool {
+        self.allows_port(Protocol::Udp, DNS_PORT, |peer| matches!(peer, Peer::Dns(_)))
+    }
+
+    /// Whether a port is allowed for a peer that passes a test.
+    pub fn allows_port(&self, protocol: Protocol, port: i32, test: impl Fn(&Peer) -> bool) -> bool {
+        self.entries().any(|(peers, ports)| {
+            ports.iter().any(|ports| ports.contains(protocol, port)) && peers.iter().any(&test)
+        })
+    }
+
+    fn add(&mut self, peers: Vec<Peer>, ports: &[Ports]) {
+        if !peers.is_empty() && !ports.is_empty() {
+            self.0.entry(peers).or_default().extend(ports);
         }
     }
-    groups.into_values().collect()
+
+    fn pairs(&self) -> Vec<(Peer, Ports)> {
+        let mut pairs = Vec::new();
+        for (peers, ports) in &self.0 {
+            for peer in peers {
+                pairs.extend(ports.iter().map(|ports| (peer.clone(), *ports)));
+            }
+        }
+        pairs
+    }
 }
 
 impl Isolation {
@@ -189,9 +276,8 @@ impl Isolation {
         direction: Direction,
         policies: impl Iterator<Item = &'a NetworkPolicy>,
     ) -> Self {
-        let mut evaluator = Evaluator { state, dns, pod, direction, allowed: Vec::new() };
-        policies.for_each(|policy| evaluator.add_policy(policy));
-        Self { direction, addresses: Vec::new(), allowed: evaluator.allowed }
+        let allowed = AllowList::new(state, dns, pod, direction, policies).pairs();
+        Self { direction, addresses: Vec::new(), allowed }
     }
 
     /// Whether a connection with this remote address and destination port is allowed.
@@ -257,62 +343,85 @@ struct Evaluator<'a> {
     dns: &'a ClusterDns,
     pod: &'a PolicyPod,
     direction: Direction,
-    allowed: Vec<(Peer, Ports)>,
+    allowed: AllowList,
 }
 
 impl Evaluator<'_> {
-    fn add_policy(&mut self, policy: &NetworkPolicy) {
-        for (peers, ports) in policy_rules(policy, self.direction) {
-            let peers = match peers {
-                [] => vec![(Peer::Any, true)],
-                peers => peers.iter().filter_map(|peer| self.resolve_peer(peer)).collect(),
-            };
-            for (peer, selects_dns) in peers {
-                self.allow(&peer, ports);
-                if selects_dns && self.direction == Direction::Egress {
-                    self.allow_dns(ports);
-                }
+    fn add_rule(&mut self, peers: &[NetworkPolicyPeer], ports: &[NetworkPolicyPort]) {
+        let (peers, selects_dns) = self.resolve_peers(peers);
+        let is_egress = self.direction == Direction::Egress;
+        if is_egress {
+            self.allow_named_ports(&peers, ports);
+            if selects_dns {
+                self.allow_dns(ports);
             }
+        }
+        let own = ports.iter().filter(|port| !is_egress || port_name(port).is_none());
+        let mut resolved: Vec<Ports> = own.filter_map(|port| resolve_port(port, &self.pod.ports)).collect();
+        resolved.extend(ports.is_empty().then_some(Ports::Any));
+        self.allowed.add(peers, &resolved);
+    }
+
+    /// The blocks and the Pods of a rule, and whether they include the built-in DNS.
+    fn resolve_peers(&self, peers: &[NetworkPolicyPeer]) -> (Vec<Peer>, bool) {
+        if peers.is_empty() {
+            return (vec![Peer::Any], true);
+        }
+        let mut resolved: Vec<Peer> =
+            peers.iter().filter_map(|peer| parse_block(peer.ip_block.as_ref()?)).collect();
+        let mut selects_dns =
+            self.dns.locations.iter().any(|location| resolved.iter().any(|block| block.covers(*location)));
+        let selectors: Vec<_> = peers
+            .iter()
+            .filter(|peer| peer.ip_block.is_none())
+            .map(|peer| {
+                (peer.pod_selector.as_ref().map(selector), peer.namespace_selector.as_ref().map(selector))
+            })
+            .collect();
+        if !selectors.is_empty() {
+            let selects = |pod: &PolicyPod| {
+                selectors.iter().any(|(pods, namespaces)| {
+                    self.is_in_namespaces(pod, namespaces.as_ref())
+                        && pods.as_ref().is_none_or(|selector| selector.matches(&pod.labels))
+                })
+            };
+            let addresses = self.state.pods.iter().filter(|pod| selects(pod)).flat_map(|pod| &pod.addresses);
+            resolved.push(Peer::Pods(addresses.copied().collect()));
+            selects_dns |= selects(&PolicyPod::dns());
+        }
+        (resolved, selects_dns)
+    }
+
+    fn is_in_namespaces(&self, pod: &PolicyPod, namespaces: Option<&LabelSelector>) -> bool {
+        match namespaces {
+            Some(selector) => {
+                self.state.namespaces.get(&pod.namespace).is_some_and(|labels| selector.matches(labels))
+            }
+            None => pod.namespace == self.pod.namespace,
         }
     }
 
-    /// The addresses of a peer, and whether it selects the built-in DNS.
-    fn resolve_peer(&self, peer: &NetworkPolicyPeer) -> Option<(Peer, bool)> {
-        if let Some(block) = &peer.ip_block {
-            let block = parse_block(block)?;
-            let selects_dns = self.dns.locations.iter().any(|location| block.covers(*location));
-            return Some((block, selects_dns));
+    /// Each destination Pod has its own number for a named port.
+    fn allow_named_ports(&mut self, peers: &[Peer], ports: &[NetworkPolicyPort]) {
+        let wanted: BTreeSet<(&str, Protocol)> = ports
+            .iter()
+            .filter_map(|port| Some((port_name(port)?, Protocol::parse(port.protocol.as_deref())?)))
+            .collect();
+        if wanted.is_empty() {
+            return;
         }
-        let (pods, namespaces) =
-            (peer.pod_selector.as_ref().map(selector), peer.namespace_selector.as_ref().map(selector));
-        let selects = |pod: &PolicyPod| {
-            let in_namespace = match &namespaces {
-                Some(selector) => {
-                    self.state.namespaces.get(&pod.namespace).is_some_and(|labels| selector.matches(labels))
+        let mut destinations = BTreeMap::<Ports, BTreeSet<IpAddr>>::new();
+        for pod in self.state.pods {
+            for (name, &(protocol, number)) in &pod.ports {
+                if wanted.contains(&(name.as_str(), protocol)) {
+                    let is_peer = |address: &IpAddr| peers.iter().any(|peer| peer.covers((*address).into()));
+                    let selected = pod.addresses.iter().copied().filter(is_peer);
+                    destinations.entry(Ports::Range(protocol, number, number)).or_default().extend(selected);
                 }
-                None => pod.namespace == self.pod.namespace,
-            };
-            in_namespace && pods.as_ref().is_none_or(|selector| selector.matches(&pod.labels))
-        };
-        let addresses = self.state.pods.iter().filter(|pod| selects(pod)).flat_map(|pod| &pod.addresses);
-        Some((Peer::Pods(addresses.copied().collect()), selects(&PolicyPod::dns())))
-    }
-
-    fn allow(&mut self, peer: &Peer, ports: &[NetworkPolicyPort]) {
-        if ports.is_empty() {
-            self.allowed.push((peer.clone(), Ports::Any));
+            }
         }
-        for port in ports {
-            if self.direction == Direction::Ingress || !matches!(port.port, Some(IntOrString::String(_))) {
-                self.allowed.extend(resolve_port(port, &self.pod.ports).map(|ports| (peer.clone(), ports)));
-                continue;
-            }
-            // Each destination Pod has its own number for a named port.
-            for destination in self.state.pods {
-                let Some(ports) = resolve_port(port, &destination.ports) else { continue };
-                let selected = destination.addresses.iter().filter(|address| peer.covers((**address).into()));
-                self.allowed.extend(selected.map(|address| (Peer::Pods([*address].into()), ports)));
-            }
+        for (ports, addresses) in destinations.into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
+            self.allowed.add(vec![Peer::Pods(addresses)], &[ports]);
         }
     }
 
@@ -322,9 +431,8 @@ impl Evaluator<'_> {
             let includes_dns =
                 |port| resolve_port(port, &named).is_some_and(|ports| ports.contains(protocol, DNS_PORT));
             if ports.is_empty() || ports.iter().any(includes_dns) {
-                self.allowed.extend(
-                    self.dns.service_ips.iter().map(|ip| (Peer::Dns(*ip), Ports::Protocol(protocol))),
-                );
+                let peers = self.dns.service_ips.iter().copied().map(Peer::Dns).collect();
+                self.allowed.add(peers, &[Ports::Protocol(protocol)]);
             }
         }
     }
@@ -349,6 +457,13 @@ fn parse_block(block: &IPBlock) -> Option<Peer> {
         |text: &String| cidr::parse(text).filter(|hole| hole.addr().is_ipv4() == cidr.addr().is_ipv4());
     let except: Option<Vec<IpNet>> = block.except.iter().flatten().map(parse_hole).collect();
     Some(Peer::Block { cidr, except: IpNet::aggregate(&except?) })
+}
+
+fn port_name(port: &NetworkPolicyPort) -> Option<&str> {
+    match &port.port {
+        Some(IntOrString::String(name)) => Some(name),
+        _ => None,
+    }
 }
 
 /// The ports that a policy names, given the named ports of the destination Pod.

@@ -9,7 +9,7 @@ use api::types::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicy
 use component_rules::typed::{at, int_or_string, is_empty, is_true, items, joined, text, text_or};
 use ipnet::IpNet;
 use network_policy::evaluation::{
-    ClusterDns, ClusterState, DNS_PORT, Direction, Isolation, Peer, PolicyPod, isolates, policy_rules,
+    AllowList, ClusterDns, ClusterState, DNS_PORT, Direction, Peer, PolicyPod, isolates, policy_rules,
 };
 use network_policy::pods::pod_ips;
 use network_policy::protocol::Protocol;
@@ -30,7 +30,8 @@ const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 /// The policies that isolate a Pod in one direction, and what they allow.
 struct Verdict<'a> {
     policies: Vec<&'a NetworkPolicy>,
-    isolation: Isolation,
+    direction: Direction,
+    allowed: AllowList,
 }
 
 /// `None` if the Pod is not isolated. Selectors are resolved against `peers` only.
@@ -61,8 +62,8 @@ fn evaluate<'a>(
     }
     let pods: Vec<_> = peers.iter().copied().filter_map(PolicyPod::of).collect();
     let state = ClusterState { policies: &[], pods: &pods, namespaces: &namespaces };
-    let isolation = Isolation::new(state, dns, &subject, direction, policies.iter().copied());
-    Ok(Some(Verdict { policies, isolation }))
+    let allowed = AllowList::new(state, dns, &subject, direction, policies.iter().copied());
+    Ok(Some(Verdict { policies, direction, allowed }))
 }
 
 fn needs_namespace_labels(policy: &NetworkPolicy, direction: Direction) -> bool {
@@ -89,7 +90,7 @@ pub(super) fn denials(
             continue;
         };
         let Some(&address) = pod_ips(peer).first() else { continue };
-        if is_local_host || verdict.isolation.allows(address, parse_protocol(protocol), port) {
+        if is_local_host || verdict.allowed.allows(address, parse_protocol(protocol), port) {
             continue;
         }
         let labels = stable_labels(&peer.metadata.labels);
@@ -128,7 +129,7 @@ pub(super) fn address_denial(
     port: i32,
 ) -> Read<Option<Link>> {
     let verdict = evaluate(snapshot, client, Direction::Egress, &[], &ClusterDns::default())?;
-    Ok(verdict.filter(|verdict| !verdict.isolation.allows(address, parse_protocol(protocol), port)).map(
+    Ok(verdict.filter(|verdict| !verdict.allowed.allows(address, parse_protocol(protocol), port)).map(
         |verdict| {
             let block = json!({"ipBlock": {"cidr": IpNet::from(address).to_string()}});
             let allow = verdict.allow(
@@ -156,7 +157,7 @@ pub(super) fn dns_denial(snapshot: &Snapshot, pod: &Pod) -> Read<Option<Link>> {
     }
     let dns = cluster_dns(snapshot, pod);
     let verdict = evaluate(snapshot, pod, Direction::Egress, &[], &dns)?;
-    Ok(verdict.filter(|verdict| !verdict.isolation.allows_dns()).map(|verdict| {
+    Ok(verdict.filter(|verdict| !verdict.allowed.allows_dns()).map(|verdict| {
         let peer = pod_peer("kube-system", &json!({"k8s-app": "kube-dns"}));
         let ports = json!([{"port": DNS_PORT, "protocol": "UDP"}, {"port": DNS_PORT, "protocol": "TCP"}]);
         verdict.link(
@@ -204,21 +205,21 @@ pub(super) fn check_ingress(
         return Ok(finding);
     };
     // A scan does not report selectors without Pods: the client may be a CronJob.
+    let mut knows_clients = false;
     if snapshot.is_focused()
         && snapshot.entries::<Namespace>("").is_ok()
         && let Ok(all) = snapshot.list::<Pod>("")
     {
         verdict = evaluate(snapshot, pod, Direction::Ingress, &all, &dns)?.unwrap_or(verdict);
-        verdict
-            .isolation
-            .allowed
-            .retain(|(peer, _)| !matches!(peer, Peer::Pods(addresses) if addresses.is_empty()));
+        knows_clients = true;
     }
     let targets: Vec<_> = items(at!(service.spec.ports))
         .filter_map(|port| Some((text_or(at!(port.protocol), "TCP"), ports::target_port(pod, port)?)))
         .collect();
+    let is_client =
+        |peer: &Peer| !knows_clients || !matches!(peer, Peer::Pods(addresses) if addresses.is_empty());
     let is_allowed = |&(protocol, port): &(&str, i32)| {
-        verdict.isolation.allowed.iter().any(|(_, ports)| ports.contains(parse_protocol(protocol), port))
+        verdict.allowed.allows_port(parse_protocol(protocol), port, is_client)
     };
     let Some((protocol, port)) = targets.first().filter(|_| !targets.iter().any(is_allowed)) else {
         return Ok(finding.details(verdict.rules()).inspect(kubectl!(
@@ -258,7 +259,7 @@ fn parse_protocol(name: &str) -> Protocol {
 impl Verdict<'_> {
     /// The names of the rule list and of a rule's peer list.
     fn fields(&self) -> (&'static str, &'static str) {
-        if self.isolation.direction == Direction::Ingress { ("ingress", "from") } else { ("egress", "to") }
+        if self.direction == Direction::Ingress { ("ingress", "from") } else { ("egress", "to") }
     }
 
     fn finding(&self, reason: &str, traffic: &str) -> Finding {
@@ -279,7 +280,7 @@ impl Verdict<'_> {
     fn rules(&self) -> impl Iterator<Item = String> {
         let (list, preposition) = self.fields();
         self.policies.iter().take(MAX_LINKS).map(move |policy| {
-            let rules = policy_rules(policy, self.isolation.direction).into_iter().map(|(peers, ports)| {
+            let rules = policy_rules(policy, self.direction).into_iter().map(|(peers, ports)| {
                 let peers = if peers.is_empty() {
                     "anywhere".to_owned()
                 } else {
@@ -310,7 +311,7 @@ impl Verdict<'_> {
             .replace(':', "-");
         let spec = json!({
             "podSelector": selector,
-            "policyTypes": [format!("{:?}", self.isolation.direction)],
+            "policyTypes": [format!("{:?}", self.direction)],
             list: [{preposition: [peer], "ports": ports}],
         });
         Script::create(&ObjectRef::new::<NetworkPolicy>(pod.namespace(), &name), &spec)

@@ -9,7 +9,7 @@ use api::types::networking::v1::NetworkPolicy;
 use client::{Client, Informer, ListOptions, Scope};
 use parking_lot::Mutex;
 
-use super::evaluation::{ClusterDns, ClusterState, Isolation, PolicyPod, evaluate, merge_pods};
+use super::evaluation::{ClusterDns, ClusterState, NodeIsolation, PolicyPod, merge_pods};
 use super::rules::{DEFAULT_BRIDGE, render};
 use crate::nftables::ruleset::Rules;
 use crate::objects;
@@ -75,11 +75,11 @@ impl PolicyInformers {
         sandboxes: &[Pod],
         dns: &ClusterDns,
         wake: &Wake,
-    ) -> Option<Vec<Isolation>> {
+    ) -> Option<NodeIsolation> {
         let policies = self.policies.list();
         if policies.is_empty() {
             *self.peers.lock() = None;
-            return Some(Vec::new());
+            return Some(NodeIsolation::default());
         }
         let PeerCaches { pods, namespaces } = self.peers(wake);
         if !pods.is_synced() || !namespaces.is_synced() {
@@ -90,7 +90,11 @@ impl PolicyInformers {
         };
         let namespaces: BTreeMap<_, _> = namespaces.list().iter().filter_map(labels).collect();
         let pods = merge_pods(&pods.list(), sandboxes);
-        Some(evaluate(ClusterState { policies: &policies, pods: &pods, namespaces: &namespaces }, dns, node))
+        Some(NodeIsolation::new(
+            ClusterState { policies: &policies, pods: &pods, namespaces: &namespaces },
+            dns,
+            node,
+        ))
     }
 
     /// Waits until the cache has the current policies of a namespace: a Pod can overtake the watch

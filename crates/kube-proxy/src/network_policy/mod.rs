@@ -2,4 +2,5 @@
 
 pub use network_policy::evaluation;
 pub mod informers;
+mod intervals;
 pub mod rules;

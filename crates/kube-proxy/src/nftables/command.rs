@@ -56,7 +56,7 @@ impl Default for Nft {
 pub struct TableListing {
     /// Chains and how many rules each has.
     pub chains: BTreeMap<String, usize>,
-    /// Session affinity sets.
+    /// The sets of session affinity and of NetworkPolicies.
     pub sets: BTreeSet<String>,
     /// Values by map and key.
     pub elements: BTreeMap<Slot, String>,

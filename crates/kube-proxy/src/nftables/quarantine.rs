@@ -42,8 +42,18 @@ pub(crate) async fn substitute(nft: &Nft, rejected: &Rules) -> Result<Rules, Ker
         // Services use goto. Chains that are jumped to refer to no other generated chain.
         let chain = verdict.strip_prefix("jump ").and_then(|name| rejected.chains.get_key_value(name));
         let Some((name, lines)) = chain else { continue };
-        let alone = Rules { chains: [(name.clone(), lines.clone())].into(), ..Rules::default() };
-        if kept.chains.contains_key(name) || nft.accepts(&alone).await? {
+        if kept.chains.contains_key(name) {
+            kept.elements.insert(slot.clone(), verdict.clone());
+            continue;
+        }
+        let words = lines.iter().flat_map(|line| line.split(' '));
+        let sets = words.filter_map(|word| rejected.sets.get_key_value(word.strip_prefix('@')?));
+        let alone = Rules {
+            chains: [(name.clone(), lines.clone())].into(),
+            sets: sets.map(|(name, declaration)| (name.clone(), declaration.clone())).collect(),
+            ..Rules::default()
+        };
+        if nft.accepts(&alone).await? {
             kept.extend(alone);
             kept.elements.insert(slot.clone(), verdict.clone());
         } else if slot.0.starts_with("ingress") || slot.0.starts_with("egress") {

@@ -16,7 +16,7 @@ pub type Slot = (String, String);
 pub struct Rules {
     /// Chains and their rules. A name is the hash of the content.
     pub chains: BTreeMap<String, Vec<String>>,
-    /// Session affinity sets and their declarations.
+    /// The sets of session affinity and of NetworkPolicies, and their declarations.
     pub sets: BTreeMap<String, String>,
     /// Values by map and key. An element of a set has an empty value.
     pub elements: BTreeMap<Slot, String>,

@@ -77,7 +77,7 @@ impl Planner {
             );
             plan.awaits_policies = evaluated.is_none();
             let rules =
-                evaluated.map(|isolations| network_policy::rules::render(&isolations, &self.options.bridge));
+                evaluated.map(|isolation| network_policy::rules::render(&isolation, &self.options.bridge));
             plan.rules.extend(rules.map(|rules| (node_wide("network-policies"), rules)));
         }
         if self.options.proxies_services {
