@@ -26,7 +26,7 @@ use crate::nftables::base::TABLE;
 use crate::nftables::command::Nft;
 use crate::nftables::programmer::Programmer;
 use crate::pod_network::routes::Routes;
-use crate::pod_network::{backend, iptables};
+use crate::pod_network::{backend, iptables, source_check};
 use crate::proxier::{BY_SERVICE, Caches, Proxier, ProxierOptions, ProxierParts, service_terms};
 use crate::services::endpoints::{NodeTopology, OTHER_PROXY};
 use crate::services::rules::NodeContext;
@@ -69,6 +69,11 @@ pub async fn run(command_line: &CommandLine, shell: &Shell) -> anyhow::Result<()
         && let Err(error) = backend::remove().await
     {
         tracing::warn!(error = format!("{error:#}"), "cannot remove the routes of an earlier run");
+    }
+    if !tuning.check_source_addresses
+        && let Err(error) = source_check::remove(&Nft::default()).await
+    {
+        tracing::warn!(%error, "cannot remove the source address check of an earlier run");
     }
     // The open socket tells the kubelet that kube-proxy runs, however long the API server takes.
     let options = options(command_line).context("prepare --pod-network-dir")?;
@@ -150,6 +155,7 @@ fn options(command_line: &CommandLine) -> std::io::Result<ProxierOptions> {
         proxies_services: !flags.no_services,
         masquerades_egress: !flags.no_egress_masquerade,
         masquerades_all: command_line.tuning.masquerade_all,
+        checks_source_addresses: command_line.tuning.check_source_addresses,
         backend: flags.backend(),
         bridge: flags.pod_bridge_interface.clone(),
         node_port_addresses: flags.nodeport_addresses.clone(),
@@ -163,9 +169,10 @@ fn options(command_line: &CommandLine) -> std::io::Result<ProxierOptions> {
 /// Removes everything that kube-proxy programs. A failed step does not skip the others.
 async fn cleanup() -> anyhow::Result<()> {
     let table = Nft::default().send(&format!("add table {TABLE}\ndelete table {TABLE}\n")).await;
+    let table = table.and(source_check::remove(&Nft::default()).await);
     let chains = iptables::remove().await;
     backend::remove().await.context("remove the routes and tunnels to other nodes")?;
-    table.context("remove the nftables table")?;
+    table.context("remove the nftables tables")?;
     chains.context("remove the iptables chains")
 }
 

@@ -1,11 +1,11 @@
-//! The whole command line: [`Flags`], and the settings of offline boot, masquerading and conntrack.
+//! The whole command line: [`Flags`], and the settings of offline boot, source checks, masquerading and conntrack.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
 
-use crate::flags::{Flags, SERVICES};
+use crate::flags::{Flags, POD_NETWORK, SERVICES};
 use crate::host::Sysctl;
 
 const ABOUT: &str =
@@ -36,6 +36,10 @@ pub(crate) struct Tuning {
     #[arg(long, num_args = 0..=1, value_name = "BOOL", hide_possible_values = true)]
     #[arg(requires_if("true", "cache_dir"))]
     pub(crate) offline_boot: bool,
+    /// Drop packets that a Pod of the built-in network sends from an IP or MAC address that is not its own.
+    #[arg(long, num_args = 0..=1, value_name = "BOOL", hide_possible_values = true, help_heading = POD_NETWORK)]
+    #[arg(requires_if("true", "pod_network_dir"))]
+    pub(crate) check_source_addresses: bool,
     /// Masquerade all traffic to cluster IPs, also that of Pods.
     #[arg(long, num_args = 0..=1, value_name = "BOOL", hide_possible_values = true, help_heading = SERVICES)]
     pub(crate) masquerade_all: bool,

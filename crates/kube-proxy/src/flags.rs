@@ -21,7 +21,7 @@ Examples:
   # Remove everything that kube-proxy has set up
   kube-proxy --cleanup";
 pub(crate) const SERVICES: &str = "Services";
-const POD_NETWORK: &str = "Pod network";
+pub(crate) const POD_NETWORK: &str = "Pod network";
 const POLICY: &str = "NetworkPolicy";
 
 /// Proxy Services, enforce NetworkPolicy and connect this node's Pods to those of other nodes.

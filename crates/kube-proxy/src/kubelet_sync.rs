@@ -2,7 +2,7 @@
 //!
 //! | File | Writer | Content |
 //! |---|---|---|
-//! | `pods/SANDBOX.json` | kubelet | A v1 Pod with its labels, ports and IPs, while its sandbox exists |
+//! | `pods/SANDBOX.json` | kubelet | A v1 Pod with its labels, ports, IPs and bridge port, while its sandbox exists |
 //! | `sync.sock` | kube-proxy | Reads a namespace and a newline; replies `ok` once `pods/` is programmed |
 //! | `status.json` | kube-proxy | [`Status`], which the kubelet publishes on the Node |
 

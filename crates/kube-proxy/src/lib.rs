@@ -4,7 +4,7 @@
 //! the kernel only their differences, and [`pod_network`] does the same for tunnels and routes.
 //! Start reading in [`proxier`].
 //!
-//! It writes no API object and changes no nftables table but its own, apart from a few chains in
+//! It writes no API object and changes no nftables tables but its own, apart from a few chains in
 //! iptables ([`pod_network::iptables`]).
 
 pub mod app;

@@ -4,7 +4,7 @@
 use std::io;
 use std::os::fd::AsRawFd as _;
 
-use nix::libc::{NFNLGRP_NFTABLES, NFPROTO_INET};
+use nix::libc::{NFNLGRP_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET};
 use nix::sys::socket::{
     self, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, sockopt,
 };
@@ -64,7 +64,8 @@ impl TableMonitor {
 fn names_our_table(payload: &[u8]) -> bool {
     let [family, _, _, _, attributes @ ..] = payload else { return false };
     let name = TABLE.strip_prefix("inet ").map(str::as_bytes);
-    i32::from(*family) == NFPROTO_INET
+    // The table of the source address check has the same name.
+    matches!(i32::from(*family), NFPROTO_INET | NFPROTO_BRIDGE)
         && NlasIterator::new(attributes).map_while(Result::ok).any(|attribute| {
             attribute.kind() == TABLE_ATTRIBUTE && attribute.value().strip_suffix(b"\0") == name
         })

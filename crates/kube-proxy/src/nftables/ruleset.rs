@@ -75,44 +75,49 @@ impl Rules {
 /// The transaction that leads from one value to another; empty: nothing to do.
 #[must_use]
 pub fn difference(old: &Rules, new: &Rules) -> String {
+    difference_in(TABLE, old, new)
+}
+
+/// [`difference`] for any table.
+pub(crate) fn difference_in(table: &str, old: &Rules, new: &Rules) -> String {
     let mut script = String::new();
     let mut line = |text: String| {
         script.push_str(&text);
         script.push('\n');
     };
     for (name, declared) in new.sets.iter().filter(|(name, _)| !old.sets.contains_key(*name)) {
-        line(format!("add set {TABLE} {name} {{ {declared} }}"));
+        line(format!("add set {table} {name} {{ {declared} }}"));
     }
     let added: Vec<_> = new.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)).collect();
     // All chains first: rules go to chains in any order.
     for (name, _) in &added {
-        line(format!("add chain {TABLE} {name}"));
+        line(format!("add chain {table} {name}"));
     }
     for (name, rules) in added {
         for rule in rules {
-            line(format!("add rule {TABLE} {name} {rule}"));
+            line(format!("add rule {table} {name} {rule}"));
         }
     }
     for ((map, key), _) in
         old.elements.iter().filter(|(slot, verdict)| new.elements.get(*slot) != Some(*verdict))
     {
-        line(format!("delete element {TABLE} {map} {{ {key} }}"));
+        line(format!("delete element {table} {map} {{ {key} }}"));
     }
     for ((map, key), verdict) in
         new.elements.iter().filter(|(slot, verdict)| old.elements.get(*slot) != Some(*verdict))
     {
         let colon = if verdict.is_empty() { "" } else { " : " };
-        line(format!("add element {TABLE} {map} {{ {key}{colon}{verdict} }}"));
+        line(format!("add element {table} {map} {{ {key}{colon}{verdict} }}"));
     }
     let gone: Vec<&String> = old.chains.keys().filter(|name| !new.chains.contains_key(*name)).collect();
     for name in &gone {
-        line(format!("flush chain {TABLE} {name}"));
+        line(format!("flush chain {table} {name}"));
     }
     for name in gone {
-        line(format!("delete chain {TABLE} {name}"));
+        line(format!("delete chain {table} {name}"));
     }
     for name in old.sets.keys().filter(|name| !new.sets.contains_key(*name)) {
-        line(format!("delete set {TABLE} {name}"));
+        line(format!("delete set {table} {name}"));
     }
     script
 }

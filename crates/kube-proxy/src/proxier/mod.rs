@@ -28,11 +28,14 @@ use crate::kubelet_sync::{self, SharedDirectory};
 use crate::metrics::{Metrics, NETWORK_PROGRAMMING};
 use crate::network_policy::informers::PolicyInformers;
 use crate::network_policy::rules::DEFAULT_BRIDGE;
+use crate::nftables::command::KernelError;
 use crate::nftables::monitor::TableMonitor;
 use crate::nftables::programmer::Programmer;
+use crate::nftables::ruleset::Rules;
 use crate::pod_network::backend::Backend;
 use crate::pod_network::controller::PodNetworkController;
 use crate::pod_network::routes::Routes;
+use crate::pod_network::source_check::SourceCheck;
 use crate::services::conntrack::{self, Flow};
 use crate::services::health_check::HealthCheckServers;
 use crate::services::local_dns;
@@ -89,6 +92,7 @@ pub(crate) struct ProxierOptions {
     pub(crate) proxies_services: bool,
     pub(crate) masquerades_egress: bool,
     pub(crate) masquerades_all: bool,
+    pub(crate) checks_source_addresses: bool,
     pub(crate) backend: Backend,
     pub(crate) bridge: String,
     pub(crate) node_port_addresses: Vec<NodePortAddress>,
@@ -103,6 +107,7 @@ pub(crate) struct ProxierOptions {
 pub struct Proxier {
     planner: Planner,
     parts: ProxierParts,
+    source_check: Option<SourceCheck>,
     sender: EventSender,
     events: mpsc::UnboundedReceiver<Event>,
     dirty: Dirty,
@@ -130,6 +135,8 @@ impl Proxier {
         let (sender, events) = mpsc::unbounded_channel();
         let sender = EventSender(sender);
         sender.subscribe(&caches);
+        let source_check =
+            options.checks_source_addresses.then(|| SourceCheck::new(parts.programmer.nft().clone()));
         let planner = Planner {
             caches: Arc::new(caches),
             node: parts.place.clone(),
@@ -141,6 +148,7 @@ impl Proxier {
         Self {
             planner,
             parts,
+            source_check,
             sender,
             events,
             dirty: Dirty { nodes: true, sandboxes: true, ..Dirty::default() },
@@ -247,6 +255,7 @@ impl Proxier {
                 tracing::warn!("another program changed the nftables table; restoring it");
                 self.programmed.store(false, Ordering::Relaxed);
                 self.parts.programmer.invalidate();
+                self.source_check.iter_mut().for_each(SourceCheck::invalidate);
                 // Flows that began without the rules bypass them.
                 self.suspect_flows.extend(self.flows.values().flatten());
             }
@@ -265,7 +274,7 @@ impl Proxier {
             self.suspect_flows.extend(conntrack::stale(&self.flows.remove(&key).unwrap_or_default(), &flows));
             self.flows.extend((!flows.is_empty()).then_some((key, flows)));
         }
-        let outcome = self.parts.programmer.update(plan.rules).await.map(|script| script.lines().count());
+        let outcome = self.program(plan.rules).await;
         self.programmed.store(outcome.is_ok(), Ordering::Relaxed);
         if let Some(directory) = &self.planner.options.directory {
             let error = outcome.as_ref().err().map(|error| chain(error));
@@ -290,9 +299,24 @@ impl Proxier {
         self.finish_sync().await;
     }
 
+    /// Updates both tables, even if one fails. Returns the number of lines sent for the main one.
+    async fn program(&mut self, changed: BTreeMap<ObjectKey, Rules>) -> Result<usize, KernelError> {
+        let checked = match &mut self.source_check {
+            Some(check) => check.sync().await,
+            None => Ok(()),
+        };
+        let script = self.parts.programmer.update(changed).await?;
+        checked.map(|()| script.lines().count())
+    }
+
     fn read_sandboxes(&mut self) {
         match self.planner.options.directory.as_ref().map(SharedDirectory::pods).transpose() {
-            Ok(pods) => self.planner.sandboxes = pods.unwrap_or_default(),
+            Ok(pods) => {
+                self.planner.sandboxes = pods.unwrap_or_default();
+                if let Some(check) = &mut self.source_check {
+                    check.set_sandboxes(&self.planner.sandboxes);
+                }
+            }
             Err(error) => {
                 tracing::error!(%error, "cannot read the Pods in --pod-network-dir; new Pods will not start");
                 self.dirty.sandboxes = true;

@@ -1,6 +1,7 @@
 //! The built-in pod network: a bridge, and a veth pair for each Pod. It does in-process what the
 //! plugins `bridge` and `host-local` would do with our configuration, and is interchangeable with them.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
@@ -84,6 +85,24 @@ fn host_veth_name(container: &str) -> String {
     let mut hasher = std::hash::DefaultHasher::new();
     container.hash(&mut hasher);
     format!("veth{:08x}", hasher.finish() & 0xffff_ffff)
+}
+
+/// The annotations from which kube-proxy ties a Pod's port to its addresses. A chained plugin, such as
+/// `tuning`, may have changed the MAC address, so that of the CNI result wins.
+pub(super) fn port_annotations(
+    sandbox: &str,
+    addresses: &[IpAddr],
+    result: &Value,
+) -> BTreeMap<String, String> {
+    let mut interfaces = result["interfaces"].as_array().into_iter().flatten();
+    let reported =
+        interfaces.find(|interface| interface["name"] == "eth0").and_then(|own| own["mac"].as_str());
+    let derived = || addresses.first().map(|address| format_mac(mac(*address)));
+    let address = reported.filter(|text| !text.is_empty()).map(str::to_owned).or_else(derived);
+    BTreeMap::from([
+        ("corten.dev/bridge-port".to_owned(), host_veth_name(sandbox)),
+        ("corten.dev/mac-address".to_owned(), address.unwrap_or_default()),
+    ])
 }
 
 fn context<T>(what: &str, result: nix::Result<T>) -> io::Result<T> {
@@ -262,6 +281,16 @@ mod tests {
         let file = dir.join("own.conflist");
         fs::write(&file, own.to_string()).expect("write");
         NetworkList::read(&file).expect("a network")
+    }
+
+    #[test]
+    fn a_port_has_the_mac_address_that_the_last_plugin_reports() {
+        let tuned = json!({"interfaces": [{"name": "cni0", "mac": "02:00:00:00:00:01"}, {"name": "eth0", "mac": "02:00:00:00:00:02"}]});
+        for (result, expected) in [(tuned, "02:00:00:00:00:02"), (Value::Null, "0a:58:0a:01:02:03")] {
+            let annotations = port_annotations("box", &[IpAddr::from([10, 1, 2, 3])], &result);
+            assert_eq!(annotations["corten.dev/mac-address"], expected);
+            assert_eq!(annotations["corten.dev/bridge-port"], host_veth_name("box"));
+        }
     }
 
     #[test]

@@ -176,6 +176,11 @@ pub(super) fn cached_network(attachment: &Attachment) -> Option<NetworkList> {
     read_cache(attachment).map(|(network, ..)| network)
 }
 
+/// The result of the last plugin that connected a sandbox, or null.
+pub(super) fn cached_result(attachment: &Attachment) -> Value {
+    read_cache(attachment).map(|(.., result)| result).unwrap_or_default()
+}
+
 fn write_cache(network: &NetworkList, attachment: &Attachment, result: &Value) -> Result<(), CniError> {
     let file = attachment.cache_file();
     let io = |source| CniError::Io { path: file.clone(), source };

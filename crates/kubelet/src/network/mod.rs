@@ -331,7 +331,10 @@ impl Network {
         let attachment = Attachment { capabilities, ..self.attachment(sandbox, namespace, &id) };
         let addresses = self.add(&network, &attachment).await?;
         if let Some(proxy) = &self.proxy {
-            let registered = proxy.register(sandbox, pod, &addresses, proxy_maps_ports);
+            let port = bridge
+                .is_some()
+                .then(|| bridge::port_annotations(sandbox, &addresses, &cni::cached_result(&attachment)));
+            let registered = proxy.register(sandbox, pod, &addresses, proxy_maps_ports, port);
             registered.map_err(|source| CniError::Io { path: proxy.0.clone(), source })?;
             match proxy.sync(&id.namespace).await {
                 // Static Pods must run without the control plane, which kube-proxy needs to start.

@@ -2,6 +2,7 @@
 //! describes. A sandbox is registered there, and its containers start only after kube-proxy has
 //! programmed its NetworkPolicies and host ports.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::net::UnixDatagram;
@@ -65,13 +66,15 @@ enum StatusFile {
 pub(super) struct ProxyDirectory(pub(super) PathBuf);
 
 impl ProxyDirectory {
-    /// Records a sandbox. Its host ports are left out if a CNI plugin maps them.
+    /// Records a sandbox. Its host ports are left out if a CNI plugin maps them. The Pod's own
+    /// annotations are never copied: kube-proxy trusts these.
     pub(super) fn register(
         &self,
         sandbox: &str,
         pod: &Pod,
         addresses: &[IpAddr],
         with_host_ports: bool,
+        annotations: Option<BTreeMap<String, String>>,
     ) -> io::Result<()> {
         let ports = pod::containers(pod).flat_map(|(_, container)| container.ports.iter().flatten());
         let ports = ports.map(|port| ContainerPort {
@@ -82,7 +85,7 @@ impl ProxyDirectory {
         let pod_ips = Some(addresses.iter().map(|address| PodIP { ip: address.to_string() }).collect());
         let ObjectMeta { namespace, name, uid, labels, .. } = pod.metadata.clone();
         let record = Pod {
-            metadata: ObjectMeta { namespace, name, uid, labels, ..ObjectMeta::default() },
+            metadata: ObjectMeta { namespace, name, uid, labels, annotations, ..ObjectMeta::default() },
             spec: Some(PodSpec {
                 containers,
                 node_name: pod::spec(pod).node_name.clone(),
