@@ -48,6 +48,9 @@ pub struct NetworkConfig {
     /// Whether the cluster was created by release 0.1 and keeps its listeners: DNS on port 53 of
     /// the control planes, NodePorts on all addresses, and kube-proxy's health check on loopback.
     has_legacy_listeners: bool,
+    /// False in a cluster from release 0.2 or earlier, whose Pods may depend on sending from other addresses.
+    #[serde(default)]
+    checks_source_addresses: bool,
     /// A host's address of the second family; absent in the ConfigMap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) secondary_node_ip: Option<IpAddr>,
@@ -71,6 +74,7 @@ impl NetworkConfig {
             pod_cidrs: join(pod_cidrs),
             service_cidrs: join(service_cidrs),
             has_legacy_listeners: false,
+            checks_source_addresses: true,
             secondary_node_ip: None,
         }
     }
@@ -82,7 +86,12 @@ impl NetworkConfig {
             version: u32,
         }
         let Some(text) = text else {
-            return Ok(Self { backend: Backend::HostGw, has_legacy_listeners: true, ..Self::default() });
+            return Ok(Self {
+                backend: Backend::HostGw,
+                has_legacy_listeners: true,
+                checks_source_addresses: false,
+                ..Self::default()
+            });
         };
         let Versioned { version } = serde_json::from_str(text)?;
         ensure!(version <= VERSION, "network settings of version {version} need a newer kubeadm");
@@ -174,6 +183,9 @@ impl NetworkConfig {
             proxy.set("nodeport-addresses", "primary");
             proxy.set("healthz-bind-address", SocketAddr::new(wildcard, 10_256));
         }
+        if self.checks_source_addresses && self.has(Feature::PodNetwork) {
+            proxy.set("check-source-addresses", true);
+        }
         if !self.has(Feature::KubeProxy) {
             // The replacement wants these ports.
             proxy.flags.retain(|(flag, _)| !flag.ends_with("-bind-address"));
@@ -236,6 +248,18 @@ mod tests {
         ] {
             let completed = complete_cidrs(&list(pods), &list(services), address.parse().ok()).ok();
             assert_eq!(completed.map(|(pods, services)| [pods, services].concat()), expected.map(list));
+        }
+    }
+
+    #[test]
+    fn only_new_clusters_check_source_addresses() {
+        let released = r#"{"version": 1, "backend": "vxlan", "disabled": [], "podCidrs": "", "serviceCidrs": "",
+            "hasLegacyListeners": false}"#;
+        let new = NetworkConfig::default().to_config_map_value().unwrap();
+        for (stored, expected) in [(None, None), (Some(released), None), (Some(new.as_str()), Some("true"))] {
+            let mut proxy = Daemon { name: "kube-proxy", flags: Vec::new() };
+            NetworkConfig::parse(stored).unwrap().configure_proxy(&mut proxy, Ipv4Addr::UNSPECIFIED.into());
+            assert_eq!(proxy.flag("check-source-addresses"), expected, "{stored:?}");
         }
     }
 
