@@ -66,5 +66,7 @@ FAULTS = [
         "may not list configmaps",
         [web(), ROLLED_OUT, f"{AS_POD} 2>&1 | k exec -i deploy/web -- sh -c 'cat > /proc/1/fd/1'"],
         works=AS_POD,
+        manual="k create role reader --verb=list --resource=configmaps"
+        " && k create rolebinding reader --role=reader --serviceaccount=$NS:default",
     ),
 ]

@@ -1,16 +1,28 @@
 //! Remedies as POSIX shell command lines. Every value from the cluster is one quoted word.
+//! Only literals are flags: a script in which a value would be read as one is never suggested.
 
 use std::fmt;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::escape::is_printable;
 use crate::object_ref::ObjectRef;
 
-/// Builds a [`Script`] from a namespace, fixed words, and arguments that are quoted.
+/// Builds a [`Script`] from a namespace, fixed words, and arguments: literals, `"--flag" = value`, and values.
 macro_rules! kubectl {
-    ($namespace:expr, $words:literal $(, $argument:expr)* $(,)?) => {
-        $crate::command::Script::new($namespace, $words)$(.arg(&$argument))*
+    (@add $script:expr $(,)?) => { $script };
+    (@add $script:expr, $flag:literal = $value:expr $(, $($rest:tt)*)?) => {
+        $crate::command::kubectl!(@add $script.flag($flag, &$value) $(, $($rest)*)?)
+    };
+    (@add $script:expr, $word:literal $(, $($rest:tt)*)?) => {
+        $crate::command::kubectl!(@add $script.literal($word) $(, $($rest)*)?)
+    };
+    (@add $script:expr, $value:expr $(, $($rest:tt)*)?) => {
+        $crate::command::kubectl!(@add $script.arg(&$value) $(, $($rest)*)?)
+    };
+    ($namespace:expr, $words:literal $($rest:tt)*) => {
+        $crate::command::kubectl!(@add $crate::command::Script::new($namespace, $words) $($rest)*)
     };
 }
 pub(crate) use kubectl;
@@ -41,12 +53,22 @@ pub(crate) struct Script {
     steps: Vec<(String, String)>,
     /// It deletes an object, and is therefore never an [`Effect::Fix`].
     pub(crate) is_destructive: bool,
+    /// It gives a workload more than it has, such as access or quota.
+    pub(crate) is_grant: bool,
+    /// No value looks like a flag, and the line can be printed as it is.
+    pub(crate) is_safe: bool,
 }
 
 impl Script {
     pub(crate) fn new(namespace: &str, words: &'static str) -> Self {
         let scope = if namespace.is_empty() { String::new() } else { format!("-n {} ", quote(namespace)) };
-        Self { steps: vec![(String::new(), format!("{scope}{words}"))], is_destructive: false }
+        let is_safe = is_printable(namespace) && !namespace.starts_with('-');
+        Self {
+            steps: vec![(String::new(), format!("{scope}{words}"))],
+            is_destructive: false,
+            is_grant: false,
+            is_safe,
+        }
     }
 
     pub(crate) fn create(object: &ObjectRef, spec: &Value) -> Self {
@@ -55,6 +77,7 @@ impl Script {
             json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": spec});
         let mut script = kubectl!(namespace, "create -f -");
         script.steps[0].0 = format!("printf %s {} | ", quote(&manifest.to_string()));
+        script.is_safe &= is_printable(&script.steps[0].0);
         script
     }
 
@@ -77,11 +100,23 @@ impl Script {
         Self { is_destructive: true, ..script }
     }
 
-    pub(crate) fn arg(mut self, argument: &dyn fmt::Display) -> Self {
-        if let Some((_, words)) = self.steps.last_mut() {
-            words.extend([" ", &quote(&argument.to_string())]);
-        }
-        self
+    pub(crate) fn arg(mut self, value: &dyn fmt::Display) -> Self {
+        let word = value.to_string();
+        self.is_safe &= !word.starts_with('-');
+        self.push(&word)
+    }
+
+    /// Appends `FLAG=VALUE`.
+    pub(crate) fn flag(self, flag: &'static str, value: &dyn fmt::Display) -> Self {
+        self.push(&format!("{flag}={value}"))
+    }
+
+    pub(crate) fn literal(self, word: &'static str) -> Self {
+        self.push(word)
+    }
+
+    pub(crate) fn granting(self) -> Self {
+        Self { is_grant: true, ..self }
     }
 
     pub(crate) fn then(self, next: Self) -> Self {
@@ -94,10 +129,20 @@ impl Script {
         self.steps.iter().map(|(operator, words)| format!("{operator}kubectl {flags}{words}")).collect()
     }
 
+    fn push(mut self, word: &str) -> Self {
+        self.is_safe &= is_printable(word);
+        if let Some((_, words)) = self.steps.last_mut() {
+            words.extend([" ", &quote(word)]);
+        }
+        self
+    }
+
     fn join(mut self, operator: &'static str, mut next: Self) -> Self {
         next.steps[0].0.insert_str(0, operator);
         self.steps.append(&mut next.steps);
         self.is_destructive |= next.is_destructive;
+        self.is_grant |= next.is_grant;
+        self.is_safe &= next.is_safe;
         self
     }
 }

@@ -8,6 +8,8 @@ use crate::object_ref::ObjectRef;
 
 /// The reason of an object whose evidence could not be read.
 pub(crate) const UNREADABLE: &str = "Unreadable";
+/// The reason of a reference that no object could satisfy. No command is suggested for it.
+pub(crate) const INVALID_NAME: &str = "InvalidName";
 
 /// The state of an object, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -63,6 +65,8 @@ pub(crate) struct Suspect {
     pub(crate) fields: &'static [&'static str],
     /// Later changes cannot be the cause.
     pub(crate) before: Option<Timestamp>,
+    /// Whether to suggest undoing the change.
+    pub(crate) offers_undo: bool,
 }
 
 impl Finding {
@@ -115,6 +119,7 @@ impl Finding {
     }
 
     pub(crate) fn script(mut self, effect: Effect, script: Option<Script>) -> Self {
+        let script = script.filter(|script| script.is_safe && self.reason != INVALID_NAME);
         self.scripts.extend(
             script.map(|script| (if script.is_destructive { Effect::Choice } else { effect }, script)),
         );
@@ -127,8 +132,25 @@ impl Finding {
     }
 
     pub(crate) fn suspect(mut self, object: ObjectRef, fields: &'static [&'static str]) -> Self {
-        self.suspects.push(Suspect { object, fields, before: None });
+        self.suspects.push(Suspect { object, fields, before: None, offers_undo: true });
         self
+    }
+
+    /// Says that only `source` speaks for a grant. Undoing a change could be one too.
+    pub(crate) fn unproven(mut self, source: &str) -> Self {
+        self.suspects.iter_mut().for_each(|suspect| suspect.offers_undo = false);
+        self.details([format!("the only evidence is {source}, which the workload's owner can write")])
+    }
+
+    /// Removes the grants from a finding that rests on `source`, a text that tenants can write, and
+    /// from its causes. `check` takes their place.
+    pub(crate) fn without_grants(mut self, source: &str, check: Option<&Script>) -> Self {
+        self.links = self.links.into_iter().map(|link| link.without_grants(source, check)).collect();
+        if !self.scripts.iter().any(|(_, script)| script.is_grant) {
+            return self;
+        }
+        self.scripts.retain(|(_, script)| !script.is_grant);
+        self.unproven(source).script(Effect::Inspect, check.cloned())
     }
 
     pub(crate) fn about(self, object: ObjectRef) -> Link {
@@ -137,6 +159,14 @@ impl Finding {
 }
 
 impl Link {
+    /// As [`Finding::without_grants`]. An object's own rule does not depend on the text that led to it.
+    pub(crate) fn without_grants(self, source: &str, check: Option<&Script>) -> Self {
+        match self {
+            Self::Found(object, finding) => finding.without_grants(source, check).about(object),
+            link @ Self::Object(_) => link,
+        }
+    }
+
     pub(crate) fn to<K: api::Resource>(namespace: &str, name: &str) -> Self {
         Self::Object(ObjectRef::new::<K>(namespace, name))
     }

@@ -32,13 +32,8 @@ pub(crate) fn annotate(snapshot: &Snapshot, mut cause: Cause) -> Cause {
     else {
         return cause;
     };
-    if can_undo {
-        let undo = kubectl!(
-            &change.object.namespace,
-            "undo",
-            change.object,
-            format!("--revision={}", change.revision)
-        );
+    let undo = kubectl!(&change.object.namespace, "undo", change.object, "--revision" = change.revision);
+    if can_undo && undo.is_safe {
         // A change that precedes a fault need not be its cause, so reverting it is the user's choice.
         let position = cause.commands.partition_point(|command| command.effect == Effect::Fix);
         cause
@@ -88,7 +83,10 @@ fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<(Change, bool)>
         };
         (is_relevant && !is_later).then_some((
             summary,
-            change.operation != Operation::Create && !change.content_expired && !change.terminating,
+            suspect.offers_undo
+                && change.operation != Operation::Create
+                && !change.content_expired
+                && !change.terminating,
         ))
     })
 }

@@ -23,6 +23,7 @@
 
 mod collector;
 mod command;
+mod escape;
 mod finding;
 mod history;
 mod object_list;

@@ -13,6 +13,7 @@ use api::types::core::v1::{
 };
 use api::types::networking::v1::Ingress;
 
+use crate::escape;
 use crate::finding::{Link, UNREADABLE};
 use crate::object_list::Entry;
 use crate::object_ref::ObjectRef;
@@ -134,7 +135,7 @@ pub(crate) fn report(snapshot: &Snapshot, walk: &mut Walk, subjects: &[Subject])
     problems.sort_by_key(|Problem { cause, affected, .. }| {
         (!cause.origin.namespace.is_empty(), Reverse(affected.len() + cause.objects.len()))
     });
-    Report { problems, unreadable: snapshot.gaps.borrow().iter().cloned().collect() }
+    Report { problems, unreadable: snapshot.gaps.borrow().iter().map(|gap| escape::line(gap)).collect() }
 }
 
 fn add_roots(problems: &mut BTreeMap<(ObjectRef, String), Problem>, cause: &Cause, ancestors: &[&Cause]) {

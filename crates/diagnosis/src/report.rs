@@ -6,11 +6,14 @@ use component_rules::typed::text;
 use serde::Serialize;
 
 use crate::command::Command;
+use crate::escape;
 use crate::finding::{Health, Suspect};
 use crate::object_ref::ObjectRef;
 
 /// Names printed in one line.
 const MAX_NAMES: usize = 6;
+/// The label of a row that continues the one above.
+const CONTINUATION: &str = "       |";
 
 /// The state of an object, with the tree of its causes.
 #[derive(Clone, Debug, Serialize)]
@@ -108,12 +111,15 @@ impl Cause {
             0 | 1 => String::new(),
             count => format!(" (and {} more)", count - 1),
         };
-        format!("{}{more} {}", text(self.about.first()), self.says)
+        format!("{}{more} {}", escape::word(text(self.about.first())), escape::line(&self.says))
     }
 
     fn write_tree(&self, f: &mut fmt::Formatter<'_>, first: &str, rest: &str) -> fmt::Result {
-        let reason =
-            if self.says.contains(&self.reason) { String::new() } else { format!(" ({})", self.reason) };
+        let reason = if self.says.contains(&self.reason) {
+            String::new()
+        } else {
+            format!(" ({})", escape::word(&self.reason))
+        };
         writeln!(f, "{first}{}{reason}", self.headline())?;
         self.write_body(f, &format!("{rest}{} ", if self.because.is_empty() { ' ' } else { '│' }))?;
         let Some((last, others)) = self.because.split_last() else { return Ok(()) };
@@ -124,15 +130,14 @@ impl Cause {
     }
 
     fn write_body(&self, f: &mut fmt::Formatter<'_>, indent: &str) -> fmt::Result {
-        // A line break in a value must not start a line that looks like a suggested command.
-        let mut row =
-            |label: &str, value: &str| writeln!(f, "{indent}{label:9}{}", value.replace('\n', "\\n"));
+        // Every row starts with a label or a bar, so no value can pass for a suggested command.
+        let mut row = |label: &str, value: &str| writeln!(f, "{indent}{label:9}{}", escape::line(value));
         for (index, line) in self.details.iter().enumerate() {
-            row(if index == 0 { "Details:" } else { "" }, line)?;
+            row(if index == 0 { "Details:" } else { CONTINUATION }, line)?;
         }
         if let Some(Change { object, time, user, operation, fields, .. }) = &self.change {
             row("Change:", &format!("{object} {}d by {user} at {time}", operation.to_lowercase()))?;
-            fields.iter().try_for_each(|field| row("", field))?;
+            fields.iter().try_for_each(|field| row(CONTINUATION, field))?;
         }
         self.remedy.iter().try_for_each(|advice| row("Remedy:", advice))?;
         self.commands.iter().try_for_each(|command| row(&format!("{:?}:", command.effect), &command.line))
@@ -149,11 +154,12 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let namespace = &self.cause.origin.namespace;
         let scope = if namespace.is_empty() { "" } else { " in namespace " };
-        writeln!(f, "{}{scope}{namespace}\n  {}", self.cause.reason, self.cause.headline())?;
+        let (reason, name) = (escape::word(&self.cause.reason), escape::word(namespace));
+        writeln!(f, "{reason}{scope}{name}\n  {}", self.cause.headline())?;
         if !self.affected.is_empty() {
             let names = self.affected.iter().map(|object| match &object.namespace {
-                other if other == namespace || other.is_empty() => object.to_string(),
-                other => format!("{object} ({other})"),
+                other if other == namespace || other.is_empty() => escape::word(&object.to_string()),
+                other => format!("{} ({})", escape::word(&object.to_string()), escape::word(other)),
             });
             writeln!(f, "  Affects: {}", abridged(names))?;
         }

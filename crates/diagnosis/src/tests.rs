@@ -1,5 +1,7 @@
 //! States that are hard to plant in a real cluster. `tests/diagnosis` has the others.
 
+mod tenant_text;
+
 use api::json::Fields as _;
 use api::{Reason, Status};
 use bytes::Bytes;

@@ -6,6 +6,7 @@ use api::types::rbac::v1::{ClusterRole, Role, RoleBinding};
 use component_rules::typed::{at, is_true, items, text_or};
 use serde_json::json;
 
+use super::LOG;
 use super::missing::link_if_missing;
 use super::parse::{between, mentions, quoted};
 use super::template::PodContainer;
@@ -39,7 +40,7 @@ pub(super) fn denial(snapshot: &Snapshot, container: &PodContainer<'_>, line: &s
     let (verb, resource, group) =
         (between(message, " cannot ", " ")?, quoted(message, "resource")?, quoted(message, "API group")?);
     let namespace = quoted(message, "in the namespace").unwrap_or_default();
-    // The container chooses what it logs: no wildcards or lists reach the suggested Role.
+    // The container chooses what it logs: only single verbs and resources are reported.
     if ![verb, resource, group, namespace]
         .concat()
         .chars()
@@ -62,40 +63,35 @@ pub(super) fn denial(snapshot: &Snapshot, container: &PodContainer<'_>, line: &s
         return None;
     }
     let resource = format!("{}/{subresource}", api::status::qualified(group, resource));
-    let finding = forbidden(&account, verb, resource.trim_end_matches('/'), namespace).details(
+    let finding = forbidden(&user, verb, resource.trim_end_matches('/'), namespace).details(
         review.err().map(|status| {
-            format!("from the log only: {}", describe_failure(&status, "create", "subjectaccessreviews"))
+            format!(
+                "the denial is not confirmed: {}",
+                describe_failure(&status, "create", "subjectaccessreviews")
+            )
         }),
     );
-    Some(with_bindings(snapshot, finding, &account, namespace).about(account))
+    Some(with_bindings(snapshot, finding, &account, namespace).unproven(LOG).about(account))
 }
 
-fn forbidden(account: &ObjectRef, verb: &str, resource: &str, namespace: &str) -> Finding {
-    let (prefix, scope) = match namespace {
-        "" => ("cluster", "at the cluster scope".to_owned()),
-        _ => ("", format!("in namespace {namespace}")),
+/// It has no command that grants the permission: a container could log any denial.
+fn forbidden(user: &str, verb: &str, resource: &str, namespace: &str) -> Finding {
+    let scope = match namespace {
+        "" => "at the cluster scope".to_owned(),
+        _ => format!("in namespace {namespace}"),
     };
-    let name = format!("{}-{}-{verb}-{}", account.namespace, account.name, resource.replace('/', "-"));
-    let role = kubectl!(
-        namespace,
-        "create",
-        format!("{prefix}role"),
-        name,
-        format!("--verb={verb}"),
-        format!("--resource={resource}")
-    );
-    let subject = format!("--serviceaccount={}:{}", account.namespace, account.name);
-    let binding = kubectl!(
-        namespace,
-        "create",
-        format!("{prefix}rolebinding"),
-        name,
-        format!("--{prefix}role={name}"),
-        subject
-    );
+    let is_foreign = !namespace.is_empty() && user.split(':').nth(2) != Some(namespace);
+    let warnings = [
+        (resource == "secrets", "caution: Secrets hold the credentials of other programs"),
+        (namespace.is_empty(), "caution: a permission at the cluster scope holds in every namespace"),
+        (is_foreign, "caution: the Pod is in another namespace"),
+    ];
     Finding::failing("Forbidden", format!("may not {verb} {resource} {scope}"))
-        .remedy("grant the RBAC permission, if the program should have it")
-        .choice(role.then(binding))
+        .details(warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)))
+        .remedy(
+            "check in the program's documentation that it needs this permission, and only then bind a role",
+        )
+        .inspect(kubectl!(namespace, "auth can-i --list", "--as" = user))
 }
 
 /// Describes the RoleBindings that were meant for a ServiceAccount.

@@ -45,7 +45,10 @@ pub(super) fn rejection(
     } else if error.contains("must specify") {
         finding
             .remedy("set the resources that the ResourceQuota counts, or add a LimitRange with defaults")
-            .choice(required_resources(error).fold(set_resources, |script, flag| script.arg(&flag)))
+            .choice(
+                required_resources(error)
+                    .fold(set_resources, |script, (flag, value)| script.flag(flag, &value)),
+            )
     } else if let Some((resource, bound)) = error.split_once(" usage per Container is ") {
         let value = format!(
             "{}={}",
@@ -54,7 +57,7 @@ pub(super) fn rejection(
         );
         finding
             .remedy("keep the resources within the namespace's LimitRange")
-            .choice(set_resources.arg(&format!("--requests={value}")).arg(&format!("--limits={value}")))
+            .choice(set_resources.flag("--requests", &value).flag("--limits", &value))
             .inspect(kubectl!(namespace, "describe limitrange"))
     } else if error.contains("violates PodSecurity") {
         pod_security(finding, template, spec, error)
@@ -94,8 +97,8 @@ pub(super) fn rejection(
 }
 
 /// The flags of `kubectl set resources` for the values that a ResourceQuota demands.
-fn required_resources(error: &str) -> impl Iterator<Item = String> {
-    ["requests", "limits"].into_iter().filter_map(move |kind| {
+fn required_resources(error: &str) -> impl Iterator<Item = (&'static str, String)> {
+    [("--requests", "requests"), ("--limits", "limits")].into_iter().filter_map(move |(flag, kind)| {
         let is_required = |resource: &&str| {
             error.contains(&format!("{kind}.{resource}"))
                 || (kind == "requests" && error.contains(&format!(" {resource} for")))
@@ -105,7 +108,7 @@ fn required_resources(error: &str) -> impl Iterator<Item = String> {
             .filter(is_required)
             .map(|resource| format!("{resource}=<{resource}>"))
             .collect();
-        (!values.is_empty()).then(|| format!("--{kind}={}", values.join(",")))
+        (!values.is_empty()).then(|| (flag, values.join(",")))
     })
 }
 
@@ -138,7 +141,7 @@ fn exceeded_quota(
     }
     let finding = Finding::failing("ExceededQuota", format!("has no room for {}", usage.join(", ")))
         .remedy("raise the quota, or lower the usage in the namespace")
-        .choice(Script::patch(&quota.reference(), &json!({"spec": {"hard": raised}})))
+        .choice(Script::patch(&quota.reference(), &json!({"spec": {"hard": raised}})).granting())
         .suspect(quota.reference(), &["spec"]);
     Ok((!usage.is_empty()).then(|| finding.about(quota.reference())))
 }
@@ -177,7 +180,7 @@ fn pod_security(finding: Finding, template: &Template, spec: Option<&PodSpec>, e
     finding
         .remedy("change the listed fields, or lower the Namespace's Pod Security level")
         .choice(template.patch(&patch).filter(|_| !needs_host))
-        .choice(relax)
+        .choice(relax.granting())
         .suspect(namespace, &["pod-security"])
 }
 
@@ -238,7 +241,8 @@ fn failed_webhook(snapshot: &Snapshot, name: &str, error: &str) -> Option<Link> 
     } else {
         "its server does not answer"
     };
-    Some(hook.without_backend(snapshot).unwrap_or_else(|| hook.failure(cause)).about(hook.configuration))
+    let reported = || hook.failure(cause).choice(hook.ignore().granting());
+    Some(hook.without_backend(snapshot).unwrap_or_else(reported).about(hook.configuration))
 }
 
 impl Webhook<'_> {
@@ -246,17 +250,17 @@ impl Webhook<'_> {
         let target = self.client.service.as_ref()?;
         let name = format!("Service {}/{}", target.namespace, target.name);
         let Some(service) = snapshot.get::<Service>(&target.namespace, &target.name).ok()? else {
-            let finding = self.failure(&format!("{name} does not exist")).choice(kubectl!(
-                "",
-                "delete",
-                self.configuration
-            ));
+            let finding = self
+                .failure(&format!("{name} does not exist"))
+                .choice(self.ignore())
+                .choice(kubectl!("", "delete", self.configuration));
             return Some(finding.suspect(ObjectRef::new::<Service>(&target.namespace, &target.name), &[]));
         };
         let is_down = at!(service.spec.external_name).is_none()
             && service::ready_endpoints(snapshot, service).ok()?.is_empty();
         is_down.then(|| {
             self.failure(&format!("{name} has no ready endpoints"))
+                .choice(self.ignore())
                 .because([Link::Object(service.reference())])
         })
     }
@@ -267,10 +271,13 @@ impl Webhook<'_> {
             format!("rejects requests, because webhook {} cannot be called: {cause}", self.name),
         )
         .remedy("restore the webhook's server, or admit requests without its checks")
-        .choice(Script::patch(
+        .suspect(self.configuration.clone(), &["webhooks"])
+    }
+
+    fn ignore(&self) -> Script {
+        Script::patch(
             &self.configuration,
             &json!({"webhooks": [{"name": self.name, "failurePolicy": "Ignore"}]}),
-        ))
-        .suspect(self.configuration.clone(), &["webhooks"])
+        )
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler)
             target,
             "-c",
             container,
-            format!("--requests={resource}=<{resource}>")
+            "--requests" = format!("{resource}=<{resource}>")
         ))
         .suspect(target, &["resources"]));
     }

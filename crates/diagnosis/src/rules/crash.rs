@@ -74,7 +74,7 @@ fn out_of_memory(container: &PodContainer<'_>) -> Finding {
                     template.object,
                     "-c",
                     spec.name,
-                    format!("--limits=memory={raised}")
+                    "--limits=memory" = raised
                 )),
                 _ => None,
             };
@@ -131,6 +131,7 @@ fn exited(snapshot: &Snapshot, container: &PodContainer<'_>, exit: &ContainerSta
     let before = at!(exit.finished_at).map(|time| time.0);
     finding.suspects.extend(
         configuration_sources(container).into_iter().take(MAX_LINKS).map(|object| Suspect {
+            offers_undo: true,
             object,
             fields: &["data"],
             before,

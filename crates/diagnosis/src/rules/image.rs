@@ -136,13 +136,12 @@ fn credentials(snapshot: &Snapshot, container: &PodContainer<'_>, finding: Findi
     let PodContainer { pod, spec, template, .. } = *container;
     let host =
         text(at!(spec.image)).split_once('/').map(|(host, _)| host).filter(|host| host.contains(['.', ':']));
-    let server = format!("--docker-server={}", host.unwrap_or("docker.io"));
     let create = |name: &str| {
         kubectl!(
             pod.namespace(),
             "create secret docker-registry",
             name,
-            server,
+            "--docker-server" = host.unwrap_or("docker.io"),
             "--docker-username=<user>",
             "--docker-password=<password>"
         )

@@ -73,6 +73,7 @@ pub(super) fn cron_job(snapshot: &Snapshot, cron_job: &CronJob) -> Read<Finding>
         return Ok(match text(at!(event.reason)) {
             "FailedCreate" => {
                 admission::rejection(snapshot, &Template::of(snapshot, cron_job), None, message, 1)
+                    .without_grants("an Event", None)
             }
             reason => Finding::failing(reason, format!("did not start a Job: {message}"))
                 .remedy("check schedule, timeZone and startingDeadlineSeconds"),

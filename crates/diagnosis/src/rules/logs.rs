@@ -9,7 +9,7 @@ use component_rules::typed::{at, entries, text};
 
 use super::parse::{mentions, settings};
 use super::template::PodContainer;
-use super::{MAX_LINKS, access, connection, policy};
+use super::{LOG, MAX_LINKS, access, connection, policy};
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, rest_path};
@@ -99,7 +99,7 @@ impl<'a> Log<'a> {
         let PodContainer { pod, spec, .. } = *self.container;
         let script = kubectl!(pod.namespace(), "logs", pod.name(), "-c", spec.name);
         finding.details(self.tail()).details(&self.failure).inspect(if self.is_previous {
-            script.arg(&"--previous")
+            script.literal("--previous")
         } else {
             script
         })
@@ -208,7 +208,8 @@ fn dependency(snapshot: &Snapshot, pod: &Pod, address: &Address<'_>, is_required
                 && !ip.is_link_local()
                 && !ip.is_unspecified()
         }) {
-            return policy::address_denial(snapshot, pod, ip.into(), "TCP", port.into()).map(Vec::from_iter);
+            let denial = policy::address_denial(snapshot, pod, ip.into(), "TCP", port.into())?;
+            return Ok(Vec::from_iter(denial.map(|link| link.without_grants(LOG, None))));
         }
         service
     } else {
@@ -233,5 +234,9 @@ fn dependency(snapshot: &Snapshot, pod: &Pod, address: &Address<'_>, is_required
     };
     let Some(service) = service.filter(|service| !is_own(service)) else { return Ok(Vec::new()) };
     let port = address.port.map(|port| port.to_string());
-    Ok(connection::to_service(snapshot, pod, service, port.as_deref())?.links)
+    let suffix = port.as_ref().map(|port| format!(":{port}")).unwrap_or_default();
+    let destination = format!("{}.{}{suffix}", service.reference(), service.namespace());
+    let check = kubectl!(pod.namespace(), "why", pod.reference(), "--to", destination);
+    let links = connection::to_service(snapshot, pod, service, port.as_deref())?.links;
+    Ok(links.into_iter().map(|link| link.without_grants(LOG, Some(&check))).collect())
 }

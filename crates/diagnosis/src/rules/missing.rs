@@ -5,7 +5,7 @@ use api::types::core::v1::Service;
 
 use super::parse::closest;
 use crate::command::kubectl;
-use crate::finding::{Finding, Link};
+use crate::finding::{Finding, INVALID_NAME, Link};
 use crate::object_ref::ObjectRef;
 use crate::snapshot::Snapshot;
 
@@ -52,6 +52,20 @@ pub(super) fn service_link(snapshot: &Snapshot, namespace: &str, name: &str) -> 
 }
 
 pub(super) fn not_found(object: &ObjectRef) -> Finding {
+    // The API server accepts any text in many references, such as those of volumes.
+    let errors = match &*object.kind {
+        "Role" | "ClusterRole" => api::names::path_segment(&object.name, false),
+        "Service" | "Namespace" => api::names::label(&object.name),
+        _ => api::names::subdomain(&object.name),
+    };
+    if !errors.is_empty() {
+        return Finding::failing(
+            INVALID_NAME,
+            format!("cannot exist: the name is not valid for a {}", object.kind),
+        )
+        .details(errors)
+        .remedy("correct the reference to it");
+    }
     Finding::failing(&format!("{}NotFound", object.kind), "does not exist")
         .remedy(format!("create the {}, or correct the reference to it", object.kind))
         .suspect(object.clone(), &[])

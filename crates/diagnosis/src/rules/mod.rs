@@ -41,6 +41,8 @@ use crate::snapshot::{Read, Snapshot};
 
 /// Objects that one finding links to.
 const MAX_LINKS: usize = 5;
+/// The evidence of a finding that rests on a log.
+const LOG: &str = "the container's log";
 
 /// `None` if the object does not exist.
 pub(crate) fn diagnose(snapshot: &Snapshot, object: &ObjectRef) -> Read<Option<Finding>> {

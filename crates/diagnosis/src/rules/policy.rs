@@ -114,7 +114,9 @@ pub(super) fn denials(
             &json!([{"port": port, "protocol": protocol}]),
         );
         denials.push(
-            verdict.link(verdict.finding("NetworkPolicyDenied", &traffic).details([note]).choice(allow)),
+            verdict.link(
+                verdict.finding("NetworkPolicyDenied", &traffic).details([note]).choice(allow.granting()),
+            ),
         );
     }
     Ok(denials)
@@ -142,7 +144,7 @@ pub(super) fn address_denial(
             verdict.link(
                 verdict
                     .finding("NetworkPolicyDenied", &format!("to {address} on port {port}/{protocol}"))
-                    .choice(allow),
+                    .choice(allow.granting()),
             )
         },
     ))

@@ -91,7 +91,12 @@ impl Template {
 
     /// Names the fields of the template whose last change may have caused a fault.
     pub(super) fn blame(&self, mut finding: Finding, fields: &'static [&'static str]) -> Finding {
-        finding.suspects.push(Suspect { object: self.object.clone(), fields, before: self.copied });
+        finding.suspects.push(Suspect {
+            object: self.object.clone(),
+            fields,
+            before: self.copied,
+            offers_undo: true,
+        });
         finding
     }
 
@@ -108,14 +113,7 @@ impl Template {
         (is_owned_by(&pod.metadata, &newest.metadata)
             && !is_available(newest)
             && !is_true(at!(deployment.spec.paused)))
-        .then(|| {
-            kubectl!(
-                &object.namespace,
-                "rollout undo",
-                object,
-                format!("--to-revision={}", revision(working))
-            )
-        })
+        .then(|| kubectl!(&object.namespace, "rollout undo", object, "--to-revision" = revision(working)))
     }
 }
 

@@ -150,7 +150,9 @@ pub(super) fn replicas<K: Kind>(
                         .all(|pod| pod.metadata.creation_timestamp <= last_seen(event))
             });
         if let Some(message) = failure.or(at!(event.message)) {
-            return Ok(admission::rejection(snapshot, &Template::of(snapshot, owner), spec, message, absent));
+            let finding =
+                admission::rejection(snapshot, &Template::of(snapshot, owner), spec, message, absent);
+            return Ok(if failure.is_some() { finding } else { finding.without_grants("an Event", None) });
         }
         if links.is_empty() {
             links.push(leader(CONTROLLER_MANAGER));
