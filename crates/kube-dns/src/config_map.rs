@@ -128,7 +128,7 @@ fn parse_yaml<T: Default + serde::de::DeserializeOwned>(text: &str) -> Result<T,
 }
 
 fn for_each_line(text: &str, mut add: impl FnMut(&[&str]) -> Result<(), String>) -> Result<(), String> {
-    for (number, line) in (1..).zip(text.lines()) {
+    for (number, line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
         let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
         if !words.is_empty() {
             add(&words).map_err(|reason| format!("line {number}: {reason}"))?;
@@ -169,6 +169,8 @@ mod tests {
         for (key, clean, other) in [
             ("hosts", "10.0.0.1 a.corp", "\u{feff}10.0.0.1\tA.corp. # note\r\n\r\n"),
             ("stubDomains", r#"{"corp": ["10.0.0.1"]}"#, "corp.:\r\n- 10.0.0.1:53\r\n"),
+            ("hosts", "10.0.0.1 a.corp\n10.0.0.2 b.corp", "# note\r10.0.0.1 a.corp\r10.0.0.2 b.corp\r"),
+            ("rewrites", "a.corp b.corp", "# note\ra.corp b.corp"),
             ("stubDomains", "{}", ""),
         ] {
             assert_eq!(parse(key, clean).expect(clean), parse(key, other).expect(other));
