@@ -16,6 +16,7 @@ mod read;
 mod resolve;
 mod splice;
 mod stream;
+mod typed;
 mod write;
 
 pub use encoding::{decode_text, read_text};
@@ -23,6 +24,7 @@ pub use node::Node;
 pub use read::{SyntaxError, nodes, nodes_v1_1, repeated};
 pub use splice::{Step, splice};
 pub use stream::{YamlError, parse, parse_all, parse_stream};
+pub use typed::decode;
 pub use write::{natural_order, node_to_string, to_string};
 
 /// Error type of [`format`].

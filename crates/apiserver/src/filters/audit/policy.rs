@@ -125,7 +125,7 @@ impl Policy {
 
     fn parse(text: &str) -> anyhow::Result<Self> {
         let value = api::yaml::parse(text).context("invalid YAML")?;
-        let policy: Self = serde_json::from_value(value).context("invalid audit Policy")?;
+        let policy: Self = api::yaml::decode(value).context("invalid audit Policy")?;
         ensure!(
             (policy.api_version.as_str(), policy.kind.as_str()) == ("audit.k8s.io/v1", "Policy"),
             "expected a Policy of audit.k8s.io/v1, found {:?} of {:?}",

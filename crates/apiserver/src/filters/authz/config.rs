@@ -205,7 +205,7 @@ fn plain(name: &str, cache: &Arc<WatchCache>) -> anyhow::Result<Mode> {
 
 fn parse(text: &str) -> anyhow::Result<Configuration> {
     let value: Value = api::yaml::parse(text).context("invalid YAML")?;
-    let found: Configuration = serde_json::from_value(value).context("invalid AuthorizationConfiguration")?;
+    let found: Configuration = api::yaml::decode(value).context("invalid AuthorizationConfiguration")?;
     ensure!(
         found.kind == "AuthorizationConfiguration"
             && matches!(

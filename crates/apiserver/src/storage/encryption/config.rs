@@ -105,9 +105,7 @@ impl Kms {
 
 /// Reads the text of the file.
 pub(super) fn parse(text: &str) -> anyhow::Result<Configuration> {
-    let value = api::yaml::parse(text).map_err(|error| anyhow::anyhow!("{error}"))?;
-    // A provider without anything may be written as nothing: `identity:`.
-    let configuration: Configuration = serde_json::from_value(value)?;
+    let configuration: Configuration = api::yaml::decode(api::yaml::parse(text)?)?;
     let kind = (configuration.api_version.as_str(), configuration.kind.as_str());
     ensure!(
         kind == ("apiserver.config.k8s.io/v1", "EncryptionConfiguration"),
@@ -222,6 +220,12 @@ mod tests {
     #[test]
     fn mistakes_are_told_without_secrets() {
         for (rest, wanted) in [
+            ("resources:\n\t- resources: [secrets]", "line 4"),
+            ("resources:\n- resources: [secrets]\n  providers:", "resources[0]: missing field `providers`"),
+            (
+                "resources: [{resources: [null], providers: []}]",
+                "resources[0].resources[0]: invalid type: null",
+            ),
             ("resources: []", "resources: at least one is needed"),
             ("resources: [{resources: ['*'], providers: [identity: {}]}]", "use '*.' for the core group"),
             (

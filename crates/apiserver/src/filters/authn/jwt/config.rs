@@ -120,7 +120,7 @@ impl Configuration {
 
     fn parse(text: &str, own: &[String]) -> anyhow::Result<Self> {
         let value: Value = api::yaml::parse(text).context("invalid YAML")?;
-        let found: Self = serde_json::from_value(value).context("invalid AuthenticationConfiguration")?;
+        let found: Self = api::yaml::decode(value).context("invalid AuthenticationConfiguration")?;
         ensure!(
             found.kind == "AuthenticationConfiguration",
             "expected kind AuthenticationConfiguration, found {:?}",
