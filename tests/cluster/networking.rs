@@ -42,6 +42,10 @@ pub(crate) fn pods_pull_images_and_reach_the_outside(cluster: &Cluster) {
             if output.contains(expected) { Ok(()) } else { Err(output) }
         });
     }
+    let address = kubectl.run(&["get", "pod", "client", "-o", "jsonpath={.status.podIP}"]);
+    let namespace = cluster.namespace(node.as_str().expect("a node name"));
+    let rules = inside(&namespace, || shell("nft list table bridge corten", &[])).expect("the source check");
+    assert!(rules.contains(&format!("ip saddr {address} accept")), "{rules}");
     kubectl.run(&["get", "--raw=/api/v1/namespaces/default/pods/client/log?sinceSeconds=1000000000000"]);
 }
 

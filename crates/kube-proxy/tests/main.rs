@@ -4,3 +4,4 @@ mod extremes;
 mod follows;
 mod namespaces;
 mod overlay;
+mod source_check;

@@ -10,6 +10,6 @@ pub mod masquerade;
 pub mod peer;
 mod probe;
 pub mod routes;
-pub(crate) mod source_check;
+pub mod source_check;
 mod vxlan;
 mod wireguard;

@@ -26,7 +26,7 @@ const MAC_ANNOTATION: &str = "corten.dev/mac-address";
 
 /// Keeps the table equal to the rules of the node's sandboxes.
 #[derive(Debug)]
-pub(crate) struct SourceCheck {
+pub struct SourceCheck {
     nft: Nft,
     /// `None` until the sandboxes are known. Until then, the rules of the previous run stay.
     desired: Option<Rules>,
@@ -35,21 +35,27 @@ pub(crate) struct SourceCheck {
 }
 
 impl SourceCheck {
-    pub(crate) const fn new(nft: Nft) -> Self {
+    /// A check that knows no sandboxes yet.
+    #[must_use]
+    pub const fn new(nft: Nft) -> Self {
         Self { nft, desired: None, programmed: None }
     }
 
-    pub(crate) fn set_sandboxes(&mut self, sandboxes: &[Pod]) {
+    /// Takes the kubelet's records of all sandboxes.
+    pub fn set_sandboxes(&mut self, sandboxes: &[Pod]) {
         self.desired = Some(compute(sandboxes));
     }
 
     /// Makes the next sync replace the table.
-    pub(crate) fn invalidate(&mut self) {
+    pub fn invalidate(&mut self) {
         self.programmed = None;
     }
 
     /// Sends the difference, or replaces the table atomically if that is not possible.
-    pub(crate) async fn sync(&mut self) -> Result<(), KernelError> {
+    ///
+    /// # Errors
+    /// nft fails; the next call then replaces the table.
+    pub async fn sync(&mut self) -> Result<(), KernelError> {
         let Some(desired) = &self.desired else { return Ok(()) };
         let is_updated = match self.programmed.take().map(|old| difference_in(TABLE, &old, desired)) {
             Some(script) => script.is_empty() || self.nft.send(&script).await.is_ok(),
