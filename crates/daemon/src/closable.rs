@@ -1,4 +1,5 @@
 //! A connection that another task can close, also after an HTTP upgrade has taken it from the server.
+//! It also closes by itself when a write stalls for longer than its last response allows.
 
 use std::io;
 use std::pin::Pin;
@@ -9,11 +10,21 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::stall::{Delivery, Stall};
+
 #[derive(Debug, Default)]
 pub(crate) struct CloseSignal {
     is_closed: AtomicBool,
     /// The reader and the writer, which may be different tasks.
     waiting: Mutex<[Option<Waker>; 2]>,
+}
+
+impl CloseSignal {
+    fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        waiting.into_iter().flatten().for_each(Waker::wake);
+    }
 }
 
 /// Closes one connection. It does not keep the connection open.
@@ -23,10 +34,9 @@ pub struct CloseHandle(pub(crate) Weak<CloseSignal>);
 impl CloseHandle {
     /// Fails every further read and write, which ends the connection's requests and streams.
     pub fn close(&self) {
-        let Some(signal) = self.0.upgrade() else { return };
-        signal.is_closed.store(true, Ordering::Release);
-        let waiting = std::mem::take(&mut *signal.waiting.lock());
-        waiting.into_iter().flatten().for_each(Waker::wake);
+        if let Some(signal) = self.0.upgrade() {
+            signal.close();
+        }
     }
 
     /// Whether the connection still exists.
@@ -37,14 +47,20 @@ impl CloseHandle {
 }
 
 pub(crate) struct Closable<T> {
-    pub(crate) stream: T,
-    pub(crate) signal: Arc<CloseSignal>,
+    stream: T,
+    signal: Arc<CloseSignal>,
+    pub(crate) delivery: Arc<Delivery>,
+    stall: Option<Stall>,
 }
 
 const READER: usize = 0;
 const WRITER: usize = 1;
 
 impl<T: Unpin> Closable<T> {
+    pub(crate) fn new(stream: T, signal: Arc<CloseSignal>) -> Self {
+        Self { stream, signal, delivery: Arc::default(), stall: None }
+    }
+
     fn unless_closed<R>(
         &mut self,
         side: usize,
@@ -54,7 +70,13 @@ impl<T: Unpin> Closable<T> {
         if !self.signal.is_closed.load(Ordering::Acquire) {
             let polled = poll(Pin::new(&mut self.stream), context);
             if polled.is_ready() {
+                if side == WRITER {
+                    self.stall = None;
+                }
                 return polled;
+            }
+            if side == WRITER && self.delivery.gives_up(&mut self.stall, context) {
+                self.signal.close();
             }
             self.signal.waiting.lock()[side] = Some(context.waker().clone());
             // A close before the waker was stored has woken nobody.
@@ -112,7 +134,7 @@ mod tests {
     #[tokio::test]
     async fn closing_ends_a_read_that_waits() {
         let (stream, _client) = tokio::io::duplex(8);
-        let mut stream = Closable { stream, signal: Arc::default() };
+        let mut stream = Closable::new(stream, Arc::default());
         let handle = CloseHandle(Arc::downgrade(&stream.signal));
         let reader = crate::tasks::spawn("reader", async move {
             (stream.read_u8().await.is_err(), stream.write_u8(1).await.is_err())

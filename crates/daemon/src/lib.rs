@@ -17,6 +17,7 @@ pub mod secure_serving;
 pub mod server;
 pub mod shell;
 pub mod shutdown;
+mod stall;
 pub mod systemd;
 pub mod tasks;
 pub mod tls;

@@ -24,6 +24,8 @@ use tokio_rustls::TlsAcceptor;
 pub use crate::closable::CloseHandle;
 use crate::closable::{Closable, CloseSignal};
 use crate::coalesce::Coalesced;
+use crate::stall::{self, SEND_BUFFER};
+pub use crate::stall::{StallBudget, StallPolicy};
 use crate::tls::{Acceptance, ServerTls};
 use crate::{Shutdown, tasks};
 
@@ -235,18 +237,19 @@ impl<S: Service> Connection<S> {
             }
         });
         let signals = Arc::clone(&peer);
-        let service = self.service;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let stream = Closable::new(Box::new(stream), Arc::clone(&signals.closing));
+        let (service, delivery) = (self.service, Arc::clone(&stream.delivery));
         let answer = service_fn(move |request| {
-            let (service, peer) = (Arc::clone(&service), Arc::clone(&peer));
+            let (service, peer, delivery) = (Arc::clone(&service), Arc::clone(&peer), Arc::clone(&delivery));
             async move {
                 let is_head = request.method() == Method::HEAD;
                 // Boxed, so that a watch does not keep the handler's state for as long as it streams.
                 let answer = Box::pin(service.answer(request, peer)).await;
+                let answer = stall::track(answer, &delivery);
                 Ok::<_, Infallible>(if is_head { without_body(answer) } else { answer.map(Either::Left) })
             }
         });
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        let stream = Closable { stream: Box::new(stream), signal: Arc::clone(&signals.closing) };
         let stream = Coalesced::new(stream, is_http2);
         let builder = http_builder(&self.limits);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), answer).into_owned();
@@ -292,13 +295,13 @@ struct StreamExecutor;
 
 impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
     fn execute(&self, stream: F) {
-        tasks::spawn_contained("request", stream);
+        tasks::spawn_contained("request", stall::guard_stream(stream));
     }
 }
 
 fn http_builder(limits: &Limits) -> auto::Builder<StreamExecutor> {
     let mut builder = auto::Builder::new(StreamExecutor);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.head).max_buf_size(1 << 20);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.head).max_buf_size(SEND_BUFFER);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -306,7 +309,7 @@ fn http_builder(limits: &Limits) -> auto::Builder<StreamExecutor> {
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)
         .max_frame_size(64 << 10)
-        .max_send_buf_size(1 << 20)
+        .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(64 << 10)
         .keep_alive_interval(Duration::from_secs(30))
         .keep_alive_timeout(Duration::from_secs(20));
