@@ -15,8 +15,8 @@ use wire::node::{POD_IP_METADATA, PodRef, PortForwardData, PortForwardStart};
 
 use super::NodeClient;
 
-/// Messages under way to the node.
-pub(crate) const QUEUE: usize = 16;
+/// Messages under way to the node. One may have a megabyte.
+pub(crate) const QUEUE: usize = 2;
 /// Bytes under way between a proxied connection and the node's stream.
 const BUFFER: usize = 64 << 10;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::Object;
 use futures::{Stream, StreamExt as _};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming};
 use wire::node::node_server::Node;
@@ -22,8 +22,8 @@ use crate::request::{Caller, Target};
 use crate::service::ApiService;
 use crate::subresources::connect::{Connector, Located};
 
-/// Messages under way from the client to the node.
-const QUEUE: usize = 16;
+/// Messages under way from the client to the node. One may have megabytes.
+const QUEUE: usize = 2;
 
 type Reply<T> = Result<Response<T>, tonic::Status>;
 type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
@@ -83,9 +83,9 @@ impl NodeHandler {
         start.pod = Some(located.reference(&container));
         let first = ExecInput { input: Some(exec_input::Input::Start(start)) };
         let mut node = located.node;
-        let inputs = onward(first, inputs);
+        let (inputs, relay) = onward(first, inputs);
         let outputs = if attach { node.attach(inputs).await? } else { node.exec(inputs).await? };
-        Ok(Response::new(outputs.into_inner().boxed()))
+        Ok(Response::new(holding(outputs.into_inner(), relay)))
     }
 }
 
@@ -107,10 +107,12 @@ fn exec_options(start: &ExecStart) -> Object {
     options
 }
 
-/// The client's stream with its first message replaced; it ends when either side does.
-fn onward<T: Send + 'static>(first: T, mut rest: Streaming<T>) -> ReceiverStream<T> {
+/// The client's stream with its first message replaced. It ends when either side does, or when the
+/// returned sender is dropped.
+fn onward<T: Send + 'static>(first: T, mut rest: Streaming<T>) -> (ReceiverStream<T>, oneshot::Sender<()>) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    daemon::tasks::spawn_contained("node-input", async move {
+    let (relay, dropped) = oneshot::channel::<()>();
+    let relaying = async move {
         let mut next = Some(first);
         while let Some(message) = next {
             if sender.send(message).await.is_err() {
@@ -118,8 +120,21 @@ fn onward<T: Send + 'static>(first: T, mut rest: Streaming<T>) -> ReceiverStream
             }
             next = rest.message().await.ok().flatten();
         }
+    };
+    daemon::tasks::spawn_contained("node-input", async move {
+        tokio::select! {
+            () = relaying => {}
+            _ = dropped => {}
+        }
     });
-    ReceiverStream::new(receiver)
+    (ReceiverStream::new(receiver), relay)
+}
+
+/// Ends the input's relay with the output. A stalled client's stream is reset only once both are gone.
+fn holding<T: Send + 'static>(outputs: Streaming<T>, relay: oneshot::Sender<()>) -> Streamed<T> {
+    Box::pin(outputs.inspect(move |_| {
+        let _until_the_output_ends = &relay;
+    }))
 }
 
 #[tonic::async_trait]
@@ -167,8 +182,9 @@ impl Node for NodeHandler {
         start.pod = Some(located.reference(""));
         let first = PortForwardData { message: Some(port_forward_data::Message::Start(start)) };
         let mut node = located.node;
-        let outputs = node.port_forward(onward(first, inputs)).await?;
-        Ok(Response::new(outputs.into_inner().boxed()))
+        let (inputs, relay) = onward(first, inputs);
+        let outputs = node.port_forward(inputs).await?;
+        Ok(Response::new(holding(outputs.into_inner(), relay)))
     }
 
     async fn stats(&self, _request: Request<StatsRequest>) -> Reply<Chunk> {

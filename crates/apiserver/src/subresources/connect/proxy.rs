@@ -12,6 +12,7 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, heade
 use hyper::body::{Body as _, Incoming};
 use outbound::{Alpn, Connection, TlsConfig, round_trip};
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use wire::node::HttpRequest;
 
 use super::Connector;
@@ -26,6 +27,10 @@ use crate::service::ApiService;
 
 /// The largest page in which links are looked for.
 const MAX_PAGE: usize = 32 << 20;
+/// Pages up to this size do not count against [`LARGE_PAGES`].
+const SMALL_PAGE: usize = 256 << 10;
+/// Turns to buffer a larger page. Without one, it is relayed with its links unchanged.
+static LARGE_PAGES: Semaphore = Semaphore::const_new(2);
 
 /// Headers that concern one connection only (RFC 9110), and our own credentials.
 const HOP: [HeaderName; 7] = [
@@ -254,11 +259,19 @@ async fn to_pod(
     } else if text(header::CONTENT_TYPE).is_some_and(|kind| kind.trim_start().starts_with("text/html"))
         && text(header::CONTENT_ENCODING).is_none()
     {
-        let mut page: Vec<u8> = Vec::new();
+        let (mut page, mut turn): (Vec<u8>, _) = (Vec::new(), None);
         while let Some(data) = body.next().await {
             page.extend_from_slice(&data.map_err(failed)?);
             if page.len() > MAX_PAGE {
                 return Err(refused("length limit exceeded".to_owned()));
+            }
+            if page.len() > SMALL_PAGE && turn.is_none() {
+                // No waiting: a Pod can hold its turn by never finishing its page.
+                let Ok(permit) = LARGE_PAGES.try_acquire() else {
+                    let read = stream::iter([Ok(bytes::Bytes::from(page))]);
+                    return Ok(Response::from_parts(parts, relayed(read.chain(body).boxed())));
+                };
+                turn = Some(permit);
             }
         }
         let page = bytes::Bytes::from(page);

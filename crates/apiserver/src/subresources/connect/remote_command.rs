@@ -47,8 +47,8 @@ const STREAMS_OPEN: Duration = Duration::from_secs(30);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a command may take to read the input of a client that has disconnected.
 const STDIN_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Messages under way to the node.
-const QUEUE: usize = 16;
+/// Messages under way to the node. One may have a megabyte.
+const QUEUE: usize = 2;
 /// More than any terminal's size needs.
 const MAX_RESIZE: usize = 4 << 10;
 
