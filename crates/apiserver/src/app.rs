@@ -68,7 +68,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     check_kubelet_authority(flags)?;
     let tls = server_tls(flags, shell)?;
     let startup = StartupListener::new(shell.shutdown.clone());
-    let listeners = Listeners::bind(flags.listen(), tls, &startup, &shell.shutdown)?;
+    let listeners = Listeners::bind(flags.listen(), tls, &startup, flags.request_timeout, &shell.shutdown)?;
     let address = listeners.address;
 
     let backend = StorageBackend::open(flags, address.port(), shell, &startup).await?;

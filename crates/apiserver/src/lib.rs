@@ -16,6 +16,7 @@ pub mod flags;
 mod health_checks;
 mod history;
 mod json_strings;
+mod memory;
 mod options;
 pub mod registry;
 pub mod request;

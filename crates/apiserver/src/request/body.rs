@@ -1,5 +1,7 @@
 //! HTTP request and response bodies.
 
+use std::time::Duration;
+
 use api::Status;
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -16,6 +18,10 @@ pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The body of an answer.
 pub type HttpResponse = UnsyncBoxBody<Bytes, BodyError>;
+
+/// The timeout that a watch has asked for, as an extension of its response.
+#[derive(Clone, Copy)]
+pub(crate) struct WatchTimeout(pub(crate) Duration);
 
 /// A body that is there already.
 pub fn full(bytes: impl Into<Bytes>) -> HttpResponse {

@@ -14,6 +14,7 @@ use daemon::{Shutdown, tasks};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinHandle;
 
+use super::stalled_clients::StallLimits;
 use crate::storage::backend::StartupListener;
 
 /// After this long the port opens anyway, so that clients learn that the server is starting.
@@ -37,11 +38,12 @@ impl Listeners {
         address: SocketAddr,
         tls: Arc<ServerTls>,
         startup: &Arc<StartupListener>,
+        request_timeout: Duration,
         shutdown: &Shutdown,
     ) -> anyhow::Result<Self> {
         let socket = bind(address).with_context(|| format!("cannot listen on {address}"))?;
         let address = socket.local_addr().context("cannot read the listening address")?;
-        let (service, shutdown) = (Arc::clone(startup), shutdown.clone());
+        let (service, shutdown) = (StallLimits::new(Arc::clone(startup), request_timeout), shutdown.clone());
         let start_serving = move |listener| {
             let limits = Limits { connections: MAX_CONNECTIONS, ..Limits::default() };
             tasks::spawn(

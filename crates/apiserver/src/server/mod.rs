@@ -7,6 +7,7 @@ pub(crate) mod listeners;
 pub(crate) mod oidc_discovery;
 pub(crate) mod openapi;
 pub mod rest;
+mod stalled_clients;
 
 use std::sync::Arc;
 

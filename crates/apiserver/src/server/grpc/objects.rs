@@ -25,6 +25,7 @@ use crate::registry::{
     MetaVersion, PacedWatch, PatchKind, Shape, UpdateOptions, View, WatchBatch, WatchQuery, Written,
     decode_options,
 };
+use crate::request::body::WatchTimeout;
 use crate::request::{Caller, RequestAttributes, Target};
 use crate::server::rest;
 use crate::service::{ApiService, Body, Shown, field_selector, label_selector};
@@ -283,7 +284,11 @@ impl Objects for ObjectsHandler {
                 None => None,
             }
         });
-        Ok(Response::new(stream.boxed()))
+        let mut response = Response::new(stream.boxed());
+        if let Some(lifetime) = lifetime {
+            response.extensions_mut().insert(WatchTimeout(lifetime));
+        }
+        Ok(response)
     }
 
     async fn create(&self, request: Request<pb::CreateRequest>) -> Reply<pb::Object> {

@@ -13,7 +13,7 @@ use super::response::{encoded, streamed, whole};
 use super::{Rest, RestRequest};
 use crate::registry::{Beat, MediaType, PacedWatch, View, WatchBatch};
 use crate::request::Target;
-use crate::request::body::HttpResponse;
+use crate::request::body::{HttpResponse, WatchTimeout};
 use crate::service::{ApiService, Shown};
 use crate::storage::watch_cache::ChangeKind;
 
@@ -67,7 +67,7 @@ impl Rest {
             media: asked.accept.media,
         };
         let content_type = if asked.accept.media == MediaType::Protobuf { protobuf::STREAM } else { JSON };
-        Ok(streamed(
+        let mut response = streamed(
             content_type,
             stream::unfold(Some(stream), |state| async {
                 let mut state = state?;
@@ -77,7 +77,9 @@ impl Rest {
                     None => None,
                 }
             }),
-        ))
+        );
+        response.extensions_mut().insert(WatchTimeout(lifetime));
+        Ok(response)
     }
 }
 
