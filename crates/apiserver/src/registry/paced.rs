@@ -110,6 +110,11 @@ impl PacedWatch {
     }
 
     async fn look(&mut self) -> Result<WatchBatch, Status> {
+        // A backlog has nothing to gather: its batches are full.
+        if self.watch.has_pending() {
+            tokio::task::coop::consume_budget().await;
+            return self.watch.take().await;
+        }
         let now = Instant::now();
         let beat = self.rhythm.beat(now);
         // Even a timer that is due takes a moment.

@@ -12,12 +12,14 @@ use super::kinds::Kinds;
 use super::read::{Matching, parse_version, selection};
 use crate::extensions::conversion::Converter;
 use crate::request::Address;
-use crate::storage::stored::{Entry, Stored};
-use crate::storage::watch_cache::{ChangeKind, Resource, Selected};
+use crate::storage::stored::Stored;
+use crate::storage::watch_cache::{ChangeKind, Cursor, Resource, Selected};
 
 /// Changes looked at in one go, so that a watcher that is far behind does not
 /// hold the lock for long.
 const BATCH: usize = 512;
+/// A batch ends with the object that reaches this many bytes of JSON.
+const BATCH_BYTES: usize = 128 << 10;
 
 /// The options of a watch request.
 #[derive(Clone, Debug, Default)]
@@ -84,7 +86,7 @@ impl Registry {
             at,
             changed,
             has_more: true,
-            initial: initial.then(|| objects.into_iter()),
+            initial: initial.then(|| self.cache.cursor(objects)),
             bookmark_after_initial: query.send_initial_events == Some(true),
         })
     }
@@ -108,7 +110,7 @@ pub struct Watch {
     /// There are changes to look at already.
     has_more: bool,
     /// The initial events that are yet to be sent.
-    initial: Option<std::vec::IntoIter<Entry>>,
+    initial: Option<Cursor>,
     bookmark_after_initial: bool,
 }
 
@@ -163,9 +165,14 @@ impl Watch {
     /// The next changes, of objects as the store has them.
     fn changes(&mut self) -> Result<WatchBatch, Status> {
         if let Some(entries) = &mut self.initial {
-            let added = |entry: Entry| WatchItem { kind: ChangeKind::Added, object: entry.object() };
-            let items = entries.take(BATCH).map(added).collect();
-            let is_last = self.initial.take_if(|entries| entries.len() == 0).is_some();
+            let (mut items, mut size) = (Vec::new(), 0);
+            while size < BATCH_BYTES
+                && let Some(entry) = entries.take_next()?
+            {
+                size += entry.size();
+                items.push(WatchItem { kind: ChangeKind::Added, object: entry.object() });
+            }
+            let is_last = self.initial.take_if(|entries| entries.remaining() == 0).is_some();
             return Ok(WatchBatch {
                 items,
                 revision: self.at,
@@ -175,7 +182,7 @@ impl Watch {
         self.changed.mark_unchanged();
         let (changes, seen) = self
             .resource
-            .since(self.at, &self.selected, BATCH)
+            .since_within(self.at, &self.selected, BATCH, BATCH_BYTES)
             .map_err(|oldest| Status::expired(format!("too old resource version: {} ({oldest})", self.at)))?;
         self.has_more = self.resource.last_change() > seen && seen > self.at;
         self.at = seen;
@@ -214,7 +221,7 @@ impl Watch {
     pub fn progress(&mut self) -> u64 {
         let complete = self.cache.revision();
         // Only if nothing of ours lies between: else `next` will report it first.
-        if let Ok((changes, seen)) = self.resource.since(self.at, &self.selected, BATCH)
+        if let Ok((changes, seen)) = self.resource.since_within(self.at, &self.selected, BATCH, 1)
             && changes.is_empty()
         {
             self.at = seen.max(self.at);

@@ -6,15 +6,20 @@ use api::Status;
 use bytes::Bytes;
 use futures::Stream;
 use serde_json::json;
+use tokio::sync::Semaphore;
 use wire::objects::ListPage;
 
 use crate::registry::{Listed, Registry, View};
 use crate::server::list_pacing;
 use crate::service::ApiService;
 use crate::storage::stored::Entry;
+use crate::storage::watch_cache::Cursor;
 
 /// Bytes of objects in one message.
 const PAGE: usize = 256 << 10;
+/// Tables with more bytes are built one at a time, because each is a single message.
+const LARGE_TABLE: usize = 2 << 20;
+static LARGE_TABLES: Semaphore = Semaphore::const_new(1);
 
 /// Encodes each message when the client reads it; there is always one.
 pub(super) fn pages(
@@ -23,19 +28,25 @@ pub(super) fn pages(
     mut listed: Listed<Entry>,
 ) -> impl Stream<Item = Result<ListPage, Status>> {
     let is_large = list_pacing::is_large(&listed.objects);
-    let mut rest = Some(std::mem::take(&mut listed.objects).into_iter());
+    let mut rest = Some(api_service.registry().cache().cursor(std::mem::take(&mut listed.objects)));
     let pages = std::iter::from_fn(move || {
-        let (mut entries, mut items, mut size) = (rest.take()?, Vec::new(), 0);
-        while size < PAGE
-            && let Some(entry) = entries.next()
-        {
-            size += entry.size();
-            items.push(view.object(api_service.registry(), &entry.object()));
-        }
-        rest = (entries.len() > 0).then_some(entries);
-        Some(items.into_iter().collect::<Result<_, _>>().map(|items| page(items, &listed)))
+        let mut entries = rest.take()?;
+        let items = next_items(api_service.registry(), &mut view, &mut entries);
+        rest = (items.is_ok() && entries.remaining() > 0).then_some(entries);
+        Some(items.map(|items| page(items, &listed)))
     });
     list_pacing::paced(pages, 1, is_large)
+}
+
+fn next_items(registry: &Registry, view: &mut View, entries: &mut Cursor) -> Result<Vec<Bytes>, Status> {
+    let (mut items, mut size) = (Vec::new(), 0);
+    while size < PAGE
+        && let Some(entry) = entries.take_next()?
+    {
+        size += entry.size();
+        items.push(view.object(registry, &entry.object())?);
+    }
+    Ok(items)
 }
 
 /// A Table is the only item of one message.
@@ -45,7 +56,11 @@ pub(super) async fn table_page(
     listed: &Listed<Entry>,
 ) -> Result<ListPage, Status> {
     let mut table = view.list_head(registry, &json!({"resourceVersion": listed.revision.to_string()}));
+    let mut turn = None;
     for (index, entry) in listed.objects.iter().enumerate() {
+        if table.len() > LARGE_TABLE && turn.is_none() {
+            turn = LARGE_TABLES.acquire().await.ok();
+        }
         table.extend((index > 0).then_some(b','));
         view.append_item(registry, &mut table, &entry.object())?;
         tokio::task::coop::consume_budget().await;

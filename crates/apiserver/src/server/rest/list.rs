@@ -15,7 +15,7 @@ use hyper::body::Frame;
 use resources::Descriptor;
 use serde_json::{Map, Value};
 
-use super::list_items::append_without_type_meta;
+use super::list_items::{append_as_yaml, append_without_type_meta, yaml_around_items};
 use super::protobuf;
 use super::request::RestRequest;
 use super::response::{self, COMPRESS_ABOVE, JSON};
@@ -24,6 +24,7 @@ use crate::request::body::{BodyError, HttpResponse};
 use crate::server::list_pacing;
 use crate::service::ApiService;
 use crate::storage::stored::{Entry, Stored};
+use crate::storage::watch_cache::Cursor;
 
 /// Bytes encoded at a time.
 const PIECE: usize = 40 << 10;
@@ -43,7 +44,11 @@ struct Encoder {
     api_service: Arc<ApiService>,
     view: View,
     format: ItemFormat,
-    entries: std::vec::IntoIter<Entry>,
+    /// JSON items are converted to YAML.
+    is_yaml: bool,
+    entries: Cursor,
+    /// The text after the last item.
+    tail: Vec<u8>,
     /// The start of the next piece; `None` after the last.
     next: Option<Vec<u8>>,
     gzip: Option<GzEncoder<Vec<u8>>>,
@@ -63,21 +68,23 @@ pub(super) async fn respond(
     };
     let view = View::new(kind, request.shape())
         .omitting_managed_fields(request.omits_managed_fields && format != ItemFormat::Protobuf);
-    let entries = listed.objects.into_iter();
-    let mut encoder = Encoder { api_service, view, format, entries, next: None, gzip: None };
-    encoder.next = Some(encoder.head(&metadata).await?);
-    let content_type = match (format, media) {
-        (ItemFormat::Protobuf, _) => protobuf::MEDIA_TYPE,
-        (_, MediaType::Json) => JSON,
-        _ => {
-            let json = encoder.collect::<Result<Vec<_>, _>>()?.concat();
-            return Ok(response::encoded(200, &request.accept, json.into()));
-        }
+    let content_type = match media {
+        MediaType::Json => JSON,
+        MediaType::Yaml => "application/yaml",
+        MediaType::Protobuf => protobuf::MEDIA_TYPE,
     };
-    let is_gzip = request.accept.gzip
-        && encoder.entries.as_slice().iter().map(Entry::size).sum::<usize>() > COMPRESS_ABOVE;
+    let is_gzip =
+        request.accept.gzip && listed.objects.iter().map(Entry::size).sum::<usize>() > COMPRESS_ABOVE;
+    let is_large = list_pacing::is_large(&listed.objects);
+    let entries = api_service.registry().cache().cursor(listed.objects);
+    let (is_yaml, tail) = (media == MediaType::Yaml, Vec::new());
+    let mut encoder = Encoder { api_service, view, format, is_yaml, entries, tail, next: None, gzip: None };
+    encoder.next = Some(encoder.head(&metadata).await?);
+    if media == MediaType::Protobuf && format != ItemFormat::Protobuf {
+        let json = encoder.collect::<Result<Vec<_>, _>>()?.concat();
+        return Ok(response::encoded(200, &request.accept, json.into()));
+    }
     encoder.gzip = is_gzip.then(|| GzEncoder::new(Vec::new(), flate2::Compression::fast()));
-    let is_large = list_pacing::is_large(encoder.entries.as_slice());
     let frames = list_pacing::paced(encoder, PIECES_PER_TURN, is_large)
         .map(|piece| piece.map(Frame::data).map_err(BodyError::from));
     let response = response::respond(200, content_type, StreamBody::new(frames).boxed_unsync());
@@ -99,11 +106,17 @@ fn list_metadata(listed: &Listed<Entry>) -> Value {
 impl Encoder {
     async fn head(&mut self, metadata: &Value) -> Result<Vec<u8>, Status> {
         if self.format != ItemFormat::Protobuf {
-            return Ok(self.view.list_head(self.api_service.registry(), metadata));
+            let mut head = self.view.list_head(self.api_service.registry(), metadata);
+            self.tail = b"]}\n".to_vec();
+            if self.is_yaml {
+                (head, self.tail) = yaml_around_items(&head, self.entries.remaining() == 0)?;
+            }
+            return Ok(head);
         }
         // The envelope begins with the length of all items.
         let (mut length, mut item) = (0, Vec::new());
-        for entry in self.entries.clone() {
+        for index in 0..self.entries.remaining() {
+            let Some(entry) = self.entries.peek(index)? else { break };
             item.clear();
             self.append(&mut item, &entry.object())?;
             length += item.len();
@@ -114,18 +127,23 @@ impl Encoder {
     }
 
     fn piece(&mut self, mut piece: Vec<u8>) -> Result<Bytes, Status> {
-        let is_json = self.format != ItemFormat::Protobuf;
+        let is_json = self.format != ItemFormat::Protobuf && !self.is_yaml;
         piece.reserve(PIECE + PIECE / 5);
         while piece.len() < PIECE
-            && let Some(entry) = self.entries.next()
+            && let Some(entry) = self.entries.take_next()?
         {
+            let start = piece.len();
             self.append(&mut piece, &entry.object())?;
-            piece.extend((is_json && self.entries.len() > 0).then_some(b','));
+            if self.is_yaml {
+                let json = piece.split_off(start);
+                append_as_yaml(&mut piece, &json)?;
+            }
+            piece.extend((is_json && self.entries.remaining() > 0).then_some(b','));
         }
-        if self.entries.len() > 0 {
+        if self.entries.remaining() > 0 {
             self.next = Some(Vec::new());
-        } else if is_json {
-            piece.extend_from_slice(b"]}\n");
+        } else {
+            piece.extend_from_slice(&self.tail);
         }
         let Some(gzip) = &mut self.gzip else { return Ok(piece.into()) };
         gzip.write_all(&piece).map_err(Status::internal)?;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use daemon::{Shutdown, tasks};
@@ -32,7 +33,7 @@ pub async fn start(store: Arc<dyn Store>, shutdown: Shutdown) -> Result<Arc<Watc
     let nodes = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::prefix(prefix("", "nodes")) };
     let replayed = REPLAYED + REPLAYED_PER_NODE * store.range(nodes).await?.count;
     let from = now.saturating_sub(replayed).max(store.compacted_revision()).max(1);
-    let cache = Arc::new(WatchCache::new(store));
+    let cache = Arc::new(WatchCache::new(store, crate::memory::buffer_budget()));
     let replay = async {
         load(&cache, from).await?;
         watch_until(&cache, now).await
@@ -80,8 +81,7 @@ async fn expire_changes(cache: &WatchCache) {
     loop {
         marks.push_back(cache.revision());
         let oldest = marks.pop_front().unwrap_or_default();
-        let resources: Vec<_> = cache.resources.read().values().cloned().collect();
-        for resource in resources {
+        for resource in cache.all_resources() {
             while resource.expire(oldest) {
                 tokio::task::yield_now().await;
             }
@@ -108,6 +108,7 @@ async fn load(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
     for (prefix, resource) in resources.iter() {
         resource.replace(listed.remove(prefix).unwrap_or_default(), revision);
     }
+    cache.size.store(resources.values().map(|resource| resource.size()).sum(), Ordering::Relaxed);
     cache.revision.send_replace(revision);
     resources.values().for_each(|resource| resource.notify(revision));
     Ok(())
@@ -137,10 +138,12 @@ fn apply(cache: &WatchCache, batch: &WatchBatch) -> Result<(), StoreError> {
     let mut touched: Vec<(Arc<super::Resource>, u64)> = Vec::new();
     for ((prefix, rest), revision, object) in changes {
         let resource = cache.by_prefix(prefix);
+        let (before, written) = (resource.size(), object.as_ref().map_or(0, |object| object.json.len()));
         match object {
             Some(object) => resource.put(rest, object),
             None => resource.delete(rest, revision),
         }
+        cache.count_change(before, resource.size(), written);
         match touched.iter_mut().find(|(one, _)| Arc::ptr_eq(one, &resource)) {
             Some((_, last)) => *last = revision,
             None => touched.push((resource, revision)),
@@ -155,5 +158,6 @@ fn apply(cache: &WatchCache, batch: &WatchBatch) -> Result<(), StoreError> {
     for (resource, revision) in touched {
         resource.notify(revision);
     }
+    cache.trim();
     Ok(())
 }

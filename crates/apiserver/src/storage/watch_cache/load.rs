@@ -54,18 +54,19 @@ struct Loaded {
 
 async fn read_chunk(chunk: Chunk<'_>) -> Result<Vec<Run>, StoreError> {
     let kvs = chunk.await?;
-    let decoded = daemon::tasks::spawn("watch-cache-load", async move { decode_chunk(&kvs) });
+    let decoded = daemon::tasks::spawn("watch-cache-load", async move { decode_chunk(kvs) });
     decoded.await.map_err(|_| StoreError::Closed)?
 }
 
-fn decode_chunk(kvs: &[KeyValue]) -> Result<Vec<Run>, StoreError> {
+/// Frees each value once it is decoded: a few chunks of large objects can be most of the store.
+fn decode_chunk(kvs: Vec<KeyValue>) -> Result<Vec<Run>, StoreError> {
     let mut runs: Vec<Run> = Vec::new();
     for kv in kvs {
         let Some((prefix, rest)) = std::str::from_utf8(&kv.key).ok().and_then(split) else {
-            refuse_foreign(kv)?;
+            refuse_foreign(&kv)?;
             continue;
         };
-        let object = decode(kv)?;
+        let object = decode(&kv)?;
         let run = runs.last_mut().filter(|run| run.prefix == prefix);
         let packed = run.as_ref().and_then(|run| Entry::pack(&object, &run.objects.last()?.smallest));
         let smallest = packed.unwrap_or_else(|| Entry::Plain(Arc::clone(&object)));

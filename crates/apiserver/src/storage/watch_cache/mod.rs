@@ -7,6 +7,7 @@
 
 mod batching;
 mod change;
+mod cursor;
 mod follow;
 mod indexed_watchers;
 mod load;
@@ -17,18 +18,25 @@ mod tests;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::RwLock;
 use store::{Store, StoreError};
 use tokio::sync::watch as latest;
 
+use self::cursor::Cursors;
+use crate::storage::stored::Entry;
+
 pub use change::{ChangeKind, Selected, Transition};
+pub(crate) use cursor::Cursor;
 pub use follow::start;
 pub use resource::Resource;
 
 /// All keys of API objects begin with this.
 pub const ROOT: &str = "/registry/";
+
+/// The budget is enforced whenever this many bytes were written or replaced.
+const TRIM_EVERY: usize = 4 << 20;
 
 /// The cache. Shared by all requests.
 pub struct WatchCache {
@@ -37,16 +45,71 @@ pub struct WatchCache {
     revision: latest::Sender<u64>,
     /// Counts the batches, pages and retries of the task that follows the store.
     steps: AtomicU64,
+    /// The sum of [`Resource::size`].
+    size: AtomicUsize,
+    /// Bytes that the recent changes of all resources may hold.
+    budget: usize,
+    untrimmed: AtomicUsize,
+    cursors: Cursors,
 }
 
 impl WatchCache {
-    fn new(store: Arc<dyn Store>) -> Self {
+    fn new(store: Arc<dyn Store>, budget: usize) -> Self {
         Self {
             store,
             resources: RwLock::default(),
             revision: latest::Sender::new(0),
             steps: AtomicU64::new(0),
+            size: AtomicUsize::new(0),
+            budget,
+            untrimmed: AtomicUsize::new(0),
+            cursors: Cursors::new(budget),
         }
+    }
+
+    /// The bytes of all objects, as the store quota counts them.
+    pub(crate) fn size(&self) -> u64 {
+        self.size.load(Ordering::Relaxed) as u64
+    }
+
+    /// The namespace whose objects have the most bytes, and those bytes. Reads every key.
+    pub(crate) fn largest_namespace(&self) -> Option<(String, usize)> {
+        let mut sizes = HashMap::new();
+        self.all_resources().iter().for_each(|resource| resource.add_namespace_sizes(&mut sizes));
+        sizes.into_iter().max_by_key(|(_, size)| *size)
+    }
+
+    /// Holds the objects of a list while they are sent.
+    pub(crate) fn cursor(&self, entries: Vec<Entry>) -> Cursor {
+        self.cursors.open(entries)
+    }
+
+    /// Accounts for a change that took its resource's size from `before` to `after`.
+    fn count_change(&self, before: usize, after: usize, written: usize) {
+        self.size.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        let replaced = (before + written).saturating_sub(after);
+        self.cursors.count_replaced(replaced);
+        self.untrimmed.fetch_add(written + replaced, Ordering::Relaxed);
+    }
+
+    /// Keeps outdated objects within the budget. The resource with the most recent changes loses them first.
+    fn trim(&self) {
+        if self.untrimmed.load(Ordering::Relaxed) < TRIM_EVERY {
+            return;
+        }
+        self.untrimmed.store(0, Ordering::Relaxed);
+        self.cursors.enforce();
+        let resources = self.all_resources();
+        while resources.iter().map(|resource| resource.remembered_bytes()).sum::<usize>() > self.budget {
+            let largest = resources.iter().max_by_key(|resource| resource.remembered_bytes());
+            if !largest.is_some_and(|resource| resource.forget(TRIM_EVERY / 4)) {
+                return;
+            }
+        }
+    }
+
+    fn all_resources(&self) -> Vec<Arc<Resource>> {
+        self.resources.read().values().cloned().collect()
     }
 
     /// A counter that stands still only while the cache is idle or stuck.

@@ -11,6 +11,8 @@ use crate::storage::stored::Entry;
 
 /// Bytes of JSON up to which a resource's objects are not worth compressing.
 const PACK_ABOVE: usize = 4 << 20;
+/// Charged for each object on top of its JSON: its header, and its keys here and in the store's index.
+const OBJECT_OVERHEAD: usize = 512;
 /// How far to look, in each direction, for a neighbour that is not changing.
 const NEIGHBOURHOOD: usize = 64;
 
@@ -62,6 +64,24 @@ impl Objects {
     /// Bytes of JSON, before compression.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// [`Self::bytes`] with the overhead of each object.
+    pub(super) fn size(&self) -> usize {
+        self.bytes + self.by_key.len() * OBJECT_OVERHEAD
+    }
+
+    /// Adds the [`Self::size`] of each namespace.
+    pub(super) fn add_namespace_sizes(&self, sizes: &mut HashMap<String, usize>) {
+        for (key, entry) in &self.by_key {
+            let Some((namespace, _)) = key.split_once('/') else { continue };
+            let size = entry.size() + OBJECT_OVERHEAD;
+            if let Some(total) = sizes.get_mut(namespace) {
+                *total += size;
+            } else {
+                sizes.insert(namespace.to_owned(), size);
+            }
+        }
     }
 
     /// Whether compression is worth its cost.

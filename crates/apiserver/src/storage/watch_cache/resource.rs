@@ -1,6 +1,6 @@
 //! The objects of one resource and its recent changes.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -158,6 +158,20 @@ impl Resource {
         (state.objects.entries().len(), state.objects.bytes())
     }
 
+    /// The bytes of the objects, with an overhead for each.
+    pub(super) fn size(&self) -> usize {
+        self.state.read().objects.size()
+    }
+
+    pub(super) fn add_namespace_sizes(&self, sizes: &mut HashMap<String, usize>) {
+        self.state.read().objects.add_namespace_sizes(sizes);
+    }
+
+    /// The bytes of the recent changes.
+    pub(super) fn remembered_bytes(&self) -> usize {
+        self.state.read().bytes
+    }
+
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -202,6 +216,17 @@ impl Resource {
         selected: &Selected,
         most: usize,
     ) -> Result<(Vec<Transition>, u64), u64> {
+        self.since_within(revision, selected, most, usize::MAX)
+    }
+
+    /// [`Self::since`], but it also stops after the revision with which the changes reach `bytes`.
+    pub(crate) fn since_within(
+        &self,
+        revision: u64,
+        selected: &Selected,
+        most: usize,
+        bytes: usize,
+    ) -> Result<(Vec<Transition>, u64), u64> {
         let state = self.state.read();
         if state.is_expired {
             return Err(state.newest());
@@ -209,25 +234,22 @@ impl Resource {
         if let Some(topic) = topic_of(selected)
             && let Some(revisions) = state.topics.after(&topic, revision)
         {
-            return state.at(revisions, selected).map(|found| (found, state.newest().max(revision)));
+            let (found, cut) = state.at(revisions, selected, bytes)?;
+            return Ok((found, cut.unwrap_or(state.newest().max(revision))));
         }
         if revision < state.complete_after {
             return Err(state.complete_after);
         }
-        let from = state.position_after(revision);
-        let mut seen = revision;
-        let mut found = Vec::new();
-        for change in state.changes.range(from..).take(most) {
+        let (mut found, mut size, mut seen) = (Vec::new(), 0, revision);
+        for (count, change) in state.changes.range(state.position_after(revision)..).enumerate() {
             // Changes of one revision stay together, or a resumed watch would lose some.
+            if (count >= most || size >= bytes) && change.object.revision != seen {
+                break;
+            }
             seen = change.object.revision;
-            found.extend(change.seen_by(selected));
-        }
-        if state.changes.len() - from > most {
-            let cut = seen;
-            for change in
-                state.changes.range(from + most..).take_while(|change| change.object.revision == cut)
-            {
-                found.extend(change.seen_by(selected));
+            if let Some(transition) = change.seen_by(selected) {
+                size += transition.object.json.len();
+                found.push(transition);
             }
         }
         Ok((found, seen))
@@ -262,6 +284,16 @@ impl Resource {
             state.forget_oldest();
         }
         true
+    }
+
+    /// Forgets about `bytes` of the oldest changes, but never the newest; returns whether there were any.
+    pub(super) fn forget(&self, bytes: usize) -> bool {
+        let mut state = self.state.write();
+        let before = state.bytes;
+        while before - state.bytes < bytes && state.changes.len() > 1 {
+            state.forget_oldest();
+        }
+        state.bytes < before
     }
 
     /// Replaces the content with a list taken at `revision`. Watches from before it expire.
@@ -316,10 +348,15 @@ impl State {
         recent.map_or_else(search, |later| self.changes.len() - later)
     }
 
-    /// The changes of these revisions that concern a selection, or the oldest revision
-    /// from which the past is still complete.
-    fn at(&self, revisions: impl Iterator<Item = u64>, selected: &Selected) -> Result<Vec<Transition>, u64> {
-        let mut found = Vec::new();
+    /// The changes of these revisions that concern a selection, and the revision with which they reached
+    /// `bytes`; or the oldest revision from which the past is still complete.
+    fn at(
+        &self,
+        revisions: impl Iterator<Item = u64>,
+        selected: &Selected,
+        bytes: usize,
+    ) -> Result<(Vec<Transition>, Option<u64>), u64> {
+        let (mut found, mut size) = (Vec::new(), 0);
         for revision in revisions {
             if revision <= self.complete_after {
                 return Err(self.complete_after);
@@ -327,9 +364,15 @@ impl State {
             let from = self.position_after(revision - 1);
             let of_revision = self.changes.range(from..);
             let of_revision = of_revision.take_while(|change| change.object.revision == revision);
-            found.extend(of_revision.filter_map(|change| change.seen_by(selected)));
+            for transition in of_revision.filter_map(|change| change.seen_by(selected)) {
+                size += transition.object.json.len();
+                found.push(transition);
+            }
+            if size >= bytes {
+                return Ok((found, Some(revision)));
+            }
         }
-        Ok(found)
+        Ok((found, None))
     }
 
     fn remember(&mut self, change: Change) {

@@ -92,6 +92,33 @@ async fn a_large_resource_written_out_of_key_order_loads_whole_and_compressed() 
     assert!(packed.count() > COUNT / 2);
 }
 
+#[tokio::test]
+async fn the_recent_changes_of_all_resources_share_one_budget() {
+    const BUDGET: usize = 2 << 20;
+    let (_dir, store) = open().await;
+    let cache = WatchCache::new(Arc::clone(&store), BUDGET);
+    let quiet = write(&store, put("nodes", "quiet")).await;
+    write(&store, put("nodes", "quiet")).await;
+    let object = json!({"metadata": {"name": "a"}, "data": "x".repeat(500_000)});
+    let value = crate::storage::stored::encode(&Object::from_value(object).expect("an object"), &[]);
+    for number in 0..24 {
+        write(&store, Operation::put(key("", &format!("loud{}", number % 2), "n", "a"), value.clone())).await;
+    }
+    let newest = write(&store, Operation::delete(key("", "loud0", "n", "a"))).await;
+    tokio::select! {
+        () = follow::follow(&cache) => panic!("the store is open"),
+        () = cache.reached(newest) => {}
+    }
+    let resources = cache.all_resources();
+    assert!(
+        resources.iter().map(|resource| resource.remembered_bytes()).sum::<usize>() < BUDGET + TRIM_EVERY
+    );
+    assert!(cache.resource("", "nodes").since(quiet - 1, &Selected::default(), 10).is_ok());
+    let (nodes, loud) = (cache.resource("", "nodes").size(), cache.resource("", "loud1").size());
+    assert_eq!(cache.size(), (nodes + loud) as u64);
+    assert_eq!(cache.largest_namespace(), Some(("n".to_owned(), loud)));
+}
+
 #[test]
 fn keys_split_where_they_were_joined() {
     assert_eq!(split(&key("", "pods", "n", "p")), Some(("/registry/core/pods/", "n/p")));

@@ -32,6 +32,24 @@ fn leaving_and_entering_a_selection() {
 }
 
 #[test]
+fn a_batch_ends_with_the_revision_that_reaches_its_bytes() {
+    let resource = Resource::new(0);
+    let fields = FieldSelector::parse("metadata.name=a").expect("valid");
+    let by_name = Selected { fields, ..Selected::default() };
+    let _subscribed = resource.changed_for(&by_name);
+    for revision in [1, 2, 2, 3] {
+        resource.put("n/a", stored("a", "x", revision));
+    }
+    let size = stored("a", "x", 1).json.len();
+    for selected in [Selected::default(), by_name] {
+        for (bytes, expected) in [(size, (1, 1)), (size + 1, (3, 2)), (usize::MAX, (4, 3))] {
+            let (changes, seen) = resource.since_within(0, &selected, 100, bytes).expect("remembered");
+            assert_eq!((changes.len(), seen), expected);
+        }
+    }
+}
+
+#[test]
 fn the_past_is_bounded_and_says_so() {
     let resource = Resource::new(0);
     for revision in 1..=(REMEMBERED as u64 + 10) {
