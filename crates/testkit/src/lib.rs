@@ -29,7 +29,7 @@ mod wait;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use apiserver::flags::Flags;
+use apiserver::CommandLine;
 use client::kubeconfig::Impersonation;
 use client::{Client, Material, Route, Session, Trust};
 use daemon::{Clock as _, Shell, SystemClock};
@@ -326,8 +326,9 @@ async fn launch(folder: &Path, more: &[String]) -> anyhow::Result<(Shell, apiser
         file_flags(folder, &front_proxy),
         more.to_vec(),
     ];
-    let flags: Flags = daemon::config::parse_from(arguments.concat().into_iter().map(Into::into).collect())?;
+    let command_line: CommandLine =
+        daemon::config::parse_from(arguments.concat().into_iter().map(Into::into).collect())?;
     let shell = Shell::quiet();
-    let running = apiserver::assemble(&flags, &shell).await?;
+    let running = apiserver::assemble_with(&command_line.flags, &command_line.options, &shell).await?;
     Ok((shell, running))
 }
