@@ -103,6 +103,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
         ResourceMetrics::new(Arc::clone(&cache), Arc::clone(&kubelets), Arc::clone(&clock));
     let statuses = ComponentStatuses::new(Arc::clone(&cache), Arc::clone(&store), &clock);
     let registry = Registry::new(store, Arc::clone(&cache), kinds, admission, planners, clock, converter)
+        .with_store_quota(backend.open_quota(&cache, options.store_quota, shell, &startup).await?)
         .with_history(Arc::clone(&history))
         .with_maker(Box::new(resource_metrics_api))
         .with_maker(Box::new(statuses));

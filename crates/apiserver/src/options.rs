@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use api::duration::parse_flag;
 
+use crate::storage::backend::flags::parse_size;
+
 /// Upstream's default.
 pub(crate) const DEFAULT_TOLERATION_SECONDS: i64 = 300;
 
-/// Shutdown, load balancing, token lifetimes and default tolerations.
+/// Shutdown, load balancing, token lifetimes, default tolerations and the store quota.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ServerOptions {
     /// Time for which requests are still served after SIGTERM, while /readyz fails, so that a load
@@ -32,6 +34,10 @@ pub struct ServerOptions {
     /// tolerationSeconds for node.kubernetes.io/unreachable in Pods without such a toleration.
     #[arg(long, default_value_t = DEFAULT_TOLERATION_SECONDS, allow_negative_numbers = true, value_name = "SECONDS", help_heading = "Admission")]
     pub(crate) default_unreachable_toleration_seconds: i64,
+    /// Size of all objects in the embedded store at which writes that add to it are refused; 0 for no
+    /// limit. By default, about a quarter of the memory that this server may use.
+    #[arg(long, value_parser = parse_size, value_name = "QUANTITY", help_heading = "Storage")]
+    pub(crate) store_quota: Option<u64>,
 }
 
 impl Default for ServerOptions {
@@ -43,6 +49,7 @@ impl Default for ServerOptions {
             service_account_max_token_expiration: Duration::ZERO,
             default_not_ready_toleration_seconds: DEFAULT_TOLERATION_SECONDS,
             default_unreachable_toleration_seconds: DEFAULT_TOLERATION_SECONDS,
+            store_quota: None,
         }
     }
 }

@@ -29,6 +29,8 @@ mod persistence;
 mod protobuf;
 mod registry;
 mod revocation;
+mod stalled_clients;
+mod store_quota;
 mod stored_objects;
 mod succession;
 mod webhooks;

@@ -21,6 +21,7 @@ mod past;
 mod quota;
 mod read;
 pub mod service_allocator;
+mod store_quota;
 mod table;
 mod update;
 mod view;
@@ -40,6 +41,7 @@ use crate::extensions::conversion::Converter;
 use crate::history::{History, Write};
 use crate::registry::kinds::Kinds;
 use crate::request::{Address, Caller};
+use crate::storage::quota::StoreQuota;
 use crate::storage::stored::{Corrupt, Stored, store_failed};
 use crate::storage::watch_cache::WatchCache;
 
@@ -95,6 +97,7 @@ pub struct Registry {
     clock: Arc<dyn Clock>,
     converter: Arc<Converter>,
     turns: quota::Turns,
+    store_quota: Option<Arc<StoreQuota>>,
     history: Option<Arc<History>>,
 }
 
@@ -111,7 +114,27 @@ impl Registry {
         converter: Arc<Converter>,
     ) -> Self {
         let (makers, turns) = (Vec::new(), quota::Turns::default());
-        Self { store, cache, kinds, admission, planners, makers, clock, converter, turns, history: None }
+        Self {
+            store,
+            cache,
+            kinds,
+            admission,
+            planners,
+            makers,
+            clock,
+            converter,
+            turns,
+            store_quota: None,
+            history: None,
+        }
+    }
+
+    pub(crate) fn with_store_quota(self, store_quota: Option<Arc<StoreQuota>>) -> Self {
+        Self { store_quota, ..self }
+    }
+
+    pub(crate) fn store_quota(&self) -> Option<&StoreQuota> {
+        self.store_quota.as_deref()
     }
 
     /// Records every write in `history`.
@@ -125,10 +148,13 @@ impl Registry {
 
     /// Commits a write together with its history record.
     async fn commit(&self, write: Write<'_>, mut txn: Txn) -> Result<TxnResponse, Status> {
+        let reservation = self.reserve(&write).await?;
         if let Some(history) = &self.history {
             history.record(&write, &mut txn).map_err(|error| store_failed(&error))?;
         }
-        self.store.txn(txn).await.map_err(|error| store_failed(&error))
+        let outcome = self.store.txn(txn).await.map_err(|error| store_failed(&error))?;
+        self.release(reservation, outcome.revision).await;
+        Ok(outcome)
     }
 
     /// The kinds served.

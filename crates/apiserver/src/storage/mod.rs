@@ -3,5 +3,6 @@
 pub mod backend;
 pub(crate) mod encryption;
 pub(crate) mod metrics;
+pub(crate) mod quota;
 pub mod stored;
 pub mod watch_cache;

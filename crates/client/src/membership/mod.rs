@@ -112,6 +112,22 @@ pub struct MemberHost {
     pub version: String,
     /// Whether its store refuses writes for lack of disk space.
     pub is_disk_full: bool,
+    /// Its own store quota in bytes, 0 for none; unset while it starts.
+    pub quota: Option<u64>,
+}
+
+/// The store's size and its quota, in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct QuotaUsage {
+    /// The smallest quota of any member; 0 for none.
+    pub limit: u64,
+    /// The size of all objects.
+    pub used: u64,
+    /// The namespace that uses the most; empty unless the quota is exceeded.
+    pub largest_namespace: String,
+    /// The size of that namespace's objects.
+    pub largest_namespace_used: u64,
 }
 
 /// An API server's view of the store.
@@ -136,6 +152,8 @@ pub struct Report {
     pub health: BTreeMap<u64, MemberHealth>,
     /// The hosts of the members that answer, by ID.
     pub hosts: BTreeMap<u64, MemberHost>,
+    /// The store quota; only at [`REPORT_PATH`].
+    pub quota: Option<QuotaUsage>,
 }
 
 impl Report {

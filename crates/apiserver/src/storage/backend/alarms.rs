@@ -1,4 +1,4 @@
-//! Store alarms (full disk, unreachable member), reported as Events.
+//! Store alarms (full disk, exceeded quota, unreachable member), reported as Events.
 //!
 //! The member that leads tells of the others, each tells of its own disk; what has not changed is not
 //! told again.
@@ -13,6 +13,7 @@ use store::{Embedded, MemberId};
 
 use crate::service::ApiService;
 use crate::service::events::ServerEvent;
+use crate::storage::quota::StoreQuota;
 
 /// How often the store is looked at.
 const EVERY: Duration = Duration::from_secs(10);
@@ -22,6 +23,7 @@ const EVERY: Duration = Duration::from_secs(10);
 struct Seen {
     own: String,
     is_full: bool,
+    is_over_quota: bool,
     /// The others, by name, and whether they answer; none where another member leads.
     others: BTreeMap<MemberId, (String, bool)>,
 }
@@ -36,13 +38,14 @@ struct Alarm {
 }
 
 impl Seen {
-    fn of(store: &Embedded) -> Self {
+    fn of(store: &Embedded, quota: Option<&StoreQuota>) -> Self {
         let (status, members) = (store.status(), store.members());
         let name = |id| members.get(id).map(|member| member.name.clone()).unwrap_or_default();
         let others = store.progress().into_iter().filter(|one| one.member != status.member);
         Self {
             own: name(status.member),
             is_full: store.is_disk_full(),
+            is_over_quota: quota.is_some_and(StoreQuota::is_exceeded),
             others: others.map(|one| (one.member, (name(one.member), one.is_active))).collect(),
         }
     }
@@ -71,6 +74,13 @@ impl Seen {
             )),
             _ => {}
         }
+        if self.is_over_quota && !before.is_over_quota {
+            let message = "the store has reached its quota: writes that add to it are refused until objects \
+                are deleted or --store-quota is raised; see: kubectl why";
+            alarms.push(alarm(&self.own, true, "StoreQuotaExceeded", message));
+        } else if before.is_over_quota && !self.is_over_quota {
+            alarms.push(alarm(&self.own, false, "StoreBelowQuota", "the store is below its quota again"));
+        }
         for (id, (name, answers)) in &self.others {
             let answered = before.others.get(id).is_none_or(|(_, answered)| *answered);
             if answered && !answers {
@@ -89,13 +99,18 @@ impl Seen {
 pub(crate) fn start(api_service: &Arc<ApiService>, store: Arc<Embedded>, shutdown: Shutdown) {
     let api_service = Arc::clone(api_service);
     tasks::spawn("store-alarms", async move {
-        let mut before = Seen::of(&store);
+        let quota = api_service.registry().store_quota();
+        // Without the quota, so that a server that starts full raises the alarm.
+        let mut before = Seen::of(&store, None);
         loop {
             tokio::select! {
                 () = shutdown.begun() => return,
                 () = tokio::time::sleep(EVERY) => {}
             }
-            let seen = Seen::of(&store);
+            if let Some(quota) = quota {
+                quota.follow_memory_limit();
+            }
+            let seen = Seen::of(&store, quota);
             for Alarm { host, is_warning, reason, message } in seen.since(&before) {
                 let host = if host.is_empty() { "unknown" } else { &host };
                 let object = json!({"kind": "Node", "name": host, "uid": host, "apiVersion": "v1"});
@@ -114,12 +129,16 @@ mod tests {
 
     fn seen(is_full: bool, others: &[(MemberId, bool)]) -> Seen {
         let others = others.iter().map(|(id, answers)| (*id, (format!("node-{id}"), *answers)));
-        Seen { own: "node-1".to_owned(), is_full, others: others.collect() }
+        Seen { own: "node-1".to_owned(), is_full, is_over_quota: false, others: others.collect() }
     }
 
     #[test]
     fn only_changes_are_told() {
+        let over_quota = || Seen { is_over_quota: true, ..seen(false, &[]) };
         for (before, after, reasons) in [
+            (seen(false, &[]), over_quota(), vec!["StoreQuotaExceeded"]),
+            (over_quota(), over_quota(), vec![]),
+            (over_quota(), seen(false, &[]), vec!["StoreBelowQuota"]),
             (seen(false, &[]), seen(false, &[(2, true)]), vec![]),
             (seen(false, &[(2, true)]), seen(true, &[(2, false)]), vec!["StoreDiskFull", "StoreMemberLost"]),
             (seen(true, &[(2, false)]), seen(true, &[(2, false)]), vec![]),

@@ -58,7 +58,7 @@ pub struct StoreFlags {
     pub event_ttl: Duration,
     /// Size limit of the embedded store's history, before compression; 0 for no limit. Older revisions
     /// are compacted even if they are within --history.
-    #[arg(long, value_name = "QUANTITY", default_value = "256Mi", value_parser = history_size)]
+    #[arg(long, value_name = "QUANTITY", default_value = "256Mi", value_parser = parse_size)]
     pub history_max_size: u64,
     /// How long changes made by people stay available to `kubectl history` and `kubectl undo`. They get a
     /// quarter of --history-max-size; 0 keeps them no longer than --history.
@@ -74,7 +74,7 @@ fn etcd_prefix(text: &str) -> Result<String, String> {
     }
 }
 
-fn history_size(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let bytes = text.parse::<api::Quantity>().ok().and_then(|size| u64::try_from(size.units()).ok());
     bytes
         .filter(|bytes| *bytes == 0 || *bytes >= 1 << 20)

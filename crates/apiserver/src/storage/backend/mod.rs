@@ -34,6 +34,7 @@ use crate::bootstrap::Servers;
 use crate::egress::Kubelets;
 use crate::flags::{Flags, given};
 use crate::service::ApiService;
+use crate::storage::quota::StoreQuota;
 use crate::storage::watch_cache::WatchCache;
 
 use etcd::EtcdHandler;
@@ -123,6 +124,23 @@ impl StorageBackend {
             serve_etcd(&embedded, flags, address, shell).await?;
         }
         Ok(Self::Embedded(embedded))
+    }
+
+    /// The quota of the embedded store, which the members' reports then include. etcd has its own.
+    pub(crate) async fn open_quota(
+        &self,
+        cache: &Arc<WatchCache>,
+        configured: Option<u64>,
+        shell: &Shell,
+        doorway: &StartupListener,
+    ) -> anyhow::Result<Option<Arc<StoreQuota>>> {
+        let Self::Embedded(store) = self else {
+            ensure!(configured.unwrap_or(0) == 0, "--store-quota does not apply to --etcd-servers");
+            return Ok(None);
+        };
+        let quota = StoreQuota::open(&**store, cache, configured, &shell.health).await?;
+        doorway.report_quota(&quota);
+        Ok(Some(quota))
     }
 
     /// Checks that the cluster has no successor, then starts the health checks, the metrics and the expiry of Events.

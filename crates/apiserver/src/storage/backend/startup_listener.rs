@@ -25,6 +25,7 @@ use super::{EtcdServices, MEMBERS};
 use crate::filters::authn::is_certified_for;
 use crate::request::body::{HttpResponse, full, read_body};
 use crate::server::Router;
+use crate::storage::quota::StoreQuota;
 use crate::storage::watch_cache::WatchCache;
 
 /// Where members send to.
@@ -66,6 +67,13 @@ impl StartupListener {
     /// Answers members' reports, and refuses API requests once the cluster has a successor.
     pub(super) fn serve_reports(&self, membership: Arc<Membership>) {
         self.membership.get_or_init(|| membership);
+    }
+
+    /// See [`Membership::report_quota`].
+    pub(super) fn report_quota(&self, quota: &Arc<StoreQuota>) {
+        if let Some(membership) = self.membership.get() {
+            membership.report_quota(quota);
+        }
     }
 
     /// See [`Membership::announce`].

@@ -131,6 +131,11 @@ pub(crate) fn is_stored(value: &[u8]) -> bool {
     Layout::of(value).is_ok()
 }
 
+/// The length of the JSON in a value that [`encode`] made.
+pub(crate) fn json_size(value: &[u8]) -> usize {
+    value.len() - Layout::of(value).map_or(0, |layout| PREAMBLE + layout.header)
+}
+
 /// The format version of a value, if this release does not know it.
 pub(crate) fn unknown_format(value: &[u8]) -> Option<u8> {
     value.first().copied().filter(|format| ![FORMAT, STALE].contains(format))
@@ -277,6 +282,11 @@ impl Stored {
     fn parts(&self) -> (&[u8], &[u8]) {
         let (at, length) = (self.splice.0 as usize, self.splice.1 as usize);
         (&self.json[..at], &self.json[at + length..])
+    }
+
+    /// The [`json_size`] of the value that this was read from.
+    pub(crate) fn written_size(&self) -> usize {
+        self.json.len() - self.splice.1 as usize
     }
 
     /// Whether a value about to be written says the same.

@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 use store::{Embedded, MemberId, Members, Role};
 use tokio::time::Instant;
 
+use crate::storage::quota::StoreQuota;
 use crate::storage::watch_cache::WatchCache;
 
 const PROBE_PERIOD: Duration = Duration::from_secs(2);
@@ -58,6 +59,8 @@ struct Probe {
     health: MemberHealth,
     /// The member's last word about its host; unset while it is unreachable.
     host: Option<MemberHost>,
+    /// Its last known store quota, which still applies while it restarts.
+    quota: u64,
     failing_since: Option<Instant>,
 }
 
@@ -87,6 +90,7 @@ pub(super) struct Membership {
     store: OnceLock<Weak<Embedded>>,
     /// Set when the API server has started.
     cache: OnceLock<Weak<WatchCache>>,
+    quota: OnceLock<Weak<StoreQuota>>,
     /// Whether `file` has a successor, for the request path.
     is_superseded: AtomicBool,
     /// Begins when this process learns of a successor.
@@ -124,6 +128,7 @@ impl Membership {
             probes: Mutex::default(),
             store: OnceLock::new(),
             cache: OnceLock::new(),
+            quota: OnceLock::new(),
             met_successor: Shutdown::new(),
         });
         tasks::spawn("store-succession", Arc::clone(&this).stop_for_successor(shell.shutdown.clone()));
@@ -151,9 +156,10 @@ impl Membership {
         let this = Arc::clone(self);
         shell.health.before_scrape(move || export(&this.report()));
         let this = Arc::clone(self);
-        shell
-            .health
-            .page(REPORT_PATH, move || (true, serde_json::to_string(&this.report()).unwrap_or_default()));
+        shell.health.page(REPORT_PATH, move || {
+            let report = Report { quota: this.quota().map(|quota| quota.usage()), ..this.report() };
+            (true, serde_json::to_string(&report).unwrap_or_default())
+        });
         let (this, shutdown) = (Arc::clone(self), shell.shutdown.clone());
         tasks::spawn("store-membership", async move {
             tokio::select! {
@@ -162,6 +168,22 @@ impl Membership {
                 () = this.run() => {}
             }
         });
+    }
+
+    /// Tells the other members this server's quota, and applies theirs to it.
+    pub(super) fn report_quota(&self, quota: &Arc<StoreQuota>) {
+        self.quota.get_or_init(|| Arc::downgrade(quota));
+        self.apply_quotas();
+    }
+
+    fn quota(&self) -> Option<Arc<StoreQuota>> {
+        self.quota.get()?.upgrade()
+    }
+
+    fn apply_quotas(&self) {
+        if let Some(quota) = self.quota() {
+            quota.set_others(self.probes.lock().values().map(|probe| probe.quota));
+        }
     }
 
     /// The last step before requests are served: predecessors stop, and a successor can stop this server.
@@ -222,7 +244,8 @@ impl Membership {
                 probes.get(&id).map_or(MemberHealth::Unknown, |probe| probe.health)
             }
         };
-        let own_host = MemberHost { version: GIT_VERSION.to_owned(), is_disk_full };
+        let quota = self.quota().map(|quota| quota.own());
+        let own_host = MemberHost { version: GIT_VERSION.to_owned(), is_disk_full, quota };
         let hosts = probes.iter().filter_map(|(id, probe)| Some((*id, probe.host.clone()?)));
         Report {
             hosts: hosts.chain([(status.member, own_host)]).collect(),
@@ -234,6 +257,7 @@ impl Membership {
             is_serving: self.cache.get().is_some() && !self.is_superseded(),
             health: cluster.members.iter().map(|member| (member.id, health(member.id))).collect(),
             cluster,
+            quota: None,
         }
     }
 
@@ -258,6 +282,7 @@ impl Membership {
         }
         join_all(probes).await;
         self.probes.lock().retain(|id, _| own.health.contains_key(id));
+        self.apply_quotas();
     }
 
     async fn probe(&self, own: &Report, address: &str, member: Option<MemberId>) {
@@ -275,6 +300,7 @@ impl Membership {
         };
         let mut probes = self.probes.lock();
         let probe = probes.entry(id).or_default();
+        probe.quota = host.as_ref().and_then(|host| host.quota).unwrap_or(probe.quota);
         probe.host = host.or_else(|| probe.host.take());
         probe.record(health);
     }
