@@ -26,6 +26,17 @@ pub(super) struct Store {
     pub(super) cluster: Members,
     health: BTreeMap<u64, String>,
     pub(super) hosts: BTreeMap<u64, Host>,
+    quota: Option<Quota>,
+}
+
+/// In bytes.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Quota {
+    limit: u64,
+    used: u64,
+    largest_namespace: String,
+    largest_namespace_used: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -147,6 +158,23 @@ impl Store {
         Some(finding.remedy(remedy).about(reference()))
     }
 
+    fn exceeded_quota(&self) -> Option<Link> {
+        let quota = self.quota.as_ref().filter(|quota| (1..=quota.used).contains(&quota.limit))?;
+        let says = format!(
+            "(the store) has reached its quota of {} MiB, and refuses writes that add to it",
+            quota.limit >> 20
+        );
+        let largest = (!quota.largest_namespace.is_empty()).then(|| {
+            let (name, size) = (&quota.largest_namespace, quota.largest_namespace_used >> 20);
+            format!("the largest namespace is {name}, with {size} of {} MiB", quota.used >> 20)
+        });
+        let finding = Finding::failing("StoreQuotaExceeded", says).details(largest).remedy(
+            "delete objects, and writes resume by themselves; a ResourceQuota keeps a namespace from filling the \
+             store again. For more room, give every API server more memory, or a larger --store-quota",
+        );
+        Some(finding.about(reference()))
+    }
+
     fn member_fault(&self, member: &Member) -> Option<Link> {
         if !self.is_unreachable(member) {
             return self.is_full(member).then(|| full_disk().about(member.node()));
@@ -187,6 +215,7 @@ pub(super) fn faults(snapshot: &Snapshot) -> Vec<Link> {
         links.push(store.no_quorum());
     }
     links.extend(store.no_fault_tolerance());
+    links.extend(store.exceeded_quota());
     links
 }
 

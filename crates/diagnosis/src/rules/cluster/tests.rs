@@ -180,6 +180,18 @@ async fn a_full_disk_explains_the_expired_leases() {
 }
 
 #[tokio::test]
+async fn an_exceeded_quota_names_the_largest_namespace() {
+    const MIB: u64 = 1 << 20;
+    for (limit, expected) in [(0, ""), (200 * MIB + 1, ""), (200 * MIB, "StoreQuotaExceeded")] {
+        let mut members = store(&["Healthy"]);
+        members["quota"] = json!({"limit": limit, "used": 200 * MIB, "largestNamespace": "loud", "largestNamespaceUsed": 190 * MIB});
+        let report = Server::new().with(MEMBERS, members).scan().await;
+        assert_eq!(reasons(&report), expected);
+        assert_eq!(text(&report).contains("loud, with 190 of 200 MiB"), !expected.is_empty(), "{report:?}");
+    }
+}
+
+#[tokio::test]
 async fn an_outage_is_explained_without_objects() {
     let unready = |message: &str| Server::new().failing("/readyz", Reason::InternalError, message);
     let (failed, recover) = ("[-]etcd failed: reason withheld", "kubeadm members recover");
