@@ -91,6 +91,35 @@ tests:
       - <<: *firing
         exp_samples:
           - {labels: '{alertname="CortenStoreDiskFull"}', value: 1}
+  - name: no store quota
+    interval: 1m
+    input_series:
+      - {series: 'up{job="apiserver",instance="a"}', values: 1+0x90}
+      - {series: 'store_quota_used_bytes{job="apiserver",instance="a"}', values: 100+0x90}
+      - {series: 'store_quota_bytes{job="apiserver",instance="a"}', values: 0+0x90}
+    promql_expr_test:
+      - <<: *firing
+        exp_samples: []
+  - name: a store near its quota
+    interval: 1m
+    input_series:
+      - {series: 'up{job="apiserver",instance="a"}', values: 1+0x90}
+      - {series: 'store_quota_used_bytes{job="apiserver",instance="a"}', values: 81+0x90}
+      - {series: 'store_quota_bytes{job="apiserver",instance="a"}', values: 100+0x90}
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - {labels: '{alertname="CortenStoreQuotaNearlyFull"}', value: 1}
+  - name: a store at its quota
+    interval: 1m
+    input_series:
+      - {series: 'up{job="apiserver",instance="a"}', values: 1+0x90}
+      - {series: 'store_quota_used_bytes{job="apiserver",instance="a"}', values: 100+0x90}
+      - {series: 'store_quota_bytes{job="apiserver",instance="a"}', values: 100+0x90}
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - {labels: '{alertname="CortenStoreQuotaExceeded"}', value: 1}
   - name: backups
     interval: 1m
     input_series:

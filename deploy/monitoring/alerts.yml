@@ -41,6 +41,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The store member on {{ $labels.name }} refuses writes. Free space on the disk that holds /var/lib/corten."
+      - alert: CortenStoreQuotaNearlyFull
+        expr: max(store_quota_used_bytes{job="apiserver"} / (store_quota_bytes{job="apiserver"} > 0)) > 0.8 < 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The store has used over 80% of its quota. Delete objects, or give the API servers more memory or a larger --store-quota."
+      - alert: CortenStoreQuotaExceeded
+        expr: max(store_quota_used_bytes{job="apiserver"} / (store_quota_bytes{job="apiserver"} > 0)) >= 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store has reached its quota, and refuses writes that add to it. kubectl why names the largest namespace."
       - alert: CortenStoreSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="apiserver"}[5m])) > 0.5
         for: 10m
