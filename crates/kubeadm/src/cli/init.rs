@@ -14,7 +14,7 @@ use kubeadm::commands::init::{self, CertificateKey, Options, Setup};
 use kubeadm::commands::join;
 use kubeadm::host;
 
-use super::{HostFlags, NodeFlags, block_on, say};
+use super::{HostFlags, NodeFlags, block_on, say, subject_alternative_name};
 
 #[derive(Args)]
 pub(crate) struct Flags {
@@ -33,7 +33,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "HOST[:PORT]")]
     control_plane_endpoint: Option<String>,
     /// Extra subject alternative names (SANs) for the API server's certificate.
-    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    #[arg(long, value_delimiter = ',', value_name = "NAME", value_parser = extra_san)]
     apiserver_cert_extra_sans: Vec<String>,
     /// Pod CIDR, or one per IP family for dual-stack [default: 10.244.0.0/16; for IPv6: fd00:10:244::/56]
     #[arg(long, value_delimiter = ',', value_name = "CIDR")]
@@ -172,8 +172,23 @@ fn dns_domain(text: &str) -> Result<String, String> {
     api::names::subdomain(text).into_iter().next().map_or_else(|| Ok(text.to_owned()), Err)
 }
 
+/// An empty value, as from an unset variable in a script, is accepted.
+fn extra_san(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Ok(String::new()) } else { subject_alternative_name(text) }
+}
+
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn an_extra_san_is_a_dns_name_or_an_ip_address() {
+        for valid in ["", "k8s.example", "*.k8s.example", "10.0.0.1", "fd00::1"] {
+            assert_eq!(super::extra_san(valid).as_deref(), Ok(valid));
+        }
+        for invalid in ["https://k8s.example", "k8s.example:6443", "a b"] {
+            assert!(super::extra_san(invalid).is_err(), "{invalid:?}");
+        }
+    }
+
     #[test]
     fn the_dns_domain_is_an_rfc_1123_subdomain() {
         assert_eq!(super::dns_domain("site-1.local").as_deref(), Ok("site-1.local"));
