@@ -3,9 +3,20 @@
 //! The texts follow upstream's `k8s.io/apimachinery/pkg/util/validation/field`,
 //! because clients and conformance tests read them.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use serde_json::Value;
+
+/// The bytes of a map key that a path shows. The longest valid label key has 317.
+const MAX_SHOWN_KEY: usize = 512;
+
+/// A map key or name, cut to the length that messages show. The path of every value below a key
+/// repeats it, so that a long key above a long list would cost their product.
+#[must_use]
+pub fn shortened(key: &str) -> &str {
+    &key[..key.floor_char_boundary(MAX_SHOWN_KEY)]
+}
 
 /// Where a field is, as a chain of borrowed steps: rendering costs only when an
 /// error is reported.
@@ -66,7 +77,7 @@ impl fmt::Display for Path<'_> {
             Step::Name(name) if has_parent => write!(f, ".{name}"),
             Step::Name(name) => f.write_str(name),
             Step::Index(index) => write!(f, "[{index}]"),
-            Step::Key(key) => write!(f, "[{key}]"),
+            Step::Key(key) => write!(f, "[{}]", shortened(key)),
         }
     }
 }
@@ -277,13 +288,9 @@ pub type ErrorList = Vec<FieldError>;
 /// The list as one text: a single error as it is, several in brackets.
 #[must_use]
 pub fn aggregate(errors: &[FieldError]) -> String {
-    let mut texts: Vec<String> = Vec::with_capacity(errors.len());
-    for error in errors {
-        let text = error.to_string();
-        if !texts.contains(&text) {
-            texts.push(text);
-        }
-    }
+    let mut seen = HashSet::new();
+    let texts: Vec<String> =
+        errors.iter().map(ToString::to_string).filter(|text| seen.insert(text.clone())).collect();
     match texts.as_slice() {
         [one] => one.clone(),
         several => format!("[{}]", several.join(", ")),
@@ -324,6 +331,15 @@ mod tests {
         assert_eq!(quote("a\"'\n\u{1}\u{7f}é\u{200b}"), r#""a\"'\n\x01\x7fé\u200b""#);
         let error = FieldError::invalid(&spec, serde_json::json!(["<a>"]), "");
         assert_eq!(error.to_string(), r#"spec: Invalid value: ["\u003ca\u003e"]"#);
+    }
+
+    #[test]
+    fn a_path_shows_the_beginning_of_a_long_key() {
+        let shown = |key: &str| Path::new("m").key(key).to_string();
+        let longest = "k".repeat(MAX_SHOWN_KEY);
+        assert_eq!(shown(&longest), format!("m[{longest}]"));
+        assert_eq!(shown(&format!("{longest}k")), format!("m[{longest}]"));
+        assert_eq!(shortened(&"€".repeat(200)), "€".repeat(170));
     }
 
     #[test]

@@ -89,11 +89,11 @@ fn charged_resources(pod: &Object) -> PodResources {
     let is_infeasible =
         conditions.any(|one| one["type"] == "PodResizePending" && one["reason"] == "Infeasible");
     let mut resources = PodResources::from_json(spec);
+    let statuses = status.list("containerStatuses").iter().chain(status.list("initContainerStatuses"));
+    let statuses: BTreeMap<&str, _> = statuses.rev().map(|one| (one.text("name"), one)).collect();
     let containers = spec.list("containers").iter().chain(spec.list("initContainers"));
     for ((role, charged), container) in resources.containers.iter_mut().zip(containers) {
-        let mut statuses =
-            status.list("containerStatuses").iter().chain(status.list("initContainerStatuses"));
-        let Some(actual) = statuses.find(|one| one["name"] == container["name"]) else { continue };
+        let Some(&actual) = statuses.get(container.text("name")) else { continue };
         if *role == ContainerRole::Init || actual["resources"].is_null() {
             continue;
         }

@@ -228,7 +228,13 @@ impl Status {
     /// The object breaks rules of its kind.
     #[must_use]
     pub fn invalid(group: &str, kind: &str, name: &str, errors: &[FieldError]) -> Self {
-        let message = format!("{} {name:?} is invalid: {}", qualified(group, kind), field::aggregate(errors));
+        const MAX_CAUSES: usize = 1000;
+        let (errors, omitted) = errors.split_at(errors.len().min(MAX_CAUSES));
+        let mut message =
+            format!("{} {name:?} is invalid: {}", qualified(group, kind), field::aggregate(errors));
+        if !omitted.is_empty() {
+            message.push_str(&format!(" and {} more", omitted.len()));
+        }
         let causes = errors
             .iter()
             .map(|error| Cause {

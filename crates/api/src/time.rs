@@ -129,6 +129,12 @@ mod tests {
     }
 
     #[test]
+    fn timers_are_capped_at_a_hundred_years() {
+        let limit = LONGEST_WAIT.as_secs();
+        assert_eq!([limit - 1, limit + 1].map(|count| seconds(count).as_secs()), [limit - 1, limit]);
+    }
+
+    #[test]
     fn times_are_written_in_utc() {
         let time = parse("2026-01-31T12:00:00.123456+02:00").expect("valid");
         assert_eq!(format(time), "2026-01-31T10:00:00Z");

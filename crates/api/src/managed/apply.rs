@@ -1,6 +1,6 @@
 //! Server-side apply: a configuration says what its owner wants, and nothing else.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::Value;
 
@@ -96,10 +96,12 @@ impl Ownership<'_> {
     ) -> Result<Vec<Conflict>, ApplyError> {
         let comparisons = self.comparisons(HashMap::new(), live, new, entries)?;
         entries.retain(|entry| comparisons.contains_key(&entry.identity.api_version));
+        let written: HashMap<&String, FieldSet> =
+            comparisons.iter().map(|(version, changed)| (version, changed.written())).collect();
         let mut conflicts = Vec::new();
         for entry in entries.iter_mut() {
             let changed = &comparisons[&entry.identity.api_version];
-            let taken = changed.written().intersection(&entry.fields);
+            let taken = entry.fields.clone().intersection(&written[&entry.identity.api_version]);
             let owner = owner_text(entry);
             let conflict = |field| Conflict { field, owner: owner.clone() };
             conflicts.extend(taken.paths().into_iter().map(conflict));
@@ -146,14 +148,15 @@ impl Ownership<'_> {
         let last_named = named(&last.fields);
         let pruned = remove(schema, place, &value, &last_named)?;
         // What others own, or the new configuration has, comes back.
-        let mut owned = FieldSet::default();
+        let mut by_version: BTreeMap<&str, FieldSet> = BTreeMap::new();
         for entry in others.iter().chain([mine]) {
-            if entry.identity.api_version == last.identity.api_version {
-                owned = owned.union(entry.fields.clone());
-                continue;
-            }
+            let fields = by_version.entry(entry.identity.api_version.as_str()).or_default();
+            *fields = std::mem::take(fields).union(entry.fields.clone());
+        }
+        let mut owned = by_version.remove(last.identity.api_version.as_str()).unwrap_or_default();
+        for (version, fields) in by_version {
             // In another version: owned is what that version's object has of it.
-            owned = owned.union(self.translated(merged, entry, &last.identity.api_version)?);
+            owned = owned.union(self.translated(merged, &fields, version, &last.identity.api_version)?);
         }
         let merged_set = named(&fields_of(schema, place, &value)?);
         let pruned_set = named(&fields_of(schema, place, &pruned)?);
@@ -165,16 +168,21 @@ impl Ownership<'_> {
         Ok(into_object(remove(schema, place, &value, &gone)?))
     }
 
-    /// What an entry in one version owns, as another version names it: the fields
-    /// that go when those of the entry do.
-    fn translated(&self, object: &Object, entry: &Entry, to: &str) -> Result<FieldSet, ApplyError> {
-        let Some((converted, kind)) = self.kind.convert(object, &entry.identity.api_version) else {
+    /// Fields of one version, as another version names them: those that go when `fields` do.
+    fn translated(
+        &self,
+        object: &Object,
+        fields: &FieldSet,
+        from: &str,
+        to: &str,
+    ) -> Result<FieldSet, ApplyError> {
+        let Some((converted, kind)) = self.kind.convert(object, from) else {
             return Ok(FieldSet::default());
         };
         let (schema, of) = kind.shape();
         let shape = Shape::Struct(of);
         let value = Value::Object(converted.as_map().clone());
-        let without = into_object(remove(schema, Place::of(&shape), &value, &entry.fields)?);
+        let without = into_object(remove(schema, Place::of(&shape), &value, fields)?);
         let Some((without, back)) = kind.convert(&without, to) else { return Ok(FieldSet::default()) };
         let (schema, of) = back.shape();
         Ok(super::compare::compare(schema, of, without.as_map(), object.as_map())?.written())

@@ -1,5 +1,7 @@
 //! Errors of server-side apply.
 
+use std::collections::BTreeMap;
+
 use super::atom::Nameless;
 
 /// A field that somebody else owns.
@@ -36,14 +38,14 @@ fn conflict_message(conflicts: &[Conflict]) -> String {
     if let [only] = conflicts {
         return format!("Apply failed with 1 conflict: conflict with {}: {}", only.owner, only.field);
     }
-    let mut owners: Vec<&String> = conflicts.iter().map(|one| &one.owner).collect();
-    owners.sort();
-    owners.dedup();
+    let mut by_owner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for one in conflicts {
+        by_owner.entry(one.owner.as_str()).or_default().push(one.field.as_str());
+    }
     let mut lines = Vec::new();
-    for owner in owners {
+    for (owner, fields) in by_owner {
         lines.push(format!("conflicts with {owner}:"));
-        let of_owner = conflicts.iter().filter(|one| one.owner == *owner);
-        lines.extend(of_owner.map(|one| format!("- {}", one.field)));
+        lines.extend(fields.iter().map(|field| format!("- {field}")));
     }
     format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
 }

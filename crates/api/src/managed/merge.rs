@@ -1,6 +1,6 @@
 //! An applied configuration laid over a live object.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
@@ -69,17 +69,16 @@ fn lists(schema: &Schema, keys: Keys<'_>, live: &[Value], config: &[Value]) -> R
         let shown = twice.split_once(':').map_or(twice.as_str(), |(_, rest)| rest);
         return Err(Nameless(format!("duplicate entries for key [{shown}]")));
     }
-    let joined = |index: usize| {
-        let same = |one: &&String| **one == config_elements[index];
-        // Elements of the live list that share a key are replaced, not merged.
-        let is_alone = live_elements.iter().filter(same).count() == 1;
-        match (live_elements.iter().position(|one| same(&one)).filter(|_| is_alone), keys) {
-            (Some(at), Some((place, _))) => merge(schema, place, &live[at], &config[index]),
-            _ => Ok(config[index].clone()),
-        }
+    // Elements of the live list that share a key have no position: they are replaced, not merged.
+    let mut in_live: HashMap<&String, Option<usize>> = HashMap::new();
+    for (at, element) in live_elements.iter().enumerate() {
+        in_live.entry(element).and_modify(|position| *position = None).or_insert(Some(at));
+    }
+    let joined = |index: usize| match (in_live.get(&config_elements[index]), keys) {
+        (Some(Some(at)), Some((place, _))) => merge(schema, place, &live[*at], &config[index]),
+        _ => Ok(config[index].clone()),
     };
-    let in_live: HashSet<&String> = live_elements.iter().collect();
-    let mut shared = config_elements.iter().filter(|one| in_live.contains(one)).peekable();
+    let mut shared = config_elements.iter().filter(|one| in_live.contains_key(one)).peekable();
     let mut done = HashSet::new();
     let mut merged = Vec::with_capacity(live.len().max(config.len()));
     let (mut l, mut c) = (0, 0);

@@ -208,19 +208,20 @@ fn cap(entries: &mut Vec<Entry>) {
     entries.sort_by_key(age);
     let mut kept: Vec<Entry> = Vec::new();
     for entry in entries.drain(..) {
-        let is_old = surplus > 0 && is_update(&entry);
-        let bucket = kept
-            .iter_mut()
-            .find(|one| is_update(one) && one.identity.api_version == entry.identity.api_version);
+        if surplus == 0 || !is_update(&entry) {
+            kept.push(entry);
+            continue;
+        }
+        let bucket = kept.iter_mut().find(|one| one.identity.api_version == entry.identity.api_version);
         match bucket {
-            Some(bucket) if is_old => {
+            Some(bucket) => {
                 bucket.fields = std::mem::take(&mut bucket.fields).union(entry.fields);
                 bucket.time = entry.time;
                 ANCIENT.clone_into(&mut bucket.identity.manager);
                 bucket.identity.subresource.clear();
                 surplus -= 1;
             }
-            _ => kept.push(entry),
+            None => kept.push(entry),
         }
     }
     *entries = kept;

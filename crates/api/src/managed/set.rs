@@ -5,6 +5,7 @@
 use serde_json::{Map, Value};
 
 use super::atom::{Atom, Place, place_of};
+use crate::field::shortened;
 use crate::schema::Schema;
 
 /// Says that the element with children is a member too.
@@ -236,7 +237,7 @@ fn keep_outside(ours: &mut Value, theirs: &Value) -> bool {
 
 fn collect(map: &Map<String, Value>, prefix: &str, all: &mut Vec<String>) {
     for (key, value) in map.iter().filter(|(key, _)| *key != SELF) {
-        let path = format!("{prefix}{}", shown(key));
+        let path = format!("{prefix}{}", shortened(&shown(key)));
         if is_member(value) {
             all.push(path.clone());
         }

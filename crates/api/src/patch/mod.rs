@@ -21,6 +21,12 @@ pub const MAX_JSON_PATCH_OPERATIONS: usize = 10_000;
 /// How many bytes of JSON one patch may copy: those of the largest body.
 const MAX_COPIED: usize = 3 << 20;
 
+/// How many list items one JSON patch may shift by inserting and removing others.
+const MAX_SHIFTED: usize = 100_000_000;
+
+/// How often one JSON patch may come near enough to the nesting limit that its result is measured.
+const MAX_DEPTH_CHECKS: usize = 128;
+
 /// A patch that cannot be read or applied.
 #[derive(Debug, thiserror::Error)]
 pub enum PatchError {
@@ -57,7 +63,7 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     }
     // Worked on beside the target: taking operations back is not always possible.
     let mut new = target.clone();
-    let mut copied = 0;
+    let (mut copied, mut shifted, mut depth_checks) = (0, 0, 0);
     let mut depth_bound = nesting::depth(&new);
     for (index, operation) in patch.0.iter().enumerate() {
         let added;
@@ -80,6 +86,12 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
             }
             other => other,
         };
+        shifted += shifted_items(&new, operation);
+        if shifted > MAX_SHIFTED {
+            return Err(PatchError::Malformed(format!(
+                "the operations shift more than {MAX_SHIFTED} list items"
+            )));
+        }
         json_patch::patch_unsafe(&mut new, std::slice::from_ref(operation)).map_err(|mut error| {
             error.operation = index;
             match error.kind {
@@ -90,6 +102,12 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
         // Measuring walks the whole value, so it waits until the estimate is well past the limit.
         depth_bound = depth_after(operation, depth_bound);
         if depth_bound > 2 * MAX_DECODED_DEPTH {
+            depth_checks += 1;
+            if depth_checks > MAX_DEPTH_CHECKS {
+                return Err(PatchError::Malformed(
+                    "too many operations move values to deeper paths".to_owned(),
+                ));
+            }
             depth_bound = checked_depth(&new)?;
         }
     }
@@ -98,6 +116,20 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     }
     *target = new;
     Ok(())
+}
+
+/// The list items at and after the positions where an operation inserts or removes one.
+fn shifted_items(target: &Value, operation: &PatchOperation) -> usize {
+    let after = |path: &Pointer| -> Option<usize> {
+        let (parent, last) = path.split_back()?;
+        let index: usize = last.encoded().parse().ok()?;
+        target.pointer(parent.as_str())?.as_array()?.len().checked_sub(index)
+    };
+    match operation {
+        PatchOperation::Replace(_) | PatchOperation::Test(_) => 0,
+        PatchOperation::Move(moved) => after(&moved.from).unwrap_or(0) + after(&moved.path).unwrap_or(0),
+        other => after(other.path()).unwrap_or(0),
+    }
 }
 
 /// An upper bound on the depth of a value after an operation.
@@ -214,6 +246,32 @@ mod tests {
         let patch = format!("[{}]", vec![again; 100].join(","));
         assert!(matches!(json_patch(&mut target, patch.as_bytes()), Err(PatchError::CopiesTooMuch(_))));
         assert_eq!(target, json!({"a": "x".repeat(1_000)}));
+    }
+
+    #[test]
+    fn shifts_of_list_items_are_bounded() {
+        // Each move counts the list twice.
+        let patch = format!("[{}]", vec![r#"{"op":"move","from":"/0","path":"/0"}"#; 1_000].join(","));
+        for (length, applies) in [(MAX_SHIFTED / 2_000, true), (MAX_SHIFTED / 2_000 + 1, false)] {
+            let mut target = Value::Array(vec![Value::Null; length]);
+            assert_eq!(json_patch(&mut target, patch.as_bytes()).is_ok(), applies, "{length}");
+        }
+    }
+
+    #[test]
+    fn depth_checks_are_bounded() {
+        // Each round adds 100 to the estimate, so that every fifth one measures the depth of 101.
+        let deep = format!("{}/b", "/a".repeat(100));
+        let round = [
+            json!({"op": "move", "from": "/b", "path": deep}),
+            json!({"op": "move", "from": deep, "path": "/b"}),
+        ];
+        for (rounds, applies) in [(5 * MAX_DEPTH_CHECKS + 4, true), (5 * MAX_DEPTH_CHECKS + 5, false)] {
+            let mut target = (0..100).fold(json!({}), |inner, _| json!({"a": inner}));
+            target["b"] = 1.into();
+            let patch: Value = round.iter().cycle().take(2 * rounds).cloned().collect();
+            assert_eq!(json_patch(&mut target, patch.to_string().as_bytes()).is_ok(), applies, "{rounds}");
+        }
     }
 
     #[test]

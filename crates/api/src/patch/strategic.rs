@@ -4,7 +4,8 @@
 //!
 //! The behaviour follows `k8s.io/apimachinery/pkg/util/strategicpatch`.
 
-use std::collections::HashMap;
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
@@ -16,6 +17,9 @@ const RETAIN_KEYS: &str = "$retainKeys";
 const SET_ORDER: &str = "$setElementOrder/";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 
+/// Bytes of list items that a patch may merge into again, by repeating their merge keys.
+const MAX_REMERGED: usize = 16 << 20;
+
 /// Applies a strategic merge patch to an object of the given struct.
 ///
 /// # Errors
@@ -26,11 +30,12 @@ pub fn strategic_merge(
     target: &mut Map<String, Value>,
     patch: Map<String, Value>,
 ) -> Result<(), PatchError> {
-    Merge { schema }.map(Some(id), None, target, patch, 0)
+    Merge { schema, remerged: Cell::new(0) }.map(Some(id), None, target, patch, 0)
 }
 
 struct Merge<'s> {
     schema: &'s Schema,
+    remerged: Cell<usize>,
 }
 
 fn malformed(why: impl Into<String>) -> PatchError {
@@ -69,6 +74,7 @@ impl<'s> Merge<'s> {
             let gone =
                 gone.as_array().ok_or_else(|| malformed(format!("{DELETE_FROM}{field} must be a list")))?;
             if let Some(Value::Array(items)) = target.get_mut(&field) {
+                let gone: HashSet<&Value> = gone.iter().collect();
                 items.retain(|item| !gone.contains(item));
             }
         }
@@ -171,11 +177,8 @@ impl<'s> Merge<'s> {
     ) -> Result<Vec<Value>, PatchError> {
         let Some(merge_key) = &strategy.merge_key else {
             let (order, before) = (places(&new, None), places(&old, None));
-            for item in new {
-                if !old.contains(&item) {
-                    old.push(item);
-                }
-            }
+            let mut present: HashSet<String> = before.keys().cloned().collect();
+            old.extend(new.into_iter().filter(|item| present.insert(identity(item, None))));
             reorder(&mut old, &order, &before, None);
             return Ok(old);
         };
@@ -185,6 +188,7 @@ impl<'s> Merge<'s> {
         };
         let mut elements = Vec::with_capacity(new.len());
         let mut replace = false;
+        let mut deleted = HashSet::new();
         for item in new {
             let Value::Object(mut item) = item else {
                 return Err(malformed(format!("expected objects in a list merged by {merge_key:?}")));
@@ -193,8 +197,7 @@ impl<'s> Merge<'s> {
                 None | Some("merge") => elements.push(item),
                 Some("replace") => replace = true,
                 Some("delete") => {
-                    let wanted = key_of(&item, merge_key)?;
-                    old.retain(|one| one.get(merge_key) != Some(wanted));
+                    deleted.insert(key_of(&item, merge_key)?.clone());
                 }
                 Some(other) => return Err(malformed(format!("unknown patch type found: {other}"))),
             }
@@ -204,23 +207,50 @@ impl<'s> Merge<'s> {
             let cleaned = elements.into_iter().map(|item| self.cleaned(of, item, depth).map(Value::Object));
             return cleaned.collect();
         }
-        let before = places(&old, Some(merge_key));
+        old.retain(|one| one.get(merge_key).is_none_or(|key| !deleted.contains(key)));
+        self.keyed_items(merge_key, of, old, elements, depth)
+    }
+
+    /// Merges each item of a patch into the item with the same merge key, or adds it.
+    fn keyed_items(
+        &self,
+        merge_key: &str,
+        of: Option<&'s Shape>,
+        mut items: Vec<Value>,
+        patch: Vec<Map<String, Value>>,
+        depth: usize,
+    ) -> Result<Vec<Value>, PatchError> {
+        let before = places(&items, Some(merge_key));
+        let mut current = before.clone();
         let mut order = Places::new();
-        for item in elements {
-            let wanted = key_of(&item, merge_key)?.clone();
-            let next = order.len();
-            order.entry(wanted.to_string()).or_insert(next);
-            let at = old.iter().position(|one| one.get(merge_key) == Some(&wanted));
-            match at.map(|at| &mut old[at]) {
-                Some(Value::Object(existing)) => {
-                    let (struct_of, element) = below(of);
-                    self.map(struct_of, element, existing, item, depth + 1)?;
-                }
-                _ => old.push(Value::Object(self.cleaned(of, item, depth)?)),
+        for item in patch {
+            let key = key_of(&item, merge_key)?.to_string();
+            let existing = current.get(&key).and_then(|at| items.get_mut(*at));
+            if !order.contains_key(&key) {
+                order.insert(key.clone(), order.len());
+            } else if let Some(existing) = existing.as_deref() {
+                self.charge_remerge(existing, merge_key)?;
+            }
+            if let Some(Value::Object(existing)) = existing {
+                let (struct_of, element) = below(of);
+                self.map(struct_of, element, existing, item, depth + 1)?;
+            } else {
+                let added = Value::Object(self.cleaned(of, item, depth)?);
+                current.entry(identity(&added, Some(merge_key))).or_insert(items.len());
+                items.push(added);
             }
         }
-        reorder(&mut old, &order, &before, Some(merge_key));
-        Ok(old)
+        reorder(&mut items, &order, &before, Some(merge_key));
+        Ok(items)
+    }
+
+    /// Each repetition of a merge key walks its item again, which would be quadratic without a limit.
+    fn charge_remerge(&self, item: &Value, merge_key: &str) -> Result<(), PatchError> {
+        self.remerged.set(self.remerged.get() + item.to_string().len());
+        if self.remerged.get() > MAX_REMERGED {
+            return Err(malformed(format!("too many list items repeat their merge key {merge_key:?}")));
+        }
+        Ok(())
     }
 }
 
@@ -267,7 +297,8 @@ fn retain_keys(
     let Value::Array(keys) = keys else {
         return Err(malformed(format!("{RETAIN_KEYS} must be a list")));
     };
-    let retained = |name: &String| keys.iter().any(|key| key.as_str() == Some(name));
+    let keys: HashSet<&str> = keys.iter().filter_map(Value::as_str).collect();
+    let retained = |name: &String| keys.contains(name.as_str());
     if let Some(stray) =
         patch.iter().find(|(name, value)| !value.is_null() && !name.starts_with('$') && !retained(name))
     {
@@ -297,19 +328,25 @@ fn identity(item: &Value, merge_key: Option<&str>) -> String {
 /// they come before an element of the patch only if they were before it already, so
 /// what a patch adds comes first.
 fn reorder(items: &mut Vec<Value>, order: &Places, before: &Places, merge_key: Option<&str>) {
-    let place = |places: &Places, item: &Value| places.get(&identity(item, merge_key)).copied();
-    let (mut named, mut others): (Vec<_>, Vec<_>) =
-        items.drain(..).partition(|item| place(order, item).is_some());
-    named.sort_by_key(|item| place(order, item));
-    others.sort_by_key(|item| place(before, item));
-    let (mut named, mut others) = (named.into_iter().peekable(), others.into_iter().peekable());
-    while let (Some(of_patch), Some(other)) = (named.peek(), others.peek()) {
-        let was_before =
-            place(before, of_patch).is_some_and(|at| place(before, other).is_some_and(|one| one < at));
-        items.extend(if was_before { others.next() } else { named.next() });
+    let (mut named, mut others) = (Vec::new(), Vec::new());
+    for item in items.drain(..) {
+        let key = identity(&item, merge_key);
+        let was_at = before.get(&key).copied();
+        match order.get(&key) {
+            Some(at) => named.push((*at, was_at, item)),
+            None => others.push((was_at, item)),
+        }
     }
-    items.extend(named);
-    items.extend(others);
+    named.sort_by_key(|(at, ..)| *at);
+    others.sort_by_key(|(was_at, _)| *was_at);
+    let mut others = others.into_iter().peekable();
+    for (_, was_at, item) in named {
+        while let Some((_, other)) = others.next_if(|(at, _)| at.is_some() && *at < was_at) {
+            items.push(other);
+        }
+        items.push(item);
+    }
+    items.extend(others.map(|(_, item)| item));
 }
 
 #[cfg(test)]
@@ -404,6 +441,19 @@ mod tests {
         ];
         for (target, patch, expected) in table {
             assert_eq!(apply(target, patch.clone()).expect("applies"), expected, "{patch}");
+        }
+    }
+
+    #[test]
+    fn a_repeated_merge_key_merges_in_order_within_a_limit() {
+        let patch = json!({"items": [{"name": "a", "x": 1, "y": 1}, {"name": "a", "x": 2}]});
+        let merged = apply(json!({}), patch).expect("applies");
+        assert_eq!(merged, json!({"items": [{"name": "a", "x": 2, "y": 1}]}));
+        for (excess, applies) in [(0, true), (1, false)] {
+            let padding = MAX_REMERGED / 4 - r#"{"name":"a","x":""}"#.len() + excess;
+            let target = json!({"items": [{"name": "a", "x": "x".repeat(padding)}]});
+            let patch = json!({"items": vec![json!({"name": "a"}); 5]});
+            assert_eq!(apply(target, patch).is_ok(), applies);
         }
     }
 

@@ -6,6 +6,7 @@
 use serde_json::{Map, Value};
 
 use super::{Field, Schema, Shape, StructId};
+use crate::field::shortened;
 use crate::object::json_type;
 use crate::{Quantity, time};
 
@@ -219,7 +220,7 @@ impl<'s> Walk<'s> {
                     text.push_str(name);
                 }
                 Step::Index(index) => text.push_str(&format!("[{index}]")),
-                Step::Key(key) => text.push_str(&format!("[{key}]")),
+                Step::Key(key) => text.push_str(&format!("[{}]", shortened(key))),
             }
         }
         text
