@@ -1,6 +1,8 @@
 //! Rules for the metadata that every kind has, following
 //! `k8s.io/apimachinery/pkg/api/validation` (`ValidateObjectMeta`).
 
+use std::collections::HashSet;
+
 use api::schema::{Schema, StructId};
 use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
@@ -64,11 +66,11 @@ pub fn validate_update(descriptor: &Descriptor, new: &Object, old: &Object) -> E
     let path = Path::new("metadata");
     let (new, old) = (new.field("metadata"), old.field("metadata"));
     if old.has("deletionTimestamp") {
-        let known = old.list("finalizers");
+        let known: HashSet<&Value> = old.list("finalizers").iter().collect();
         let mut extra: Vec<&str> = new
             .list("finalizers")
             .iter()
-            .filter(|one| !known.contains(one))
+            .filter(|one| !known.contains(*one))
             .filter_map(Value::as_str)
             .collect();
         extra.sort_unstable();
@@ -173,6 +175,7 @@ pub(crate) fn annotations(annotations: &Value, path: &Path<'_>, errors: &mut Err
 
 fn owners(owners: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
     let mut controller: Option<String> = None;
+    let mut controllers = 0;
     for owner in owners {
         let api_version = owner.text("apiVersion");
         if api_version.rsplit('/').next().unwrap_or_default().is_empty() {
@@ -191,7 +194,8 @@ fn owners(owners: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
             let detail = "/v1, Kind=Event is disallowed from being an owner";
             errors.push(FieldError::invalid(path, owner.clone(), detail));
         }
-        if owner.flag("controller") {
+        if owner.flag("controller") && controllers <= crate::report::MAX_REPEATS {
+            controllers += 1;
             let this = format!("{}/{}", owner.text("kind"), owner.text("name"));
             match &controller {
                 Some(first) => errors.push(FieldError::invalid(

@@ -2,6 +2,8 @@
 //! stored before validation became strict may stay, so that its object can still be changed and
 //! finalized.
 
+use std::collections::HashSet;
+
 use api::{ErrorList, FieldError, Object};
 
 use crate::{Part, Strategy};
@@ -22,7 +24,8 @@ pub fn validate_update(strategy: &dyn Strategy, part: Part<'_>, new: &Object, ol
     };
     let mut errors = validate(new);
     if errors.iter().any(is_strict) {
-        let stored: Vec<_> = validate(old).into_iter().filter(is_strict).map(|error| error.value).collect();
+        let stored: HashSet<_> =
+            validate(old).into_iter().filter(is_strict).map(|error| error.value).collect();
         errors.retain(|error| !is_strict(error) || !stored.contains(&error.value));
     }
     errors

@@ -5,6 +5,9 @@ use serde_json::Value;
 
 use api::json::Fields;
 
+/// How many errors of one rule may each show a whole list. One for every item would be quadratic.
+pub(crate) const MAX_REPEATS: usize = 8;
+
 /// Adds errors to a list.
 pub(crate) trait Report {
     /// Adds one error.
@@ -18,6 +21,13 @@ pub(crate) trait Report {
     /// A value breaks a rule.
     fn invalid(&mut self, path: &Path<'_>, value: impl Into<Value>, detail: impl Into<String>) {
         self.add(FieldError::invalid(path, value, detail));
+    }
+
+    /// A large value breaks a rule `times` times, of which [`MAX_REPEATS`] are reported.
+    fn invalid_times(&mut self, times: usize, path: &Path<'_>, value: &Value, detail: &str) {
+        for _ in 0..times.min(MAX_REPEATS) {
+            self.add(FieldError::invalid(path, value.clone(), detail));
+        }
     }
 
     /// A value breaks a rule, and says nothing by itself.

@@ -31,7 +31,10 @@ pub(super) fn prune(
     path: &str,
     found: &mut Pruned,
 ) {
-    let below = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
+    let below = |key: &str| {
+        let key = api::field::shortened(key);
+        if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
+    };
     map.retain(|key, value| {
         if is_resource && matches!(key.as_str(), "apiVersion" | "kind" | "metadata") {
             return true;

@@ -284,6 +284,7 @@ impl Walk {
                     } else if let (Some(checks), Some(Some(schema))) =
                         (&checks.additional, &here.schema.additional)
                     {
+                        let name = api::field::shortened(name);
                         self.node(checks, value, &of(schema, format!("{}[{name}]", here.at)));
                     }
                 }

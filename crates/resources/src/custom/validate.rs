@@ -17,6 +17,7 @@ struct At(String);
 
 impl At {
     fn field(&self, name: &str) -> Self {
+        let name = api::field::shortened(name);
         if self.0.is_empty() { Self(name.to_owned()) } else { Self(format!("{}.{name}", self.0)) }
     }
 

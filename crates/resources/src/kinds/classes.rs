@@ -84,7 +84,7 @@ pub(super) fn storage_class(object: &Object) -> ErrorList {
 
 /// Where volumes may be: terms of which none says what another says.
 fn topologies(terms: &Value, path: &Path<'_>, errors: &mut ErrorList) {
-    let mut known: Vec<BTreeMap<&str, BTreeSet<&str>>> = Vec::new();
+    let mut known: HashSet<BTreeMap<&str, BTreeSet<&str>>> = HashSet::new();
     for (index, term) in terms.as_array().into_iter().flatten().enumerate() {
         let at = path.index(index);
         let list = at.child("matchLabelExpressions");
@@ -98,10 +98,9 @@ fn topologies(terms: &Value, path: &Path<'_>, errors: &mut ErrorList) {
             }
         }
         // A term that says nothing says what no term would.
-        if meant.is_empty() || known.contains(&meant) {
+        if meant.is_empty() || !known.insert(meant) {
             errors.duplicate(&list, "");
         }
-        known.push(meant);
     }
 }
 

@@ -84,24 +84,29 @@ impl Strategy for Endpoints {
     }
 
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
-        let mut all = Vec::new();
+        const SHOWN: usize = 3;
+        // A subset stands for the product of its addresses and ports, so these are only counted.
+        let (mut first, mut count) = (Vec::new(), 0_usize);
         for subset in object.list("subsets") {
-            let addresses = subset.list("addresses").iter().map(|one| one.text("ip"));
-            if subset.list("ports").is_empty() {
-                all.extend(addresses.map(str::to_owned));
-                continue;
+            let (addresses, ports) = (subset.list("addresses"), subset.list("ports"));
+            let size = addresses.len() * ports.len().max(1);
+            for index in 0..size.min(SHOWN.saturating_sub(count)) {
+                let ip = addresses[index % addresses.len()].text("ip");
+                first.push(
+                    match ports.get(index / addresses.len()).map(|port| port.int("port").unwrap_or_default())
+                    {
+                        None => ip.to_owned(),
+                        Some(number) if ip.contains(':') => format!("[{ip}]:{number}"),
+                        Some(number) => format!("{ip}:{number}"),
+                    },
+                );
             }
-            for port in subset.list("ports") {
-                let number = port.int("port").unwrap_or_default();
-                all.extend(addresses.clone().map(|ip| match ip.contains(':') {
-                    true => format!("[{ip}]:{number}"),
-                    false => format!("{ip}:{number}"),
-                }));
-            }
+            count += size;
         }
-        let shown = match object.list("subsets").is_empty() {
-            true => "<none>".to_owned(),
-            false => cells::first_few(&all, 3),
+        let shown = match count.saturating_sub(SHOWN) {
+            _ if object.list("subsets").is_empty() => "<none>".to_owned(),
+            0 => first.join(","),
+            more => format!("{} + {more} more...", first.join(",")),
         };
         vec![object.name().into(), shown.into(), metadata::age(object, now).into()]
     }

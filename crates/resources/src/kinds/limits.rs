@@ -208,6 +208,11 @@ fn misplaced<'a>(spec: &'a Value, scope: &'a str) -> impl Iterator<Item = &'a St
     names.filter(move |name| is_standard_quota(name) && !fits(scope, name))
 }
 
+/// How many resources of a quota its known scopes exclude.
+fn count_misplaced(spec: &Value, scopes: &[&str]) -> usize {
+    SCOPES.iter().filter(|scope| scopes.contains(*scope)).map(|scope| misplaced(spec, scope).count()).sum()
+}
+
 fn conflicts(scopes: &[&str]) -> usize {
     EXCLUSIVE.iter().filter(|pair| pair.iter().all(|one| scopes.contains(one))).count()
 }
@@ -215,14 +220,9 @@ fn conflicts(scopes: &[&str]) -> usize {
 fn scopes(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let (list, at) = (spec.field("scopes"), path.child("scopes"));
     let scopes: Vec<&str> = spec.list("scopes").iter().filter_map(Value::as_str).collect();
-    for scope in &scopes {
-        if !SCOPES.contains(scope) {
-            errors.invalid(&at, list.clone(), "unsupported scope");
-        }
-        for _ in misplaced(spec, scope) {
-            errors.invalid(&at, list.clone(), "unsupported scope applied to resource");
-        }
-    }
+    let unknown = scopes.iter().filter(|scope| !SCOPES.contains(*scope)).count();
+    errors.invalid_times(unknown, &at, list, "unsupported scope");
+    errors.invalid_times(count_misplaced(spec, &scopes), &at, list, "unsupported scope applied to resource");
     for _ in 0..conflicts(&scopes) {
         errors.invalid(&at, list.clone(), "conflicting scopes");
     }
@@ -237,9 +237,6 @@ fn scope_selector(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
         let (scope, operator) = (requirement.text("scopeName"), requirement.text("operator"));
         if !SCOPES.contains(&scope) {
             errors.invalid(&at.child("scopeName"), scope, "unsupported scope");
-        }
-        for _ in misplaced(spec, scope) {
-            errors.invalid(&at, selector.clone(), "unsupported scope applied to resource");
         }
         let by_value = matches!(scope, "PriorityClass" | "VolumeAttributesClass");
         if SCOPES.contains(&scope) && !by_value && operator != "Exists" {
@@ -263,6 +260,12 @@ fn scope_selector(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
         }
     }
     let names: Vec<&str> = requirements.iter().map(|one| one.text("scopeName")).collect();
+    errors.invalid_times(
+        count_misplaced(spec, &names),
+        &at,
+        selector,
+        "unsupported scope applied to resource",
+    );
     for _ in 0..conflicts(&names) {
         errors.invalid(&at, spec.field("scopes").clone(), "conflicting scopes");
     }

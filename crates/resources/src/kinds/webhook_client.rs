@@ -1,6 +1,8 @@
 //! How webhooks are reached: `clientConfig` and the versions of their reviews,
 //! following `k8s.io/apiserver/pkg/util/webhook`.
 
+use std::collections::HashSet;
+
 use api::{ErrorList, Path};
 use serde_json::Value;
 
@@ -27,9 +29,10 @@ pub(super) fn review_versions(versions: &[Value], hint: &str, path: &Path<'_>, e
         return errors.required(path, hint);
     }
     let texts: Vec<&str> = versions.iter().map(|one| one.as_str().unwrap_or_default()).collect();
+    let mut seen = HashSet::new();
     for (index, text) in texts.iter().enumerate() {
         let at = path.index(index);
-        if texts[..index].contains(text) {
+        if !seen.insert(text) {
             errors.invalid(&at, *text, "duplicate version");
         } else {
             errors.invalid_all(&at, text, names::dns1035_label(text, false));

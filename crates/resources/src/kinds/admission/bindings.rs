@@ -1,5 +1,7 @@
 //! Bindings of policies: to what, with which parameters, and what then happens.
 
+use std::collections::HashSet;
+
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
@@ -62,10 +64,11 @@ fn param_ref(of: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 
 fn actions(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let list = spec.list("validationActions");
+    let mut seen = HashSet::new();
     for (index, action) in list.iter().enumerate() {
         let (at, text) = (path.index(index), action.as_str().unwrap_or_default());
         errors.one_of(&at, text, &ACTIONS);
-        if list[..index].contains(action) {
+        if !seen.insert(action) {
             errors.duplicate(&at, text);
         }
     }

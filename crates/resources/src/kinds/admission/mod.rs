@@ -8,6 +8,8 @@ mod webhooks;
 pub(super) use bindings::{mutating_binding, validating_binding};
 pub(super) use webhooks::webhooks;
 
+use std::collections::HashSet;
+
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
@@ -48,10 +50,11 @@ pub(super) fn validating_policy(object: &Object) -> ErrorList {
         let detail = format!("must not have more than {MAX_ANNOTATIONS} auditAnnotations");
         errors.invalid(&list, all.to_vec(), detail);
     }
+    let mut seen = HashSet::new();
     for (index, one) in all.iter().enumerate() {
         let (at, key) = (list.index(index), one.text("key"));
         annotation(one, object.name(), &types, &at, &mut errors);
-        if all[..index].iter().any(|other| other.text("key") == key) {
+        if !seen.insert(key) {
             errors.duplicate(&at.child("key"), key);
         }
     }

@@ -1,5 +1,7 @@
 //! What registrations and policies match: rules and selectors.
 
+use std::collections::{HashMap, HashSet};
+
 use api::{ErrorList, Path};
 use serde_json::Value;
 
@@ -52,6 +54,8 @@ fn resources(list: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
         errors.required(path, "");
     }
     let all = texts(list);
+    let first: HashMap<&str, usize> =
+        all.iter().enumerate().rev().map(|(index, text)| (*text, index)).collect();
     for (index, text) in all.iter().enumerate() {
         let at = path.index(index);
         if text.is_empty() {
@@ -59,7 +63,7 @@ fn resources(list: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
             continue;
         }
         let Some((resource, part)) = text.split_once('/') else { continue };
-        let before = |wanted: String| all[..index].contains(&wanted.as_str());
+        let before = |wanted: String| first.get(wanted.as_str()).is_some_and(|first| *first < index);
         if before(format!("{resource}/*")) {
             let detail = format!("if '{resource}/*' is present, must not specify {text}");
             errors.invalid(&at, *text, detail);
@@ -94,11 +98,12 @@ pub(super) fn match_resources(of: &Value, path: &Path<'_>, errors: &mut ErrorLis
         for (index, one) in of.list(name).iter().enumerate() {
             let at = list.index(index);
             let resource_names = texts(one.list("resourceNames"));
+            let mut seen = HashSet::new();
             for (index, name) in resource_names.iter().enumerate() {
                 let at = at.child("resourceNames");
                 let at = at.index(index);
                 errors.invalid_all(&at, name, names::path_segment(name, false));
-                if resource_names[..index].contains(name) {
+                if !seen.insert(name) {
                     errors.duplicate(&at, *name);
                 }
             }

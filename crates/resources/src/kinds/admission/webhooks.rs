@@ -1,5 +1,7 @@
 //! Registrations of webhooks.
 
+use std::collections::HashSet;
+
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
@@ -19,6 +21,7 @@ pub(in crate::kinds) fn webhooks(object: &Object) -> ErrorList {
     let mut errors = ErrorList::new();
     let path = Path::new("webhooks");
     let all = object.field("webhooks").as_array().map(Vec::as_slice).unwrap_or_default();
+    let mut seen = HashSet::new();
     for (index, of) in all.iter().enumerate() {
         let at = path.index(index);
         webhook(of, &at, &mut errors);
@@ -26,7 +29,7 @@ pub(in crate::kinds) fn webhooks(object: &Object) -> ErrorList {
         let versions = at.child("admissionReviewVersions");
         review_versions(of.list("admissionReviewVersions"), hint, &versions, &mut errors);
         let name = of.text("name");
-        if !name.is_empty() && all[..index].iter().any(|other| other.text("name") == name) {
+        if !name.is_empty() && !seen.insert(name) {
             errors.duplicate(&at.child("name"), name);
         }
     }

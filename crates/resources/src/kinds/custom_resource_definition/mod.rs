@@ -11,13 +11,15 @@ mod schema;
 mod spec;
 mod structural;
 
+use std::collections::HashSet;
+
 use api::schema::StructId;
 use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{cells, defaults};
-use crate::report::Report;
+use crate::report::{MAX_REPEATS, Report};
 use crate::{Part, Strategy, custom, metadata, tables};
 use api::json::Fields;
 use api::names;
@@ -87,8 +89,8 @@ impl Strategy for CustomResourceDefinition {
         errors.extend(spec::errors(new_spec));
         if !errors.is_empty() {
             // What was taken before, by other rules, may stay.
-            let known = spec::errors(old_spec);
-            errors.retain(|error| !known.contains(error));
+            let known: HashSet<String> = spec::errors(old_spec).iter().map(ToString::to_string).collect();
+            errors.retain(|error| !known.contains(&error.to_string()));
         }
         immutable(new_spec, old_spec, is_established(old), &mut errors);
         names_errors(new.below(&["status", "acceptedNames"]), &accepted, &mut errors);
@@ -104,7 +106,7 @@ impl Strategy for CustomResourceDefinition {
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
         let mut found = schema::unknown_formats(new.field("spec"));
         if let Some(old) = old {
-            let known = schema::unknown_formats(old.field("spec"));
+            let known: HashSet<String> = schema::unknown_formats(old.field("spec")).into_iter().collect();
             found.retain(|format| !known.contains(format));
         }
         found.into_iter().map(|format| format!("unrecognized format {format:?}")).collect()
@@ -186,12 +188,15 @@ fn stored_versions(object: &Object, errors: &mut ErrorList) {
         return;
     }
     let versions = object.field("spec").list("versions");
-    for version in versions.iter().filter(|one| one.flag("storage") && !stored.contains(one.field("name"))) {
+    let listed: HashSet<&Value> = stored.iter().collect();
+    let names: HashSet<&Value> = versions.iter().map(|one| one.field("name")).collect();
+    let unlisted = versions.iter().filter(|one| one.flag("storage") && !listed.contains(one.field("name")));
+    for version in unlisted.take(MAX_REPEATS) {
         let detail = format!("must have the storage version {}", version.text("name"));
         errors.invalid(&path, stored.to_vec(), detail);
     }
     for (index, name) in stored.iter().enumerate() {
-        if !versions.iter().any(|one| one.field("name") == name) {
+        if !names.contains(name) {
             let shown = name.as_str().unwrap_or_default();
             let detail = format!(
                 "missing from spec.versions; {shown} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {shown} and removes {shown} from status.storedVersions"

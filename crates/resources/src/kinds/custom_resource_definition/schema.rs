@@ -1,5 +1,7 @@
 //! What the schema of a version may say, and of its rules which are cheap enough.
 
+use std::collections::HashSet;
+
 use api::{ErrorList, Path};
 use serde_json::{Map, Value};
 
@@ -395,19 +397,21 @@ fn keys(schema: &Value, path: &Path<'_>, errors: &mut ErrorList) {
         return errors.invalid(&items_at.child("type"), kind, detail);
     }
     let properties = items_at.child("properties");
-    for (index, key) in keys.iter().enumerate() {
+    let (mut unknown, mut seen) = (0, HashSet::new());
+    for key in keys {
         let name = key.as_str().unwrap_or_default();
         let of = items.field("properties").field(name);
         if !of.is_object() {
-            errors.invalid(&at, keys.to_vec(), "entries must all be names of item properties");
+            unknown += 1;
         } else if matches!(of.text("type"), "array" | "object") {
             let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
             errors.invalid(&properties.key(name).child("type"), kind, detail);
         }
-        if keys[..index].contains(key) {
-            errors.invalid(&at, keys.to_vec(), "must not contain duplicate entries");
-        }
+        seen.insert(key);
     }
+    let shown = schema.field("x-kubernetes-list-map-keys");
+    errors.invalid_times(unknown, &at, shown, "entries must all be names of item properties");
+    errors.invalid_times(keys.len() - seen.len(), &at, shown, "must not contain duplicate entries");
 }
 
 /// What is in a set is whole, and a key is always there.
@@ -441,11 +445,12 @@ fn items_of_sets(schema: &Value, path: &Path<'_>, errors: &mut ErrorList) {
         return;
     }
     let properties = at.child("properties");
+    let required: HashSet<&Value> = items.list("required").iter().collect();
     for key in schema.list("x-kubernetes-list-map-keys") {
         let of = items.field("properties").field(key.as_str().unwrap_or_default());
         let at = properties.key(key.as_str().unwrap_or_default());
         let is_key = "this property is in x-kubernetes-list-map-keys, so it";
-        if of.is_object() && !items.list("required").contains(key) && !of.has("default") {
+        if of.is_object() && !required.contains(key) && !of.has("default") {
             let detail = format!("{is_key} must have a default or be a required property");
             errors.required(&at.child("default"), &detail);
         }

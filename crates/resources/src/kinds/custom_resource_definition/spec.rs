@@ -3,6 +3,8 @@
 //! Upstream keeps what all versions have in common in one place, and names that place in
 //! its errors; so does this.
 
+use std::collections::HashSet;
+
 use api::{ErrorList, FieldError, Path};
 use serde_json::Value;
 
@@ -118,10 +120,8 @@ fn version_names(versions: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
     let mut add = |detail: &str| {
         errors.invalid_shown(&at, &internal::versions(versions), detail);
     };
-    let is_repeated = |(index, one): (usize, &Value)| {
-        versions[..index].iter().any(|other| other.text("name") == one.text("name"))
-    };
-    if versions.iter().enumerate().any(is_repeated) {
+    let mut seen = HashSet::new();
+    if !versions.iter().all(|one| seen.insert(one.text("name"))) {
         add("must contain unique version names");
     }
     if versions.iter().filter(|one| one.flag("storage")).count() != 1 {
@@ -215,7 +215,7 @@ fn all_columns(columns: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 fn selectable_fields((fields, schema): (&Value, &Value), path: &Path<'_>, errors: &mut ErrorList) {
     let Some(fields) = fields.as_array().filter(|fields| !fields.is_empty()) else { return };
     let structural = Structural::read(schema.field("openAPIV3Schema"));
-    let mut seen: Vec<String> = Vec::new();
+    let mut seen = HashSet::new();
     for (index, field) in fields.iter().enumerate() {
         let at = path.index(index);
         let (text, at) = (field.text("jsonPath"), at.child("jsonPath"));
@@ -237,10 +237,8 @@ fn selectable_fields((fields, schema): (&Value, &Value), path: &Path<'_>, errors
             let detail = "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed.";
             errors.invalid(&at, text, detail);
         }
-        if seen.contains(&shown) {
+        if !seen.insert(shown) {
             errors.duplicate(&at, text);
-        } else {
-            seen.push(shown);
         }
     }
     if seen.len() > MAX_SELECTABLE {

@@ -217,7 +217,8 @@ fn binding_conditions(of: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     };
     set((good, MOST), &text_of, &rules, &at, errors);
     set((bad, MOST), &text_of, &rules, &bad_at, errors);
-    for (index, one) in bad.iter().enumerate().filter(|(_, one)| good.contains(one)) {
+    let conditions: HashSet<&Value> = good.iter().collect();
+    for (index, one) in bad.iter().enumerate().filter(|(_, one)| conditions.contains(*one)) {
         let detail = "bindingFailureConditions must not overlap with bindingConditions";
         errors.invalid(&bad_at.index(index), one.clone(), detail);
     }

@@ -42,12 +42,18 @@ pub(super) fn overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let readable = |text: &str| -> Vec<(i64, i64)> {
         text.split(',').filter_map(|part| range(part, completions).ok()).collect()
     };
-    let others = readable(other);
-    let shared = |(first, last): (i64, i64)| {
-        let both = others.iter().find(|(start, end)| first <= *end && *start <= last);
-        both.map(|(start, _)| first.max(*start))
-    };
-    readable(one).into_iter().find_map(shared)
+    let mut others = readable(other);
+    others.sort_unstable();
+    // With each end raised to the largest so far, the ends are sorted too.
+    let mut reach = i64::MIN;
+    for (_, end) in &mut others {
+        reach = reach.max(*end);
+        *end = reach;
+    }
+    readable(one).into_iter().find_map(|(first, last)| {
+        let (start, _) = others.get(others.partition_point(|(_, end)| *end < first))?;
+        (*start <= last).then_some(first.max(*start))
+    })
 }
 
 #[cfg(test)]
@@ -74,6 +80,7 @@ mod tests {
     fn lists_overlap() {
         assert_eq!(overlap("0-2,6", "3-5", 9), None);
         assert_eq!(overlap("0-2,6", "3-7", 9), Some(6));
+        assert_eq!(overlap("6", "2,0-7", 9), Some(6));
         assert_eq!(overlap("x,4", "2-5", 9), Some(4));
     }
 }

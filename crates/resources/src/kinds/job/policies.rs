@@ -46,7 +46,7 @@ pub(super) fn failure(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     }
     let pod = spec.below(&["template", "spec"]);
     let containers = pod.list("containers").iter().chain(pod.list("initContainers"));
-    let names: Vec<&str> = containers.map(|container| container.text("name")).collect();
+    let names: HashSet<&str> = containers.map(|container| container.text("name")).collect();
     for (index, rule) in rules.iter().enumerate() {
         let at = path.index(index);
         if rule.text("action") == "FailIndex" && !spec.has("backoffLimitPerIndex") {
@@ -82,10 +82,10 @@ fn conditions(patterns: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
     }
 }
 
-fn exit_codes(codes: &Value, containers: &[&str], path: &Path<'_>, errors: &mut ErrorList) {
+fn exit_codes(codes: &Value, containers: &HashSet<&str>, path: &Path<'_>, errors: &mut ErrorList) {
     listed_one_of(&path.child("operator"), codes.text("operator"), &["In", "NotIn"], errors);
     let container = codes.text("containerName");
-    if codes.has("containerName") && !containers.contains(&container) {
+    if codes.has("containerName") && !containers.contains(container) {
         let detail = "must be one of the container or initContainer names in the pod template";
         errors.invalid(&path.child("containerName"), container, detail);
     }

@@ -1,5 +1,7 @@
 //! Copies the deprecated AppArmor annotations of a new Pod to its containers' `appArmorProfile`.
 
+use std::collections::HashMap;
+
 use api::Object;
 use api::json::Fields as _;
 use component_rules::apparmor::{ANNOTATION_PREFIX, profile_from_annotation};
@@ -10,7 +12,7 @@ use crate::fields::{object_in, objects_in};
 /// Upstream's `applyAppArmorVersionSkew`.
 pub(super) fn copy_annotations(pod: &mut Object) {
     let annotations = pod.field("metadata").entries("annotations");
-    let profiles: Vec<(Value, Value)> = annotations
+    let profiles: HashMap<Value, Value> = annotations
         .filter_map(|(key, value)| {
             Some((
                 json!(key.strip_prefix(ANNOTATION_PREFIX)?),
@@ -25,7 +27,7 @@ pub(super) fn copy_annotations(pod: &mut Object) {
     let Some(spec) = object_in(pod.as_map_mut(), "spec") else { return };
     for list in ["initContainers", "containers"] {
         for container in objects_in(spec, list) {
-            if let Some((_, profile)) = profiles.iter().find(|(name, _)| container.get("name") == Some(name))
+            if let Some(profile) = container.get("name").and_then(|name| profiles.get(name))
                 && let Some(context) =
                     container.entry("securityContext").or_insert_with(|| json!({})).as_object_mut()
             {

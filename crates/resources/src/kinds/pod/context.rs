@@ -1,6 +1,6 @@
 //! The Pod-wide facts that the validation of containers and volumes reads.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use api::json::Fields;
 use serde_json::Value;
@@ -13,6 +13,8 @@ pub(super) struct Context<'a> {
     pub(super) is_pod: bool,
     /// The volumes that are well-formed, by name.
     pub(super) volumes: HashMap<&'a str, &'a Value>,
+    /// The names in `resourceClaims`.
+    pub(super) claims: BTreeSet<&'a str>,
 }
 
 impl Context<'_> {

@@ -3,6 +3,8 @@
 //! Everything is set only where it is absent, so that defaulting twice changes
 //! nothing.
 
+use std::collections::HashSet;
+
 use api::Object;
 use serde_json::{Map, Value, json};
 
@@ -241,8 +243,8 @@ fn pod_requests(spec: &mut Json) {
     if spec.field("resources").field("limits").as_object().is_none_or(Map::is_empty) {
         return;
     }
-    let sums: Vec<(&str, Option<api::Quantity>)> =
-        SUPPORTED.iter().map(|name| (*name, super::resources::sum_of_requests(spec, name))).collect();
+    let all = super::resources::sums_of_requests(spec);
+    let sums = SUPPORTED.map(|name| (name, all.get(name).copied()));
     let Some(resources) = object_in(spec, "resources") else { return };
     let limits = resources.field("limits").clone();
     let Some(requests) = object_at(resources, "requests") else { return };
@@ -287,10 +289,11 @@ fn merge_keys(term: &mut Json, labels: &Json, keys: &str, operator: &str) {
     }
     let Some(selector) = object_in(term, "labelSelector") else { return };
     let mut all = selector.list("matchExpressions").to_vec();
+    let mut present: HashSet<Value> = all.iter().cloned().collect();
     for key in keys {
         if let Some(value) = labels.get(&key) {
             let requirement = json!({"key": key, "operator": operator, "values": [value]});
-            if !all.contains(&requirement) {
+            if present.insert(requirement.clone()) {
                 all.push(requirement);
             }
         }

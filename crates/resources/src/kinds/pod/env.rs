@@ -1,6 +1,8 @@
 //! Rules for environment variables and for references to fields, resources,
 //! config maps and secrets.
 
+use std::collections::HashMap;
+
 use api::{ErrorList, Path};
 use serde_json::Value;
 
@@ -111,6 +113,8 @@ fn file_ref(of: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 
 /// Files that variables come from lie in volumes that the pod has for itself.
 pub(super) fn file_volumes(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+    let volumes: HashMap<&str, &Value> =
+        spec.list("volumes").iter().map(|one| (one.text("name"), one)).collect();
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for (index, container) in spec.list(list).iter().enumerate() {
             let containers = path.child(list);
@@ -125,7 +129,7 @@ pub(super) fn file_volumes(spec: &Value, path: &Path<'_>, errors: &mut ErrorList
                 let from = variable.child("valueFrom");
                 let reference = from.child("fileKeyRef");
                 let at = reference.child("volumeName");
-                match spec.list("volumes").iter().rfind(|volume| volume.text("name") == name) {
+                match volumes.get(name) {
                     None => errors.not_found(&at, name),
                     Some(volume) if !volume.has("emptyDir") => {
                         errors.invalid(&at, name, "referenced volume must be of type emptyDir");

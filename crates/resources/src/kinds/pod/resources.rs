@@ -1,6 +1,6 @@
 //! Rules for resource requests and limits.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use api::{ErrorList, FieldError, Path, Quantity};
 use serde_json::{Map, Value};
@@ -136,8 +136,9 @@ pub(super) fn validate_pod(context: &Context<'_>, path: &Path<'_>, errors: &mut 
         &path,
         errors,
     );
+    let sums = spec.as_object().map(sums_of_requests).unwrap_or_default();
     for (name, pod_request) in resources.entries("requests") {
-        let Some(sum) = spec.as_object().and_then(|spec| sum_of_requests(spec, name)) else { continue };
+        let Some(&sum) = sums.get(name.as_str()) else { continue };
         if sum > quantity(pod_request) {
             let detail = format!("must be greater than or equal to aggregate container requests of {sum}");
             errors.invalid(&path.child("requests").key(name), pod_request.clone(), detail);
@@ -246,8 +247,8 @@ pub(super) fn pod_claims(list: &[Value], path: &Path<'_>, errors: &mut ErrorList
 
 /// Rules for references to resource claims.
 pub(super) fn claims(context: &Context<'_>, resources: &Value, path: &Path<'_>, errors: &mut ErrorList) {
-    let known: HashSet<&str> =
-        context.spec.list("resourceClaims").iter().map(|claim| claim.text("name")).collect();
+    // Each error lists this many of the Pod's claims.
+    const SHOWN: usize = 16;
     let mut seen = HashSet::new();
     for (index, claim) in resources.list("claims").iter().enumerate() {
         let (name, at) = (claim.text("name"), path.index(index));
@@ -255,9 +256,9 @@ pub(super) fn claims(context: &Context<'_>, resources: &Value, path: &Path<'_>, 
             errors.required(&at, "");
         } else if !seen.insert((name, claim.text("request"))) {
             errors.duplicate(&at, name);
-        } else if !known.contains(name) {
-            let mut all: Vec<&str> = known.iter().copied().collect();
-            all.sort_unstable();
+        } else if !context.claims.contains(name) {
+            let all: Vec<&str> =
+                context.claims.iter().copied().take(SHOWN).map(api::field::shortened).collect();
             let which =
                 if all.is_empty() { " which is empty".to_owned() } else { format!(": {}", all.join(", ")) };
             let detail = format!("must be one of the names in pod.spec.resourceClaims{which}");
@@ -284,32 +285,28 @@ pub(super) fn resize_policy(context: &Context<'_>, list: &[Value], path: &Path<'
 
 /// What the containers of a pod request together: the larger of what runs at
 /// once and of what each init container needs while it runs.
-pub(super) fn sum_of_requests(spec: &Map<String, Value>, name: &str) -> Option<Quantity> {
-    let request = |container: &Value| {
-        let value = container.below(&["resources", "requests"]).field(name);
-        (!value.is_null()).then(|| quantity(value))
-    };
-    let mut any = false;
-    let mut sum = Quantity::ZERO;
-    for found in spec.list("containers").iter().filter_map(request) {
-        any = true;
-        sum += found;
-    }
-    let (mut sidecars, mut most) = (Quantity::ZERO, Quantity::ZERO);
+pub(super) fn sums_of_requests(spec: &Map<String, Value>) -> HashMap<&str, Quantity> {
+    let mut sums: HashMap<&str, Quantity> = HashMap::new();
+    let mut peaks = Vec::new();
     for container in spec.list("initContainers") {
-        let found = request(container);
-        any |= found.is_some();
-        let found = found.unwrap_or(Quantity::ZERO);
-        let while_running = if container.text("restartPolicy") == "Always" {
-            sum += found;
-            sidecars += found;
-            sidecars
-        } else {
-            found + sidecars
-        };
-        if while_running > most {
-            most = while_running;
+        for (name, request) in container.field("resources").entries("requests") {
+            let sidecars = sums.entry(name.as_str()).or_insert(Quantity::ZERO);
+            let while_running = *sidecars + quantity(request);
+            peaks.push((name.as_str(), while_running));
+            if container.text("restartPolicy") == "Always" {
+                *sidecars = while_running;
+            }
         }
     }
-    any.then_some(if most > sum { most } else { sum })
+    for container in spec.list("containers") {
+        for (name, request) in container.field("resources").entries("requests") {
+            *sums.entry(name.as_str()).or_insert(Quantity::ZERO) += quantity(request);
+        }
+    }
+    for (name, peak) in peaks {
+        if let Some(sum) = sums.get_mut(name).filter(|sum| peak > **sum) {
+            *sum = peak;
+        }
+    }
+    sums
 }

@@ -1,7 +1,7 @@
 //! Rules for what steers scheduling: affinity, tolerations, taints, spreading,
 //! gates; and for label selectors.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use api::{ErrorList, Path};
 use serde_json::Value;
@@ -164,7 +164,7 @@ fn label_keys(term: &Value, path: &Path<'_>, errors: &mut ErrorList) {
             errors.invalid_all(&at.index(index), key, names::qualified(key));
         }
     }
-    let mismatched = term.list("mismatchLabelKeys");
+    let mismatched: HashSet<&Value> = term.list("mismatchLabelKeys").iter().collect();
     for (index, key) in term.list("matchLabelKeys").iter().enumerate() {
         if mismatched.contains(key) {
             let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
@@ -175,6 +175,8 @@ fn label_keys(term: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 
 /// Rules for `topologySpreadConstraints`.
 pub(super) fn spread(constraints: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
+    let keys = constraints.iter().map(|one| (one.text("topologyKey"), one.text("whenUnsatisfiable")));
+    let last: HashMap<(&str, &str), usize> = keys.zip(0..).collect();
     for (index, one) in constraints.iter().enumerate() {
         let at = path.index(index);
         let skew = one.int("maxSkew").unwrap_or_default();
@@ -186,9 +188,7 @@ pub(super) fn spread(constraints: &[Value], path: &Path<'_>, errors: &mut ErrorL
             errors.required(&at.child("topologyKey"), "can not be empty");
         }
         errors.one_of(&at.child("whenUnsatisfiable"), action, &["DoNotSchedule", "ScheduleAnyway"]);
-        let same =
-            |other: &Value| other.text("topologyKey") == key && other.text("whenUnsatisfiable") == action;
-        if constraints[index + 1..].iter().any(same) {
+        if last.get(&(key, action)).is_some_and(|last| *last > index) {
             errors.duplicate(&at.child("{topologyKey, whenUnsatisfiable}"), format!("{{{key}, {action}}}"));
         }
         if let Some(domains) = one.int("minDomains") {

@@ -15,7 +15,8 @@ pub(crate) fn validate(spec: &Value, pod_name: Option<&str>, path: &Path<'_>, er
         errors.required(&path.child("terminationGracePeriodSeconds"), "");
     }
     let volumes = volumes::validate(spec.list("volumes"), pod_name, &path.child("volumes"), errors);
-    let context = Context { spec, is_pod: pod_name.is_some(), volumes };
+    let claims = spec.list("resourceClaims").iter().map(|claim| claim.text("name")).collect();
+    let context = Context { spec, is_pod: pod_name.is_some(), volumes, claims };
     resources::pod_claims(spec.list("resourceClaims"), &path.child("resourceClaims"), errors);
     containers::validate_all(&context, path, errors);
     resources::validate_pod(&context, path, errors);

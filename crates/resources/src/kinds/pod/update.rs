@@ -1,5 +1,7 @@
 //! Rules for whole pods: creating, changing, and the subresources.
 
+use std::collections::{HashMap, HashSet};
+
 use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
 
@@ -172,24 +174,21 @@ fn deadline(after: &Value, before: &Value, path: &Path<'_>, errors: &mut ErrorLi
 }
 
 fn tolerations(after: &Value, before: &Value, path: &Path<'_>, errors: &mut ErrorList) {
-    let kept = |old: &Value| {
-        after.list("tolerations").iter().any(|new| {
-            let mut old = old.clone();
-            copy(&mut old, new, &["tolerationSeconds"]);
-            same(&old, new)
-        })
-    };
-    if !before.list("tolerations").iter().all(kept) {
+    fn identity(toleration: &Value) -> [&str; 4] {
+        ["key", "operator", "value", "effect"].map(|field| toleration.text(field))
+    }
+    let kept: HashSet<[&str; 4]> = after.list("tolerations").iter().map(identity).collect();
+    if !before.list("tolerations").iter().all(|old| kept.contains(&identity(old))) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
         errors.forbidden(path, detail);
     }
 }
 
 fn gates(after: &Value, before: &Value, path: &Path<'_>, errors: &mut ErrorList) {
-    let old: Vec<&str> = before.list("schedulingGates").iter().map(|gate| gate.text("name")).collect();
+    let old: HashSet<&str> = before.list("schedulingGates").iter().map(|gate| gate.text("name")).collect();
     for (index, gate) in after.list("schedulingGates").iter().enumerate() {
         let name = gate.text("name");
-        if !old.contains(&name) {
+        if !old.contains(name) {
             let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
             errors.forbidden(&path.index(index).child("name"), detail);
         }
@@ -299,13 +298,14 @@ fn transitions(new: &Object, old: &Object, list: &str, path: &Path<'_>, errors: 
         return;
     }
     let declared = if list == "containerStatuses" { "containers" } else { "initContainers" };
+    let (declared, statuses) = (by_name(spec.list(declared)), by_name(new.field("status").list(list)));
     for (index, was) in old.field("status").list(list).iter().enumerate() {
         let ended = was.below(&["state", "terminated"]);
         if ended.is_null() {
             continue;
         }
         let name = was.text("name");
-        let container = spec.list(declared).iter().find(|one| one.text("name") == name);
+        let container = declared.get(name).copied();
         let own = container.map_or("", |one| one.text("restartPolicy"));
         let by_rule = container.is_some_and(|one| restarts_by_rule(one, ended));
         let policy = if own.is_empty() { spec.text("restartPolicy") } else { own };
@@ -313,12 +313,17 @@ fn transitions(new: &Object, old: &Object, list: &str, path: &Path<'_>, errors: 
         if by_rule || policy == "Always" || (policy == "OnFailure" && failed) {
             continue;
         }
-        let now = new.field("status").list(list).iter().find(|one| one.text("name") == name);
+        let now = statuses.get(name);
         if now.is_some_and(|now| now.below(&["state", "terminated"]).is_null()) {
             let detail = "may not be transitioned to non-terminated state";
             errors.forbidden(&path.index(index).child("state"), detail);
         }
     }
+}
+
+/// The first item of each name.
+fn by_name(items: &[Value]) -> HashMap<&str, &Value> {
+    items.iter().rev().map(|item| (item.text("name"), item)).collect()
 }
 
 fn restarts_by_rule(container: &Value, ended: &Value) -> bool {
@@ -340,10 +345,10 @@ pub(super) fn ephemeral_containers(new: &Object, old: &Object) -> ErrorList {
     let mut errors = whole(new);
     let spec_path = Path::new("spec");
     let path = spec_path.child("ephemeralContainers");
-    let now = new.field("spec").list("ephemeralContainers");
+    let now = by_name(new.field("spec").list("ephemeralContainers"));
     for was in old.field("spec").list("ephemeralContainers") {
         let name = was.text("name");
-        match now.iter().find(|one| one.text("name") == name) {
+        match now.get(name).copied() {
             None => errors
                 .forbidden(&path, format!("existing ephemeral containers {name:?} may not be removed\n")),
             Some(one) if !same(one, was) => {

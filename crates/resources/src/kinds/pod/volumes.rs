@@ -247,6 +247,7 @@ fn local_path(text: &str, path: &Path<'_>, errors: &mut ErrorList) {
 /// Rules for `volumeMounts`.
 pub(super) fn mounts(context: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let devices = container.list("volumeDevices");
+    let (device_names, device_paths) = (texts(devices, "name"), texts(devices, "devicePath"));
     let mut seen = HashSet::new();
     for (index, mount) in container.list("volumeMounts").iter().enumerate() {
         let at = path.index(index);
@@ -259,10 +260,10 @@ pub(super) fn mounts(context: &Context<'_>, container: &Value, path: &Path<'_>, 
         if !seen.insert(target) {
             errors.invalid(&at.child("mountPath"), target, "must be unique");
         }
-        if devices.iter().any(|device| device.text("name") == name) {
+        if device_names.contains(name) {
             errors.invalid(&at.child("name"), name, "must not already exist in volumeDevices");
         }
-        if devices.iter().any(|device| device.text("devicePath") == target) {
+        if device_paths.contains(target) {
             let detail = "must not already exist as a path in volumeDevices";
             errors.invalid(&at.child("mountPath"), target, detail);
         }
@@ -276,6 +277,10 @@ pub(super) fn mounts(context: &Context<'_>, container: &Value, path: &Path<'_>, 
         descending(expression, &path.child("subPathExpr"), errors);
         propagation(container, mount, path, errors);
     }
+}
+
+fn texts<'a>(items: &'a [Value], field: &str) -> HashSet<&'a str> {
+    items.iter().map(|item| item.text(field)).collect()
 }
 
 fn propagation(container: &Value, mount: &Value, path: &Path<'_>, errors: &mut ErrorList) {
@@ -308,6 +313,7 @@ fn propagation(container: &Value, mount: &Value, path: &Path<'_>, errors: &mut E
 /// Rules for `volumeDevices`.
 pub(super) fn devices(context: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let mounts = container.list("volumeMounts");
+    let (mount_names, mount_paths) = (texts(mounts, "name"), texts(mounts, "mountPath"));
     let (mut seen_names, mut seen_paths) = (HashSet::new(), HashSet::new());
     for (index, device) in container.list("volumeDevices").iter().enumerate() {
         let at = path.index(index);
@@ -334,10 +340,10 @@ pub(super) fn devices(context: &Context<'_>, container: &Value, path: &Path<'_>,
         } else {
             seen_paths.insert(target);
         }
-        if mounts.iter().any(|mount| mount.text("name") == name) {
+        if mount_names.contains(name) {
             errors.invalid(&at.child("name"), name, "must not already exist in volumeMounts");
         }
-        if mounts.iter().any(|mount| mount.text("mountPath") == target) {
+        if mount_paths.contains(target) {
             let detail = "must not already exist as a path in volumeMounts";
             errors.invalid(&at.child("devicePath"), target, detail);
         }

@@ -1,6 +1,8 @@
 //! What a service needs of the cluster's addresses and node ports, and what of
 //! it survives a change. Pure: the API server allocates.
 
+use std::collections::{HashMap, HashSet};
+
 use api::Object;
 use serde_json::Value;
 
@@ -107,10 +109,11 @@ pub(super) fn keep(new: &mut Object, old: &Object) {
 /// A port keeps its number by its name, unless another has asked for that number.
 fn keep_node_ports(spec: &mut serde_json::Map<String, Value>, before: &Value) {
     let number = |port: &Value| port.int("nodePort").filter(|number| *number != 0);
-    let named: Vec<i64> = spec.list("ports").iter().filter_map(number).collect();
+    let named: HashSet<i64> = spec.list("ports").iter().filter_map(number).collect();
+    let old: HashMap<&str, Option<i64>> =
+        before.list("ports").iter().map(|port| (port.text("name"), number(port))).collect();
     for port in objects_in(spec, "ports") {
-        let same = |old: &&Value| old.text("name") == port.text("name");
-        let kept = before.list("ports").iter().rfind(same).and_then(number);
+        let kept = old.get(port.text("name")).copied().flatten();
         if port.int("nodePort").unwrap_or_default() == 0
             && let Some(kept) = kept.filter(|kept| !named.contains(kept))
         {
@@ -151,7 +154,7 @@ pub(super) fn drop_unneeded(new: &mut Object, old: &Object) {
         spec.remove(field);
     }
     if ports {
-        let numbers = |spec: &Value| -> Vec<i64> {
+        let numbers = |spec: &Value| -> HashSet<i64> {
             spec.list("ports")
                 .iter()
                 .filter_map(|port| port.int("nodePort"))
@@ -159,7 +162,7 @@ pub(super) fn drop_unneeded(new: &mut Object, old: &Object) {
                 .collect()
         };
         let (was, now) = (numbers(&before), numbers(&Value::Object(spec.clone())));
-        if now.iter().all(|number| was.contains(number)) {
+        if now.is_subset(&was) {
             for port in objects_in(spec, "ports") {
                 port.remove("nodePort");
             }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{is_headless, needs_cluster_ip, validate};
 use crate::fields::same;
-use crate::report::Report;
+use crate::report::{MAX_REPEATS, Report};
 use api::json::Fields;
 
 const SINGLE: &str = "SingleStack";
@@ -114,7 +114,7 @@ fn infer(service: &Object, families: &mut Vec<Value>, available: &[&str], errors
         let family = if ip.as_str().is_some_and(|ip| ip.contains(':')) { "IPv6" } else { "IPv4" };
         if available.contains(&family) {
             families.push(family.into());
-        } else {
+        } else if errors.len() < MAX_REPEATS {
             let (path, detail) = (Path::new("spec"), format!("{family} is not configured on this cluster"));
             errors.invalid(&path.child("clusterIPs").index(index), ips.clone(), detail);
         }

@@ -9,7 +9,7 @@ use super::{is_external, is_headless, needs_health_check};
 use crate::kinds::endpoints::reachable;
 use crate::kinds::pod::port_rules;
 use crate::metadata;
-use crate::report::Report;
+use crate::report::{MAX_REPEATS, Report};
 use api::json::Fields;
 use api::names;
 
@@ -159,10 +159,11 @@ pub(super) fn addresses(service: &Object) -> ErrorList {
         errors.invalid(&at, shown(), "first value must match `clusterIP`");
     }
     let (families, families_path) = (spec.list("ipFamilies"), path.child("ipFamilies"));
+    let mut seen = HashSet::new();
     for (index, family) in families.iter().enumerate() {
         let text = family.as_str().unwrap_or_default();
         errors.one_of(&families_path.index(index), text, &["IPv4", "IPv6"]);
-        if families[..index].contains(family) {
+        if !seen.insert(family) {
             errors.duplicate(&families_path.index(index), text);
         }
     }
@@ -307,11 +308,9 @@ fn once(after: &Value, before: &Value, field: &str, path: &Path<'_>, errors: &mu
     let (new, old, at) = (after.list(field), before.list(field), path.child(field));
     let shown = || after.field(field).clone();
     if new.len() == old.len() {
-        for (index, (new, old)) in new.iter().zip(old).enumerate() {
-            if new != old {
-                let index = if field == "clusterIPs" { index } else { 0 };
-                errors.invalid(&at.index(index), shown(), ONCE);
-            }
+        for index in (0..new.len()).filter(|index| new[*index] != old[*index]).take(MAX_REPEATS) {
+            let index = if field == "clusterIPs" { index } else { 0 };
+            errors.invalid(&at.index(index), shown(), ONCE);
         }
         return;
     }

@@ -2,7 +2,11 @@
 
 use serde_json::Value;
 
+use api::field::shortened;
 use api::json::Fields;
+
+/// The overlaps that are reported for one list of files.
+const MAX_OVERLAPS: usize = 100;
 
 /// A file, and where it comes from.
 #[derive(Clone, PartialEq, Eq)]
@@ -14,16 +18,10 @@ struct File {
 impl File {
     fn shown(&self) -> String {
         if self.source.is_empty() {
-            format!("{:?}", self.path)
+            format!("{:?}", shortened(&self.path))
         } else {
-            format!("{:?} ({})", self.path, self.source)
+            format!("{:?} ({})", shortened(&self.path), self.source)
         }
-    }
-
-    /// Whether one is the other, or would have to be a folder for it.
-    fn overlaps(&self, other: &Self) -> bool {
-        let (one, another) = (format!("{}/", self.path), format!("{}/", other.path));
-        one.starts_with(&another) || another.starts_with(&one)
     }
 }
 
@@ -42,7 +40,7 @@ fn on_volume(volume: &Value) -> Vec<String> {
     ];
     let mut found = Vec::new();
     for (source, kind) in kinds {
-        let files = items(source, "");
+        let (files, kind) = (items(source, ""), shortened(&kind));
         found.extend(
             overlaps(&files).map(|text| format!("volume {name:?} ({kind}): overlapping paths: {text}")),
         );
@@ -60,17 +58,27 @@ fn on_volume(volume: &Value) -> Vec<String> {
     found
 }
 
+/// Pairs of files of which one is the other, or would have to be a directory for it.
 fn overlaps(files: &[File]) -> impl Iterator<Item = String> {
-    let earlier = |index: usize| files[..index].iter().filter(|file| !file.path.is_empty());
-    let pairs = files.iter().enumerate().filter(|(_, file)| !file.path.is_empty());
-    pairs.flat_map(move |(index, file)| {
-        let others = earlier(index).filter(|other| file.overlaps(other));
-        others.map(|other| format!("{} with {}", file.shown(), other.shown())).collect::<Vec<_>>()
+    let named = files.iter().enumerate().filter(|(_, file)| !file.path.is_empty());
+    let mut sorted: Vec<(String, usize)> =
+        named.map(|(index, file)| (format!("{}/", file.path), index)).collect();
+    // The paths below a directory now follow it.
+    sorted.sort_unstable();
+    let mut pairs = Vec::new();
+    for (at, (directory, index)) in sorted.iter().enumerate() {
+        let below = sorted[at + 1..].iter().take_while(|(path, _)| path.starts_with(directory.as_str()));
+        let room = MAX_OVERLAPS - pairs.len();
+        pairs.extend(below.take(room).map(|(_, other)| (*index.max(other), *index.min(other))));
+    }
+    pairs.sort_unstable();
+    pairs.into_iter().map(move |(later, earlier): (usize, usize)| {
+        format!("{} with {}", files[later].shown(), files[earlier].shown())
     })
 }
 
 fn file(path: &str, source: &str) -> File {
-    File { path: path.trim_end_matches('/').to_owned(), source: source.to_owned() }
+    File { path: path.trim_end_matches('/').to_owned(), source: shortened(source).to_owned() }
 }
 
 fn items(of: &Value, source: &str) -> Vec<File> {

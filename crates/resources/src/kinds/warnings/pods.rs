@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use api::Object;
+use api::field::shortened;
 use serde_json::Value;
 
 use super::{
@@ -38,6 +39,8 @@ const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
+/// Earlier ports with the same number and protocol that a port is compared with.
+const MAX_COMPARED_PORTS: usize = 8;
 
 /// Advice on a new pod.
 pub(in crate::kinds) fn on_pod(pod: &Object) -> Vec<String> {
@@ -210,9 +213,11 @@ fn on_ports(containers: &[(&Value, String)]) -> Vec<String> {
         ports.map(move |(index, port)| (port, format!("{path}.ports[{index}]")))
     });
     let ports: Vec<(&Value, String)> = ports.collect();
-    let host = |port: &Value| (port.text("hostIP").to_owned(), port.int("hostPort").unwrap_or_default());
+    let host =
+        |port: &Value| (shortened(port.text("hostIP")).to_owned(), port.int("hostPort").unwrap_or_default());
     let mut found = Vec::new();
-    for (index, (port, path)) in ports.iter().enumerate() {
+    let mut by_number: HashMap<(&Value, &Value), Vec<(&Value, &str)>> = HashMap::new();
+    for (port, path) in &ports {
         let (ip, number) = host(port);
         if !ip.is_empty() && number == 0 {
             found.push(format!(
@@ -222,10 +227,8 @@ fn on_ports(containers: &[(&Value, String)]) -> Vec<String> {
                 port.text("protocol")
             ));
         }
-        let same = |other: &&(&Value, String)| {
-            ["containerPort", "protocol"].iter().all(|field| other.0.field(field) == port.field(field))
-        };
-        for (other, other_path) in ports[..index].iter().filter(same) {
+        let earlier = by_number.entry((port.field("containerPort"), port.field("protocol"))).or_default();
+        for &(other, other_path) in earlier.iter() {
             let (other_ip, other_number) = host(other);
             let how = if (&ip, number) == (&other_ip, other_number) {
                 "duplicate"
@@ -237,6 +240,9 @@ fn on_ports(containers: &[(&Value, String)]) -> Vec<String> {
                 continue;
             };
             found.push(format!("{path}: {how} port definition with {other_path}"));
+        }
+        if earlier.len() < MAX_COMPARED_PORTS {
+            earlier.push((*port, path.as_str()));
         }
     }
     let mut named: HashMap<&str, &str> = HashMap::new();

@@ -81,7 +81,7 @@ fn with_claims(object: &Object) -> Object {
         .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}))
         .collect();
     let own = object.below(&["spec", "template", "spec"]).list("volumes");
-    volumes.extend(own.iter().filter(|volume| !claimed.contains(&volume.text("name"))).cloned());
+    volumes.extend(own.iter().filter(|volume| !seen.contains(volume.text("name"))).cloned());
     let mut set = object.clone();
     if object.below(&["spec", "template", "spec"]).is_object() {
         for name in ["subdomain", "hostname"] {
