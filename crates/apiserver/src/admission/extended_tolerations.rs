@@ -33,23 +33,21 @@ fn tolerate(pod: &mut Object) {
         .filter_map(|list| pod.at(&["spec", list])?.as_array())
         .flatten();
     let asked = containers.filter_map(|one| one["resources"]["requests"].as_object()).flatten();
-    let names: BTreeSet<String> =
+    let mut names: BTreeSet<String> =
         asked.map(|(name, _)| name).filter(|name| is_extended(name)).cloned().collect();
     if names.is_empty() {
         return;
     }
     let mut tolerations =
         pod.at(&["spec", "tolerations"]).and_then(Value::as_array).cloned().unwrap_or_default();
-    for name in names {
-        let wanted = json!({"key": name, "operator": "Exists", "effect": "NoSchedule"});
-        let is_same = |one: &Value| {
-            ["key", "operator", "effect"].iter().all(|field| one[*field] == wanted[*field])
-                && one["value"].as_str().unwrap_or_default().is_empty()
-        };
-        if !tolerations.iter().any(is_same) {
-            tolerations.push(wanted);
+    for one in &tolerations {
+        let has_value = !one["value"].as_str().unwrap_or_default().is_empty();
+        if one["operator"] == "Exists" && one["effect"] == "NoSchedule" && !has_value {
+            names.remove(one["key"].as_str().unwrap_or_default());
         }
     }
+    tolerations
+        .extend(names.iter().map(|name| json!({"key": name, "operator": "Exists", "effect": "NoSchedule"})));
     pod.set_at(&["spec", "tolerations"], tolerations);
 }
 

@@ -2,6 +2,7 @@
 //! deletion of an owner could also change its finalizers (upstream's
 //! `OwnerReferencesPermissionEnforcement`; off unless it is asked for).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use api::{Object, Status};
@@ -39,7 +40,7 @@ impl OwnerReferences {
         if request.operation == Operation::Update {
             self.may_delete(request)?;
         }
-        let blocking: Vec<&Value> = after.iter().filter(|one| is_new_block(one, before)).collect();
+        let blocking = new_blocks(after, before);
         if blocking.is_empty() || self.may(request, finalizers("*", "*", "*", "*")).is_ok() {
             return Ok(());
         }
@@ -109,10 +110,11 @@ fn references(object: &Object) -> &[Value] {
     object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// Whether a reference blocks its owner's deletion, and did not before.
-fn is_new_block(reference: &Value, before: &[Value]) -> bool {
-    let blocks = |one: &Value| one["blockOwnerDeletion"] == true;
-    blocks(reference) && !before.iter().any(|old| old["uid"] == reference["uid"] && blocks(old))
+/// The references that block their owner's deletion, and did not before.
+fn new_blocks<'a>(after: &'a [Value], before: &[Value]) -> Vec<&'a Value> {
+    let blocks = |one: &&Value| one["blockOwnerDeletion"] == true;
+    let blocked: HashSet<&Value> = before.iter().filter(blocks).map(|one| &one["uid"]).collect();
+    after.iter().filter(blocks).filter(|one| !blocked.contains(&one["uid"])).collect()
 }
 
 fn finalizers(group: &str, version: &str, resource: &str, name: &str) -> RequestAttributes {
@@ -136,9 +138,9 @@ mod tests {
     #[test]
     fn only_new_blocks_are_asked_for() {
         let blocks = |uid: &str, blocks: bool| json!({"uid": uid, "blockOwnerDeletion": blocks});
-        assert!(is_new_block(&blocks("a", true), &[]));
-        assert!(!is_new_block(&blocks("a", false), &[]));
-        assert!(!is_new_block(&blocks("a", true), &[blocks("a", true)]));
-        assert!(is_new_block(&blocks("a", true), &[blocks("a", false), blocks("b", true)]));
+        assert_eq!(new_blocks(&[blocks("a", true)], &[]).len(), 1);
+        assert_eq!(new_blocks(&[blocks("a", false)], &[]).len(), 0);
+        assert_eq!(new_blocks(&[blocks("a", true)], &[blocks("a", true)]).len(), 0);
+        assert_eq!(new_blocks(&[blocks("a", true)], &[blocks("a", false), blocks("b", true)]).len(), 1);
     }
 }

@@ -3,8 +3,16 @@
 
 use serde_json::Value;
 
-/// Two lists of tolerations as one, without those that another one includes.
+/// The longest list of a Pod's own that is compared pair by pair.
+const MAX_COMPARED: usize = 64;
+
+/// Two lists of tolerations as one, without those that another one includes. A long list of the
+/// Pod's own stays as it is: redundant tolerations change nothing.
 pub(super) fn merged(own: &[Value], more: &[Value]) -> Vec<Value> {
+    if own.len() > MAX_COMPARED {
+        let added = more.iter().filter(|one| !own.iter().any(|other| includes(other, one)));
+        return own.iter().chain(added).cloned().collect();
+    }
     let all: Vec<&Value> = own.iter().chain(more).collect();
     let mut kept: Vec<Value> = Vec::new();
     for (index, one) in all.iter().enumerate() {

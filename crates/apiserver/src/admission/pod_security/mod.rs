@@ -244,7 +244,7 @@ fn runs_something_new(new: &Object, old: &Object) -> bool {
     let images = |pod: &Object, field: &str| -> Vec<String> {
         of(pod, field).into_iter().map(|(_, image)| image).collect()
     };
-    let before = of(old, "ephemeralContainers");
+    let before: HashSet<(String, String)> = of(old, "ephemeralContainers").into_iter().collect();
     ["containers", "initContainers"].iter().any(|field| images(new, field) != images(old, field))
         || of(new, "ephemeralContainers").iter().any(|one| !before.contains(one))
 }
