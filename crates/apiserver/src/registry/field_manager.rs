@@ -224,7 +224,7 @@ pub(super) fn read_config(address: &Address, bytes: &[u8]) -> Result<Object, Sta
     let text = std::str::from_utf8(bytes)
         .map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
     let value = api::yaml::parse(text)
-        .map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
+        .map_err(|error| Status::bad_request(format!("error decoding YAML: {}", api::text::chain(&error))))?;
     let mut config = Object::from_value(value)
         .map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
     if (config.api_version(), config.kind()) != (kind.api_version().as_str(), kind.kind.as_str()) {

@@ -125,7 +125,7 @@ pub(crate) fn of(object: &Object, paths: &ScalePaths) -> Object {
 pub(crate) fn config(address: &Address, scale: &[u8], paths: &ScalePaths) -> Result<Object, Status> {
     let bad = |error: String| Status::bad_request(format!("error decoding YAML: {error}"));
     let text = std::str::from_utf8(scale).map_err(|error| bad(error.to_string()))?;
-    let value = api::yaml::parse(text).map_err(|error| bad(error.to_string()))?;
+    let value = api::yaml::parse(text).map_err(|error| bad(api::text::chain(&error)))?;
     let scale = Object::from_value(value).map_err(|error| bad(error.to_string()))?;
     if (scale.api_version(), scale.kind()) != ("autoscaling/v1", "Scale") {
         return Err(Status::bad_request(format!(
