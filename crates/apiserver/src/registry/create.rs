@@ -8,6 +8,7 @@ use super::field_manager::FieldManagement;
 use super::{Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request, namespace_lifecycle};
 use crate::history::{Write, WriteKind};
+use crate::request::blocking::checkpoint;
 use crate::request::{Address, Caller};
 use crate::storage::stored::{Stored, store_failed};
 use crate::storage::watch_cache;
@@ -50,6 +51,7 @@ impl Registry {
         options: &CreateOptions,
         mut warnings: Vec<String>,
     ) -> Result<Written, Status> {
+        checkpoint().await;
         let kind = address.kind.clone();
         if object.kind().is_empty() {
             // The server's own objects come without.
@@ -77,6 +79,7 @@ impl Registry {
             warnings: Vec::new(),
             late: Late::default(),
         };
+        checkpoint().await;
         self.admission.mutate(&mut request).await?;
         let object = request.object.as_mut().ok_or_else(no_object)?;
         settle_namespace(&address, object)?;
@@ -132,6 +135,7 @@ impl Registry {
         let object = request.object.as_mut().ok_or_else(no_object)?;
         let companions = self.companions(kind, None, Some(&mut *object), attempt).await?;
         self.check_new(address, object)?;
+        checkpoint().await;
         self.admission.validate(request).await?;
         let charge = self.charge(request).await?;
         let object = request.object.as_ref().ok_or_else(no_object)?;
@@ -142,6 +146,7 @@ impl Registry {
         let mut warnings = kind.strategy.warnings(object, None);
         warnings.append(&mut request.warnings);
         let value = self.encode_value(kind, object).await?;
+        checkpoint().await;
         if request.dry_run {
             return Ok(match self.fresh(address).await? {
                 Some(existing) => Attempt::NameTaken(already_exists(address, &existing)),

@@ -6,6 +6,8 @@ use api::{Object, Reason, Status};
 use resources::Descriptor;
 use serde_json::Value;
 
+use crate::request::warnings::MAX_FIELD_ERRORS;
+
 /// The formats of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchKind {
@@ -103,7 +105,7 @@ pub fn decode(
         ))
     })?;
     let unknown = found.unknown.iter().map(|path| format!("unknown field {path:?}"));
-    let warnings = judge(body_kind, unknown.chain(repeated).collect(), validation)?;
+    let warnings = judge(body_kind, unknown.chain(repeated).take(MAX_FIELD_ERRORS).collect(), validation)?;
     Ok(Decoded { object, warnings })
 }
 

@@ -14,6 +14,8 @@ use super::{CreateOptions, FieldValidation, Registry, Written};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::filters::authz::UpdateAuthorizer;
 use crate::history::{Write, WriteKind};
+use crate::request::blocking::checkpoint;
+use crate::request::warnings::MAX_FIELD_ERRORS;
 use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
 use crate::subresources::scale;
@@ -235,21 +237,14 @@ impl Registry {
             // Admission may have stored values that defaulting rounds. That is no change by the user.
             kind.strategy.default(&mut old);
         }
+        checkpoint().await;
         let (mut new, mut warnings) = transform(&old)?;
+        checkpoint().await;
         check_preconditions(address, &new, &old)?;
         keep_system_fields(&mut new, &old);
         kind.strategy.default(&mut new);
         kind.strategy.prepare_update(part, &mut new, &old);
-        match options.owners {
-            FieldManagement::Track => self.track(kind, caller, subresource, Some(&old), &mut new),
-            FieldManagement::TrackAs(name) => {
-                scale::without_new_zero(kind.subresource(name), &old, &mut new, |new| {
-                    self.track(kind, caller, name, Some(&old), new)
-                });
-            }
-            FieldManagement::Settled => {}
-            FieldManagement::Keep => keep_owners(&mut new, &old),
-        }
+        self.update_managed_fields(kind, caller, subresource, options.owners, &old, &mut new);
         let mut request = Request {
             kind,
             requested: None,
@@ -264,6 +259,7 @@ impl Registry {
             warnings: Vec::new(),
             late: Late::default(),
         };
+        checkpoint().await;
         self.mutate(&mut request, options).await?;
         let (Some(mut new), Some(old)) = (request.object.take(), request.old.take()) else {
             return Err(Status::internal("admission returned no object"));
@@ -275,6 +271,7 @@ impl Registry {
         validate(kind, part, (&new, &old), caller, options).await?;
         warnings.extend(kind.strategy.warnings(&new, Some(&old)));
         (request.object, request.old) = (Some(new), Some(old));
+        checkpoint().await;
         self.judge(&mut request, options).await?;
         let charge = self.charge(&request).await?;
         warnings.append(&mut request.warnings);
@@ -283,6 +280,7 @@ impl Registry {
             return self.finish_deletion(caller, address, current, new, options.dry_run, warnings).await;
         }
         let value = self.encode_value(kind, &new).await?;
+        checkpoint().await;
         if options.dry_run {
             return Ok(Some(Written { json: new.to_vec().into(), revision: 0, warnings, created: false }));
         }
@@ -309,6 +307,27 @@ impl Registry {
         }
         let json = self.show(kind, &key, &value, outcome.revision).await?;
         Ok(Some(Written { json, revision: outcome.revision, warnings, created: false }))
+    }
+
+    fn update_managed_fields(
+        &self,
+        kind: &Arc<Descriptor>,
+        caller: &Caller,
+        subresource: &str,
+        owners: FieldManagement,
+        old: &Object,
+        new: &mut Object,
+    ) {
+        match owners {
+            FieldManagement::Track => self.track(kind, caller, subresource, Some(old), new),
+            FieldManagement::TrackAs(name) => {
+                scale::without_new_zero(kind.subresource(name), old, new, |new| {
+                    self.track(kind, caller, name, Some(old), new)
+                });
+            }
+            FieldManagement::Settled => {}
+            FieldManagement::Keep => keep_owners(new, old),
+        }
     }
 
     async fn mutate(&self, request: &mut Request<'_>, options: &UpdateOptions) -> Result<(), Status> {
@@ -485,7 +504,8 @@ fn apply_patch(
             format!("{kind} in version {:?} cannot be handled as a {kind}: {error}", address.kind.version),
         )
     })?;
-    let texts: Vec<String> = found.unknown.iter().map(|path| format!("unknown field {path:?}")).collect();
+    let texts: Vec<String> =
+        found.unknown.iter().take(MAX_FIELD_ERRORS).map(|path| format!("unknown field {path:?}")).collect();
     match validation {
         FieldValidation::Strict if !texts.is_empty() => {
             Err(Status::bad_request(format!("strict decoding error: {}", texts.join(", "))))

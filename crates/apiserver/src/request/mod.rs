@@ -1,9 +1,11 @@
 //! Request attributes and the caller's identity, shared by every stage of a request.
 
+pub(crate) mod blocking;
 pub mod body;
 pub(crate) mod client;
 pub(crate) mod options;
 pub(crate) mod query;
+pub(crate) mod warnings;
 
 use std::sync::Arc;
 

@@ -5,10 +5,12 @@ pub(crate) mod escalation;
 pub(crate) mod events;
 mod past;
 pub(crate) mod reviews;
+mod selectors;
+mod write_limits;
 
 use std::sync::Arc;
 
-use api::{LabelSelector, Object, Status};
+use api::{Object, Status};
 use bytes::Bytes;
 use resources::descriptor::ScalePaths;
 use resources::{Descriptor, Part, Subresource};
@@ -25,6 +27,9 @@ use crate::request::{Address, Caller, RequestAttributes, Target, is_collection_v
 use crate::storage::stored::{Entry, Stored};
 use crate::subresources::scale;
 use crate::subresources::verdicts::{self, Verdicts};
+use write_limits::{Slots, WriteRequest, body_cost, patch_cost};
+
+pub use selectors::{field_selector, label_selector};
 
 /// A body as it came.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +57,7 @@ pub struct ApiService {
     authorizer: Arc<Authorizer>,
     doors: RequestFilters,
     verdicts: Verdicts,
+    large_writes: Slots,
 }
 
 /// A target that was found and allowed.
@@ -76,6 +82,13 @@ impl AuthorizedRequest {
         self.subresource.as_ref().is_some_and(|one| one.scale.is_some())
     }
 
+    /// Decodes a request's body, and records it for the audit log.
+    fn decode_body(&self, body: Body<'_>) -> Result<Decoded, Status> {
+        let decoded = decode(&self.address.kind, &self.body_kind(), body.media, body.bytes, body.validation)?;
+        audit::request_object(&decoded.object);
+        Ok(decoded)
+    }
+
     /// The kind that bodies of this target have.
     fn body_kind(&self) -> BodyKind<'_> {
         let kind = &*self.address.kind;
@@ -98,7 +111,8 @@ impl ApiService {
         authorizer: Arc<Authorizer>,
         doors: RequestFilters,
     ) -> Self {
-        Self { registry, authenticator, authorizer, doors, verdicts: Verdicts::default() }
+        let (verdicts, large_writes) = (Verdicts::default(), Slots::default());
+        Self { registry, authenticator, authorizer, doors, verdicts, large_writes }
     }
 
     /// What schedulers say of pods.
@@ -317,20 +331,20 @@ impl ApiService {
             return Box::pin(self.import(caller, target, body, dry_run)).await;
         }
         let allowed = self.allow(&caller.user, "create", target).await?;
-        let body_kind = allowed.body_kind();
-        let decoded = decode(&allowed.address.kind, &body_kind, body.media, body.bytes, body.validation)?;
-        audit::request_object(&decoded.object);
-        self.create_decoded(caller, target, &allowed, decoded, dry_run).await.inspect(tell)
+        let write = Box::pin(self.create_allowed(caller, target, &allowed, body, dry_run));
+        let request = WriteRequest { caller, verb: "create", target, address: &allowed.address };
+        self.run_write(request, body_cost(body.media, body.bytes), write).await.map(finish)
     }
 
-    async fn create_decoded(
+    async fn create_allowed(
         &self,
         caller: &Caller,
         target: &Target,
         allowed: &AuthorizedRequest,
-        decoded: Decoded,
+        body: Body<'_>,
         dry_run: bool,
     ) -> Result<Written, Status> {
+        let decoded = allowed.decode_body(body)?;
         if let Some(subresource) = &allowed.subresource {
             return self
                 .create_subresource(caller, allowed, &subresource.name, decoded.object, dry_run)
@@ -402,9 +416,20 @@ impl ApiService {
         dry_run: bool,
     ) -> Result<Written, Status> {
         let allowed = self.allow(&caller.user, "update", target).await?;
-        let body_kind = allowed.body_kind();
-        let decoded = decode(&allowed.address.kind, &body_kind, body.media, body.bytes, body.validation)?;
-        audit::request_object(&decoded.object);
+        let write = Box::pin(self.update_allowed(caller, target, &allowed, body, dry_run));
+        let request = WriteRequest { caller, verb: "update", target, address: &allowed.address };
+        self.run_write(request, body_cost(body.media, body.bytes), write).await.map(finish)
+    }
+
+    async fn update_allowed(
+        &self,
+        caller: &Caller,
+        target: &Target,
+        allowed: &AuthorizedRequest,
+        body: Body<'_>,
+        dry_run: bool,
+    ) -> Result<Written, Status> {
+        let decoded = allowed.decode_body(body)?;
         let authorizer = Some(self.update_authorizer("update", target));
         let options = UpdateOptions {
             dry_run,
@@ -414,7 +439,7 @@ impl ApiService {
         };
         if allowed.is_scale() {
             let wanted = |_: Object| Ok(decoded.object.clone());
-            return self.update_scale(caller, &allowed, &wanted, &options).await.inspect(tell);
+            return self.update_scale(caller, allowed, &wanted, &options).await;
         }
         self.refresh_roles(&caller.user, &allowed.address).await?;
         self.guard_escalation(&caller.user, &allowed.address, &decoded.object)?;
@@ -422,7 +447,6 @@ impl ApiService {
         self.registry
             .update(caller, allowed.address.clone(), part, decoded.object, &options, decoded.warnings)
             .await
-            .inspect(tell)
     }
 
     /// Patches an object or a part of it.
@@ -438,11 +462,11 @@ impl ApiService {
         options: &UpdateOptions,
     ) -> Result<Written, Status> {
         let allowed = self.allow(&caller.user, "patch", target).await?;
-        audit::request_patch(patch);
-        self.refresh_roles(&caller.user, &allowed.address).await?;
         let options =
             UpdateOptions { authorizer: Some(self.update_authorizer("patch", target)), ..options.clone() };
-        self.patch_allowed(caller, &allowed, (kind, patch), &options).await.inspect(tell)
+        let write = Box::pin(self.patch_allowed(caller, &allowed, (kind, patch), &options));
+        let request = WriteRequest { caller, verb: "patch", target, address: &allowed.address };
+        self.run_write(request, patch_cost(kind, patch), write).await.map(finish)
     }
 
     async fn patch_allowed(
@@ -452,6 +476,8 @@ impl ApiService {
         (kind, patch): (PatchKind, &[u8]),
         options: &UpdateOptions,
     ) -> Result<Written, Status> {
+        audit::request_patch(patch);
+        self.refresh_roles(&caller.user, &allowed.address).await?;
         if let Some(paths) = allowed.subresource.as_ref().and_then(|one| one.scale.as_ref()) {
             let address = &allowed.address;
             if matches!(kind, PatchKind::Apply { .. }) {
@@ -505,7 +531,9 @@ impl ApiService {
     ) -> Result<Deleted, Status> {
         let allowed = self.allow(&caller.user, "delete", target).await?;
         audit::request_options(options);
-        let deleted = self.registry.delete(caller, &allowed.address, options).await?;
+        let write = Box::pin(self.registry.delete(caller, &allowed.address, options));
+        let request = WriteRequest { caller, verb: "delete", target, address: &allowed.address };
+        let deleted = self.run_write(request, 0, write).await?;
         match &deleted {
             Deleted::Gone(status) => audit::response_object(200, || status.to_bytes().into()),
             Deleted::Later(written) => tell(written),
@@ -552,6 +580,13 @@ fn list_json(kind: &Descriptor, listed: &Listed<Entry>) -> Bytes {
     json.into()
 }
 
+/// Limits the warnings of a write, and records its response for the audit log.
+fn finish(mut written: Written) -> Written {
+    crate::request::warnings::limit(&mut written.warnings);
+    tell(&written);
+    written
+}
+
 /// Notes what was written in the request's record.
 fn tell(written: &Written) {
     audit::response_object(if written.created { 201 } else { 200 }, || written.json.clone());
@@ -561,25 +596,4 @@ fn tell(written: &Written) {
 fn scale_of(written: Written, paths: &ScalePaths) -> Result<Written, Status> {
     let object = Object::from_slice(&written.json).map_err(Status::internal)?;
     Ok(Written { json: scale::of(&object, paths).to_vec().into(), ..written })
-}
-
-/// Reads a label selector of a query.
-///
-/// # Errors
-/// As a status.
-pub fn label_selector(text: &str) -> Result<LabelSelector, Status> {
-    LabelSelector::parse(text).map_err(|error| {
-        let why = error.to_string();
-        // What follows a whole requirement is not part of one.
-        let is_after = why.ends_with("expected: ',' or 'end of string'");
-        Status::bad_request(if is_after { why } else { format!("unable to parse requirement: {why}") })
-    })
-}
-
-/// Reads a field selector of a query.
-///
-/// # Errors
-/// As a status.
-pub fn field_selector(text: &str) -> Result<api::FieldSelector, Status> {
-    api::FieldSelector::parse(text).map_err(|error| Status::bad_request(error.to_string()))
 }

@@ -75,6 +75,10 @@ impl Level {
         self.state.lock().queues.is_idle()
     }
 
+    pub(super) fn is_exempt(&self) -> bool {
+        self.state.lock().spec.is_exempt()
+    }
+
     pub(super) fn shares(&self) -> u64 {
         self.state.lock().spec.shares()
     }
@@ -130,6 +134,10 @@ impl Level {
             }
             settled => SeatOutcome::Settled(settled),
         }
+    }
+
+    pub(super) fn widen(&self, now: Nanos, hash: u64, seats: u64) -> Running {
+        self.state.lock().queues.widen(now, hash, seats)
     }
 
     pub(super) fn finish(&self, now: Nanos, running: Running) {

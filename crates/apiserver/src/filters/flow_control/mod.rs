@@ -8,6 +8,7 @@
 mod allocate;
 mod config;
 mod demand;
+mod extra_seats;
 mod in_flight;
 mod level;
 mod metrics;
@@ -119,6 +120,10 @@ impl Drop for Seat {
 }
 
 impl Schema {
+    fn flow_hash(&self, user: &User, ask: &RequestAttributes) -> u64 {
+        if self.level.has_flows() { self.spec.flow(&self.name, user, ask) } else { 0 }
+    }
+
     fn flow(&self) -> Flow {
         Flow { schema: self.uid.clone(), level: self.level_uid.clone() }
     }
@@ -174,13 +179,9 @@ impl FlowControl {
         if is_long_running(ask) {
             return Ok(None);
         }
-        let schemas = self.schemas.load();
-        // The catch-all takes what nothing matches; it is the last and always there.
-        let found = schemas.iter().find(|schema| schema.spec.matches(user, ask)).or_else(|| schemas.last());
-        let Some(schema) = found.cloned() else { return Ok(None) };
-        drop(schemas);
+        let Some(schema) = self.classify(user, ask) else { return Ok(None) };
         let seats = self.seats(&schema, ask, reading);
-        let hash = if schema.level.has_flows() { schema.spec.flow(&schema.name, user, ask) } else { 0 };
+        let hash = schema.flow_hash(user, ask);
         let asked = schema.level.ask(self.now(), hash, seats);
         match asked {
             SeatOutcome::Settled(Arrival::Runs(running)) => Ok(Some(self.seat(schema, running))),
@@ -203,6 +204,12 @@ impl FlowControl {
                 }
             }
         }
+    }
+
+    fn classify(&self, user: &User, ask: &RequestAttributes) -> Option<Arc<Schema>> {
+        let schemas = self.schemas.load();
+        // The catch-all takes what nothing matches; it is the last and always there.
+        schemas.iter().find(|schema| schema.spec.matches(user, ask)).or_else(|| schemas.last()).cloned()
     }
 
     fn seats(&self, schema: &Schema, ask: &RequestAttributes, reading: Reading) -> u64 {

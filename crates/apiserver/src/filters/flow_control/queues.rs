@@ -252,6 +252,21 @@ impl Queues {
         own.map_or(Arrival::Waits { queue: index }, Arrival::Runs)
     }
 
+    /// Gives a flow further seats at once, whether or not they fit, and charges it for them.
+    pub(super) fn widen(&mut self, now: Nanos, hash: u64, seats: u64) -> Running {
+        self.sync(now);
+        let index = matches!(self.queuing, Queuing::Queues { .. }).then(|| self.choose(hash));
+        if let Some(index) = index {
+            let queue = &mut self.queues[index];
+            if queue.is_idle() {
+                queue.next = self.virtual_now;
+                self.active += 1;
+            }
+            queue.next += work(seats);
+        }
+        self.start(now, index, seats)
+    }
+
     /// A request has run.
     pub(super) fn finish(&mut self, now: Nanos, ended: Running, run: &mut dyn FnMut(Ticket, Running)) {
         self.sync(now);
@@ -425,6 +440,17 @@ mod tests {
         let mut started = Vec::new();
         queues.finish(MS, first, &mut |ticket, _| started.push(ticket));
         assert_eq!(started, [4]);
+    }
+
+    #[test]
+    fn extra_seats_hold_back_other_requests_until_they_are_freed() {
+        let mut queues = Queues::new(QUEUES, 4);
+        runs(queues.arrive(0, 1, 0, 1, &mut nobody));
+        let extra = queues.widen(0, 0, 9);
+        assert!(matches!(queues.arrive(0, 2, 0, 1, &mut nobody), Arrival::Waits { .. }));
+        let mut started = Vec::new();
+        queues.finish(MS, extra, &mut |ticket, _| started.push(ticket));
+        assert_eq!(started, [2]);
     }
 
     #[test]

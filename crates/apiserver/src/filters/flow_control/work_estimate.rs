@@ -1,7 +1,8 @@
 //! Work estimation: one seat per request, and more for large lists and watches.
 //!
 //! Upstream charges writes for the watchers whom they wake, too. Here all watchers
-//! of a change share its bytes, so that a write takes one seat.
+//! of a change share its bytes, so that a write begins with one seat. A large one
+//! takes more once its body is read.
 
 use std::time::Duration;
 
