@@ -56,7 +56,7 @@ pub(super) fn build(loader: &Loader<'_>, options: &Options) -> Result<Built, Str
         warnings.push(format!("well-defined vars that were never replaced: {}", unused.join(",")));
     }
     let mut set = gathered.set;
-    set.0.retain(|resource| {
+    set.all().retain(|resource| {
         let texts = resource.texts("annotations");
         texts.iter().all(|(key, text)| key != "config.kubernetes.io/local-config" || text == "false")
     });
@@ -68,7 +68,11 @@ pub(super) fn build(loader: &Loader<'_>, options: &Options) -> Result<Built, Str
         transform::managed_by_label().apply(&mut set)?;
     }
     let (origins, transformations) = (says("originAnnotations"), says("transformerAnnotations"));
-    let objects = set.0.into_iter().map(|resource| resource.into_value(origins, transformations)).collect();
+    let objects = set
+        .into_resources()
+        .into_iter()
+        .map(|resource| resource.into_value(origins, transformations))
+        .collect();
     Ok(Built { objects, warnings })
 }
 
@@ -262,7 +266,7 @@ impl<'a> Target<'a> {
                 Err(_) => self.resource(&mut gathered, text, &mut Vec::new())?,
             }
         }
-        gathered.set.0.into_iter().map(plugins::Plugin::new).collect()
+        gathered.set.into_resources().into_iter().map(plugins::Plugin::new).collect()
     }
 
     fn transform(&self, gathered: &mut Gathered) -> Result<(), String> {
@@ -278,14 +282,14 @@ impl<'a> Target<'a> {
         }
         for (work, origin) in steps {
             work.apply(&mut gathered.set)?;
-            for resource in &mut gathered.set.0 {
-                match (&mut resource.origin, &origin) {
-                    (_, None) => {}
-                    (none @ None, Some(origin)) => *none = Some(origin.clone()),
-                    (Some(_), Some(origin)) => resource.transformations.push(origin.clone()),
+            let Some(origin) = origin else { continue };
+            for resource in gathered.set.all() {
+                if resource.origin.is_some() {
+                    resource.transformations.push(origin.clone());
+                } else {
+                    resource.origin = Some(origin.clone());
                 }
             }
-            gathered.set.0.retain(|resource| !resource.body.is_empty());
         }
         Ok(())
     }
@@ -294,9 +298,9 @@ impl<'a> Target<'a> {
     fn validate(&self, set: &mut Set) -> Result<(), String> {
         let read = |path: &str| self.read(path);
         for plugin in self.plugins(&self.asked.validators)? {
-            let before: Vec<_> = set.0.iter().map(|resource| resource.body.clone()).collect();
+            let before: Vec<_> = set.iter().map(|resource| resource.body.clone()).collect();
             plugin.transformer(&read)?.apply(set)?;
-            if !set.0.iter().map(|resource| &resource.body).eq(&before) {
+            if !set.iter().map(|resource| &resource.body).eq(&before) {
                 return Err("validator shouldn't modify the resource map".to_owned());
             }
         }

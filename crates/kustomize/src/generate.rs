@@ -104,7 +104,10 @@ impl Source {
                 Err(error) if product == Product::ConfigMap => ("binaryData", encoded(error.as_bytes())),
                 Err(error) => ("data", encoded(error.as_bytes())),
             };
-            resource.body.entry(field, Node::map).set(&key, Node::text(text));
+            // The keys are unique.
+            if let Node::Map(entries) = resource.body.entry(field, Node::map) {
+                entries.push((key, Node::text(text)));
+            }
         }
         let options = self.options.clone().unwrap_or_default();
         resource.set_texts("labels", options.labels.into_iter().collect());

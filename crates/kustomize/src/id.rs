@@ -4,8 +4,11 @@ use std::fmt;
 
 use serde::Deserialize;
 
+/// The scope of objects that are in no namespace.
+pub(crate) const CLUSTER_SCOPE: &str = "_non_namespaceable_";
+
 /// Group, version and kind; what is empty stands for all.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default)]
 pub(crate) struct Gvk {
     pub(crate) group: String,
@@ -47,7 +50,7 @@ impl fmt::Display for Gvk {
 }
 
 /// What an object is called.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Id {
     pub(crate) gvk: Gvk,
     pub(crate) name: String,
@@ -58,12 +61,17 @@ impl Id {
     /// Where it belongs: no namespace and `default` are the same.
     pub(crate) fn scope(&self) -> &str {
         if self.gvk.is_cluster_scoped() {
-            "_non_namespaceable_"
+            CLUSTER_SCOPE
         } else if self.namespace.is_empty() {
             "default"
         } else {
             &self.namespace
         }
+    }
+
+    /// The form in which all IDs of one object are equal.
+    pub(crate) fn canonical(&self) -> Self {
+        Self { gvk: self.gvk.clone(), name: self.name.clone(), namespace: self.scope().into() }
     }
 
     /// Whether both name the same object.

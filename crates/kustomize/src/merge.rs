@@ -1,6 +1,8 @@
 //! Strategic merge as a kustomization does it: without a server, by what is
 //! known of built-in kinds, new items before those that are there.
 
+use std::collections::{BTreeSet, HashMap, HashSet};
+
 use super::id::Gvk;
 use super::known::{Keys, Type};
 use api::yaml::Node;
@@ -88,7 +90,7 @@ fn merge_maps(there: Option<Node>, mut patch: Option<Node>, of: Option<Type>) ->
     if directive == Directive::Delete {
         return Ok(None);
     }
-    let (mut node, patch, is_new) = match (there.filter(|node| !is_blank(node)), patch) {
+    let (node, patch, is_new) = match (there.filter(|node| !is_blank(node)), patch) {
         // A null that is written out stays where no patch speaks of it.
         (Some(there), None) if there.is_null() => return Ok(Some(Merged { node: there, is_new: false })),
         (Some(there), Some(patch)) if !there.is_null() && patch.is_null() => {
@@ -102,25 +104,36 @@ fn merge_maps(there: Option<Node>, mut patch: Option<Node>, of: Option<Type>) ->
         (_, None) => return Ok(None),
     };
     let of = of.or_else(|| type_of(&node)).or_else(|| patch.as_ref().and_then(type_of));
-    let mut names: Vec<String> = node.entries().iter().map(|(name, _)| name.clone()).collect();
-    for (name, _) in patch.as_ref().map(Node::entries).unwrap_or_default() {
-        if !names.contains(name) {
-            names.push(name.clone());
+    let mut fields: Vec<(String, Option<Node>, Option<Node>)> =
+        into_entries(node).into_iter().map(|(name, there)| (name, Some(there), None)).collect();
+    if let Some(patch) = patch {
+        let positions: HashMap<String, usize> =
+            fields.iter().map(|(name, ..)| name.clone()).zip(0..).collect();
+        for (name, wanted) in into_entries(patch) {
+            match positions.get(&name) {
+                Some(at) => fields[*at].2 = Some(wanted),
+                None => fields.push((name, None, Some(wanted))),
+            }
         }
     }
-    for name in names {
+    let mut entries = Vec::with_capacity(fields.len());
+    for (name, there, wanted) in fields {
         let (below, keys) = of.map_or((None, None), |of| {
             let (below, keys) = of.field(&name);
             (Some(below), keys)
         });
-        let there = node.get_mut(&name).map(|there| std::mem::replace(there, Node::map()));
-        let wanted = patch.as_ref().and_then(|patch| patch.get(&name)).cloned();
-        match merge(there, wanted, below, keys)? {
-            Some(merged) => node.set(&name, merged.node),
-            None => drop(node.remove(&name)),
+        if let Some(merged) = merge(there, wanted, below, keys)? {
+            entries.push((name, merged.node));
         }
     }
-    Ok(Some(Merged { node, is_new }))
+    Ok(Some(Merged { node: Node::Map(entries), is_new }))
+}
+
+fn into_entries(node: Node) -> Vec<(String, Node)> {
+    match node {
+        Node::Map(entries) => entries,
+        _ => Vec::new(),
+    }
 }
 
 /// A null that is only a missing value.
@@ -157,7 +170,7 @@ fn merge_items(there: Option<Node>, patch: Option<Node>, of: Option<Type>, keys:
         Some(_) if there.is_some() => return Ok(None),
         _ => Vec::new(),
     };
-    let (mut items, is_new) = match there {
+    let (items, is_new) = match there {
         None => (wanted.clone(), true),
         Some(there) => match list_directive(&mut wanted)? {
             Directive::Delete => return Ok(None),
@@ -167,15 +180,11 @@ fn merge_items(there: Option<Node>, patch: Option<Node>, of: Option<Type>, keys:
     };
     let merged = match keys {
         Keys::Texts => {
-            let mut texts: Vec<Node> = Vec::new();
-            for item in wanted.into_iter().chain(items) {
-                if !item.is_null() && !texts.iter().any(|text| text.as_scalar() == item.as_scalar()) {
-                    texts.push(item);
-                }
-            }
-            texts
+            let mut seen = HashSet::new();
+            let is_first = |item: &Node| !item.is_null() && seen.insert(item.as_scalar().map(str::to_owned));
+            wanted.into_iter().chain(items).filter(is_first).collect()
         }
-        Keys::Fields(keys) => merge_keyed(&mut items, &wanted, of, keys)?,
+        Keys::Fields(keys) => merge_keyed(items, wanted, of, keys)?,
     };
     Ok(Some(Merged { node: Node::List(merged), is_new }))
 }
@@ -196,28 +205,29 @@ fn unified(a: &Known, b: &Known) -> Option<Known> {
 }
 
 fn merge_keyed(
-    there: &mut Vec<Node>,
-    wanted: &[Node],
+    there: Vec<Node>,
+    wanted: Vec<Node>,
     of: Option<Type>,
     keys: &'static [&'static str],
 ) -> Result<Vec<Node>, String> {
-    let all = known_items(wanted, there, keys);
+    let all = known_items(&wanted, &there, keys);
     // A key that no item has tells nothing.
     let told = |at: &usize| all.iter().any(|known| !known[*at].is_empty());
     let told: Vec<usize> = (0..keys.len()).filter(told).collect();
     let keys: Vec<&str> = told.iter().map(|at| keys[*at]).collect();
-    let mut merged: Vec<Node> = Vec::new();
+    let (mut there, wanted) = (Items::new(&keys, there), Items::new(&keys, wanted));
+    let mut merged = Items::new(&keys, Vec::new());
     for known in &all {
         let values: Vec<&str> = told.iter().map(|at| known[*at].as_str()).collect();
         let is_meant = |item: &Node| {
             let mut pairs = keys.iter().zip(&values).filter(|(_, value)| !value.is_empty());
             pairs.all(|(key, value)| item.get(key).and_then(Node::as_scalar) == Some(value))
         };
-        let place = there.iter().position(is_meant);
-        let patch = wanted.iter().find(|item| is_meant(item)).cloned();
-        let outcome = merge(place.map(|at| there[at].clone()), patch, of, None)?;
+        let (place, current) = there.find(&values, is_meant).unzip();
+        let patch = wanted.find(&values, is_meant).map(|(_, item)| item);
+        let outcome = merge(current, patch, of, None)?;
         let Some(Merged { mut node, is_new }) = outcome.filter(|merged| !merged.node.is_empty()) else {
-            put(there, None, &keys, &values);
+            there.put(None, &values);
             continue;
         };
         for (key, value) in keys.iter().zip(&values) {
@@ -226,12 +236,14 @@ fn merge_keyed(
             }
         }
         if let Some(at) = place.filter(|_| !is_new) {
-            there[at] = node.clone();
+            there.set(at, Some(node.clone()));
         }
-        put(&mut merged, Some(node), &keys, &values);
+        merged.put(Some(node), &values);
     }
-    merged.extend(wanted.iter().filter(|item| known_by(item, &keys).concat().is_empty()).cloned());
-    for item in std::mem::take(there) {
+    for item in wanted.into_nodes().filter(|item| known_by(item, &keys).concat().is_empty()) {
+        merged.push(item);
+    }
+    for item in there.into_nodes() {
         let known = known_by(&item, &keys);
         let values: Vec<&str> = known.iter().map(String::as_str).filter(|value| !value.is_empty()).collect();
         if values.is_empty() {
@@ -239,25 +251,31 @@ fn merge_keyed(
             continue;
         }
         if keys.len() > 1 {
-            put(&mut merged, None, &keys, &values);
+            merged.put(None, &values);
         }
-        put(&mut merged, Some(item), &keys, &values);
+        merged.put(Some(item), &values);
     }
-    Ok(merged)
+    Ok(merged.into_nodes().collect())
 }
 
 /// What the items are known by, those of the patch first, each once.
 fn known_items(wanted: &[Node], there: &[Node], keys: &[&str]) -> Vec<Known> {
-    let mut all: Vec<Known> = Vec::new();
-    for item in wanted.iter().chain(there) {
-        let known = known_by(item, keys);
-        if !all.contains(&known) && !known.concat().is_empty() {
-            all.push(known);
-        }
+    let mut seen = HashSet::new();
+    let all = wanted.iter().chain(there).map(|item| known_by(item, keys));
+    let mut all: Vec<Known> =
+        all.filter(|known| !known.concat().is_empty() && seen.insert(known.clone())).collect();
+    if keys.len() < 2 {
+        return all;
     }
-    if keys.len() > 1 {
-        for a in 0..all.len() {
-            for b in 0..all.len() {
+    // Items whose first keys differ are never unified, unless one lacks it.
+    let has_first_keys = all.iter().all(|known| !known[0].is_empty());
+    let mut groups: HashMap<Option<String>, Vec<usize>> = HashMap::new();
+    for (at, known) in all.iter().enumerate() {
+        groups.entry(has_first_keys.then(|| known[0].clone())).or_default().push(at);
+    }
+    for group in groups.values() {
+        for &a in group {
+            for &b in group {
                 if let Some(both) = unified(&all[a], &all[b]) {
                     all[a].clone_from(&both);
                     all[b] = both;
@@ -268,22 +286,75 @@ fn known_items(wanted: &[Node], there: &[Node], keys: &[&str]) -> Vec<Known> {
     all
 }
 
-/// Puts an item in the place of those that are known by the same, or at the end;
-/// no item takes them away. Keys behind the last value are not looked at.
-fn put(items: &mut Vec<Node>, item: Option<Node>, keys: &[&str], values: &[&str]) {
-    let is_same = |there: &Node| {
-        keys.iter().zip(values).all(|(key, value)| {
-            there.get(key).is_some_and(|found| value.is_empty() || found.as_scalar() == Some(value))
-        })
-    };
-    let Some(item) = item else { return items.retain(|there| !is_same(there)) };
-    let mut found = false;
-    for there in items.iter_mut().filter(|there| is_same(there)) {
-        there.clone_from(&item);
-        found = true;
+/// The items of a list, indexed by their first merge key. A removed item leaves its position empty.
+struct Items<'k> {
+    keys: &'k [&'k str],
+    nodes: Vec<Option<Node>>,
+    by_first_key: HashMap<String, BTreeSet<usize>>,
+}
+
+impl<'k> Items<'k> {
+    fn new(keys: &'k [&'k str], nodes: Vec<Node>) -> Self {
+        let mut items = Self { keys, nodes: Vec::new(), by_first_key: HashMap::new() };
+        for node in nodes {
+            items.push(node);
+        }
+        items
     }
-    if !found {
-        items.push(item);
+
+    fn into_nodes(self) -> impl Iterator<Item = Node> {
+        self.nodes.into_iter().flatten()
+    }
+
+    fn push(&mut self, node: Node) {
+        self.nodes.push(None);
+        self.set(self.nodes.len() - 1, Some(node));
+    }
+
+    fn set(&mut self, at: usize, node: Option<Node>) {
+        if let Some(old) = self.first_key(at) {
+            self.by_first_key.entry(old).or_default().remove(&at);
+        }
+        self.nodes[at] = node;
+        if let Some(new) = self.first_key(at) {
+            self.by_first_key.entry(new).or_default().insert(at);
+        }
+    }
+
+    fn first_key(&self, at: usize) -> Option<String> {
+        self.nodes[at].as_ref()?.get(self.keys.first()?)?.as_scalar().map(str::to_owned)
+    }
+
+    /// The positions of the items that `is_meant` accepts. These must have the first of `values`,
+    /// unless that is empty.
+    fn positions(&self, values: &[&str], is_meant: impl Fn(&Node) -> bool) -> Vec<usize> {
+        let mut positions: Vec<usize> = match values.first().filter(|first| !first.is_empty()) {
+            Some(first) => self.by_first_key.get(*first).into_iter().flatten().copied().collect(),
+            None => (0..self.nodes.len()).collect(),
+        };
+        positions.retain(|at| self.nodes[*at].as_ref().is_some_and(&is_meant));
+        positions
+    }
+
+    fn find(&self, values: &[&str], is_meant: impl Fn(&Node) -> bool) -> Option<(usize, Node)> {
+        let at = *self.positions(values, is_meant).first()?;
+        Some((at, self.nodes[at].clone()?))
+    }
+
+    /// Puts an item in the place of those that are known by the same, or at the end;
+    /// no item takes them away. Keys behind the last value are not looked at.
+    fn put(&mut self, item: Option<Node>, values: &[&str]) {
+        let positions = self.positions(values, |there| {
+            self.keys.iter().zip(values).all(|(key, value)| {
+                there.get(key).is_some_and(|found| value.is_empty() || found.as_scalar() == Some(*value))
+            })
+        });
+        for at in &positions {
+            self.set(*at, item.clone());
+        }
+        if let Some(item) = item.filter(|_| positions.is_empty()) {
+            self.push(item);
+        }
     }
 }
 

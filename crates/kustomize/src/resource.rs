@@ -1,6 +1,8 @@
 //! An object on its way through a kustomization: what it says, and what is
 //! remembered of it beside that.
 
+use std::collections::HashMap;
+
 use serde_json::Value;
 
 use super::id::{Gvk, Id};
@@ -175,13 +177,7 @@ impl Resource {
     /// and annotations this one does not have.
     pub(crate) fn inherit(&mut self, other: &Self) {
         for field in ["labels", "annotations"] {
-            let mut texts = other.texts(field);
-            for (key, text) in self.texts(field) {
-                match texts.iter_mut().find(|(name, _)| *name == key) {
-                    Some(entry) => entry.1 = text,
-                    None => texts.push((key, text)),
-                }
-            }
+            let texts = overlaid(other.texts(field), self.texts(field));
             self.set_texts(field, texts);
         }
         self.set_name(other.name());
@@ -228,4 +224,19 @@ impl Resource {
         self.set_texts("annotations", annotations);
         self.body.value()
     }
+}
+
+/// The entries of `base` with the values of `overlay`, followed by the entries that only it has.
+pub(crate) fn overlaid(
+    mut base: Vec<(String, String)>,
+    overlay: Vec<(String, String)>,
+) -> Vec<(String, String)> {
+    let positions: HashMap<String, usize> = base.iter().map(|(key, _)| key.clone()).zip(0..).collect();
+    for (key, text) in overlay {
+        match positions.get(&key) {
+            Some(at) => base[*at].1 = text,
+            None => base.push((key, text)),
+        }
+    }
+    base
 }

@@ -48,6 +48,12 @@ impl Selector {
         })
     }
 
+    /// The name, if as a pattern it matches only itself.
+    pub(crate) fn literal_name(&self) -> Option<&str> {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_:".contains(&byte);
+        Some(self.name.as_str()).filter(|name| !name.is_empty() && name.bytes().all(is_plain))
+    }
+
     /// Whether it says nothing of names and kinds.
     pub(crate) fn names_nothing(&self) -> bool {
         let Self { group, version, kind, name, namespace, .. } = self;

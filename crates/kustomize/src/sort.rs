@@ -62,7 +62,7 @@ fn by_kind(set: &mut Set, order: &LegacyOrder) {
         }
         place(&order.order_first, kind).map_or((1, 0), |at| (0, at))
     };
-    set.0.sort_by_cached_key(|resource| {
+    set.all().sort_by_cached_key(|resource| {
         let id = resource.id();
         let or = |text: &str, none: &str| if text.is_empty() { none.to_owned() } else { text.to_owned() };
         let Id { gvk, name, namespace } = &id;

@@ -1,6 +1,6 @@
 //! `vars`: fields of objects that are named `$(NAME)` elsewhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
@@ -59,15 +59,12 @@ pub(crate) fn add(known: &mut Vec<Variable>, set: &mut Set, more: &[Variable]) -
     for variable in more {
         let target = variable.target();
         let anywhere = target.namespace.is_empty() && !target.gvk.is_cluster_scoped();
-        let places =
-            set.places(
-                |id| {
-                    if anywhere { id.name == target.name && id.gvk == target.gvk } else { target.is(id) }
-                },
-            );
+        let places = set.places(&target.name, |id| {
+            if anywhere { id.name == target.name && id.gvk == target.gvk } else { target.is(id) }
+        });
         match places.as_slice() {
             [] => {}
-            [at] => set.0[*at].variables.push(variable.name.clone()),
+            [at] => set.change(*at, |resource| resource.variables.push(variable.name.clone())),
             _ => {
                 return Err(format!(
                     "found {} resId matches for var {} (unable to disambiguate)",
@@ -82,8 +79,12 @@ pub(crate) fn add(known: &mut Vec<Variable>, set: &mut Set, more: &[Variable]) -
 
 /// Adds variables of another kustomization.
 pub(crate) fn merge(known: &mut Vec<Variable>, more: &[Variable]) -> Result<(), String> {
+    if more.is_empty() {
+        return Ok(());
+    }
+    let mut names: BTreeSet<String> = known.iter().map(|there| there.name.clone()).collect();
     for variable in more {
-        if known.iter().any(|there| there.name == variable.name) {
+        if !names.insert(variable.name.clone()) {
             return Err(format!("var '{}' already encountered", variable.name));
         }
         known.push(variable.clone());
@@ -94,9 +95,15 @@ pub(crate) fn merge(known: &mut Vec<Variable>, more: &[Variable]) -> Result<(), 
 /// Puts the values in, and gives the names that nobody uses.
 pub(crate) fn resolve(set: &mut Set, variables: &[Variable], config: &Config) -> Result<Vec<String>, String> {
     let mut values: BTreeMap<&str, (Node, bool)> = BTreeMap::new();
+    let mut holders = BTreeMap::new();
+    for resource in set.iter() {
+        for name in &resource.variables {
+            holders.entry(name).or_insert(resource);
+        }
+    }
     for variable in variables {
         let name = &variable.name;
-        let holder = set.0.iter().find(|resource| resource.variables.contains(name)).ok_or_else(|| {
+        let holder = holders.get(name).ok_or_else(|| {
             format!("var '{name}' cannot be mapped to a field in the set of known resources")
         })?;
         let path: Vec<String> = paths::split_dotted(&variable.fieldref.field_path)
@@ -110,7 +117,7 @@ pub(crate) fn resolve(set: &mut Set, variables: &[Variable], config: &Config) ->
     if values.is_empty() {
         return Ok(Vec::new());
     }
-    for resource in &mut set.0 {
+    for resource in set.all() {
         for place in &config.var_reference {
             fields::change(resource, place, None, &mut |node| expand(node, &mut values))?;
         }

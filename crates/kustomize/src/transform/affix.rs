@@ -64,7 +64,7 @@ fn configured(settings: Settings, _: Read<'_>) -> Result<Work, String> {
 
 impl Transform for Affix {
     fn apply(&self, set: &mut Set) -> Result<(), String> {
-        for resource in &mut set.0 {
+        for resource in set.all() {
             let original = resource.original_id().gvk;
             let fixed = |(group, kind): &(&str, &str)| {
                 Gvk { group: (*group).into(), version: String::new(), kind: (*kind).into() }

@@ -12,7 +12,7 @@ pub(crate) struct Hash;
 
 impl Transform for Hash {
     fn apply(&self, set: &mut Set) -> Result<(), String> {
-        for resource in set.0.iter_mut().filter(|resource| resource.is_hashed) {
+        for resource in set.all().iter_mut().filter(|resource| resource.is_hashed) {
             let name = format!("{}-{}", resource.name(), hash(resource));
             resource.remember_id();
             resource.set_name(&name);

@@ -1,5 +1,7 @@
 //! `images`.
 
+use std::collections::{BTreeSet, HashMap};
+
 use regex::Regex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -10,50 +12,121 @@ use crate::config::Config;
 use crate::entries::Image;
 use crate::fields::{self, FieldSpec};
 use crate::kustomization::Kustomization;
+use crate::resource::Resource;
 use crate::set::Set;
 use api::yaml::Node;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Images {
+struct Settings {
     image_tag: Image,
     field_specs: Vec<FieldSpec>,
 }
 
+/// Entries that apply in order, in one pass over the objects.
+#[derive(Default)]
+struct Images {
+    entries: Vec<Image>,
+    field_specs: Vec<FieldSpec>,
+}
+
 pub(super) fn wanted(of: &Kustomization, config: &Config, _: Read<'_>) -> Result<Vec<Work>, String> {
-    let work = |image: &Image| -> Work {
-        Box::new(Images { image_tag: image.clone(), field_specs: config.images.clone() })
-    };
-    Ok(of.images.iter().map(work).collect())
+    // The first step does all the work. `transformerAnnotations` lists one step for each entry.
+    let mut all = Images { entries: of.images.clone(), field_specs: config.images.clone() };
+    Ok(of.images.iter().map(|_| -> Work { Box::new(std::mem::take(&mut all)) }).collect())
 }
 
 pub(super) fn configured(config: Value, _: Read<'_>) -> Result<Work, String> {
-    Ok(Box::new(settings::<Images>(config)?))
+    let Settings { image_tag, field_specs } = settings(config)?;
+    Ok(Box::new(Images { entries: vec![image_tag], field_specs }))
 }
 
 impl Transform for Images {
     fn apply(&self, set: &mut Set) -> Result<(), String> {
-        let pattern =
-            format!("^{}(:[a-zA-Z0-9_.{{}}-]*)?(@sha256:[a-zA-Z0-9_.{{}}-]*)?$", self.image_tag.name);
-        let pattern = Regex::new(&pattern).map_err(|error| error.to_string())?;
+        if self.entries.is_empty() {
+            return Ok(());
+        }
+        let pattern = |entry: &Image| {
+            let pattern = format!("^{}(:[a-zA-Z0-9_.{{}}-]*)?(@sha256:[a-zA-Z0-9_.{{}}-]*)?$", entry.name);
+            Regex::new(&pattern).map_err(|error| error.to_string())
+        };
+        let patterns = self.entries.iter().map(pattern).collect::<Result<Vec<Regex>, String>>()?;
+        let index = NameIndex::new(&self.entries);
+        for resource in set.all().iter_mut().filter(|resource| resource.kind() != "CustomResourceDefinition")
+        {
+            let mut pending = index.patterns.clone();
+            self.visit(resource, |image| pending.extend(index.candidates(image)))?;
+            while let Some(at) = pending.pop_first() {
+                self.visit(resource, |image| {
+                    if patterns[at].is_match(image) {
+                        *image = self.entries[at].changed(image);
+                        pending.extend(index.candidates(image).into_iter().filter(|later| *later > at));
+                    }
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Images {
+    fn visit(&self, resource: &mut Resource, mut visit: impl FnMut(&mut String)) -> Result<(), String> {
         let mut change = |node: &mut Node| match node {
             Node::Scalar { text, .. } => {
-                if pattern.is_match(text) {
-                    *text = self.image_tag.changed(text);
-                }
+                visit(text);
                 Ok(())
             }
             _ => Err("wrong node kind: expected ScalarNode".to_owned()),
         };
-        for resource in set.0.iter_mut().filter(|resource| resource.kind() != "CustomResourceDefinition") {
-            // Upstream looks for containers anywhere first, then at the known places,
-            // so that a tag there gets its suffix twice.
-            containers(&mut resource.body, &mut change)?;
-            for place in &self.field_specs {
-                fields::change(resource, place, None, &mut change)?;
-            }
+        // Upstream looks for containers anywhere first, then at the known places,
+        // so that a tag there gets its suffix twice.
+        containers(&mut resource.body, &mut change)?;
+        for place in &self.field_specs {
+            fields::change(resource, place, None, &mut change)?;
         }
         Ok(())
+    }
+}
+
+/// Finds the entries that may match an image. As upstream, a name is a regular expression, so that its
+/// dots match any character.
+#[derive(Default)]
+struct NameIndex {
+    by_name: HashMap<Vec<char>, Vec<usize>>,
+    /// The positions of the dots in the names of each length.
+    dots: HashMap<usize, BTreeSet<Vec<usize>>>,
+    /// The entries with other operators, which may match any image.
+    patterns: BTreeSet<usize>,
+}
+
+impl NameIndex {
+    fn new(entries: &[Image]) -> Self {
+        let mut index = Self::default();
+        for (at, entry) in entries.iter().enumerate() {
+            if !entry.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./:_-".contains(&byte)) {
+                index.patterns.insert(at);
+                continue;
+            }
+            let dots = entry.name.match_indices('.').map(|(position, _)| position).collect();
+            index.dots.entry(entry.name.len()).or_default().insert(dots);
+            index.by_name.entry(entry.name.chars().collect()).or_default().push(at);
+        }
+        index
+    }
+
+    fn candidates(&self, image: &str) -> Vec<usize> {
+        let image: Vec<char> = image.chars().collect();
+        let mut found = Vec::new();
+        for length in (0..=image.len()).filter(|at| matches!(image.get(*at), None | Some(':' | '@'))) {
+            for dots in self.dots.get(&length).into_iter().flatten() {
+                let mut name = image[..length].to_vec();
+                for position in dots {
+                    name[*position] = '.';
+                }
+                found.extend(self.by_name.get(&name).into_iter().flatten().copied());
+            }
+        }
+        found
     }
 }
 
@@ -110,6 +183,21 @@ fn parts(image: &str) -> (&str, &str, &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn entries_apply_in_order_and_names_are_patterns() {
+        let entry = |name: &str, new_name: &str| Image {
+            name: name.into(),
+            new_name: new_name.into(),
+            ..Image::default()
+        };
+        let entries = vec![entry("c", "early"), entry("h:80/a.b", "c"), entry("c", "dd"), entry("d+", "e")];
+        let pod = serde_json::json!({"kind": "Pod", "containers": [{"image": "h:80/axb:1"}]});
+        let mut set = Set::default();
+        set.add(Resource::new(Node::from(&pod))).expect("added");
+        Images { entries, field_specs: Vec::new() }.apply(&mut set).expect("applies");
+        assert_eq!(set.get(0).body.value()["containers"][0]["image"], "e:1");
+    }
 
     #[test]
     fn images_change_in_parts() {

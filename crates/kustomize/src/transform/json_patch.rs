@@ -57,6 +57,8 @@ fn ready(patch: &Patch, read: Read<'_>) -> Result<Work, String> {
 
 impl Transform for Operations {
     fn apply(&self, set: &mut Set) -> Result<(), String> {
-        set.select(&self.target)?.into_iter().try_for_each(|at| operate(&mut set.0[at], &self.operations))
+        set.select(&self.target)?
+            .into_iter()
+            .try_for_each(|at| set.change(at, |resource| operate(resource, &self.operations)))
     }
 }

@@ -77,7 +77,7 @@ pub(super) fn configured_annotations(config: Value, _: Read<'_>) -> Result<Work,
 
 impl Transform for MetadataTransformer {
     fn apply(&self, set: &mut Set) -> Result<(), String> {
-        for resource in &mut set.0 {
+        for resource in set.all() {
             for (key, text) in &self.texts {
                 for place in &self.places {
                     fields::change(resource, place, Some(Node::map), &mut |node| {

@@ -71,11 +71,13 @@ impl Transform for Namespace {
         if self.name.is_empty() {
             return Ok(());
         }
-        for at in 0..set.0.len() {
-            set.0[at].remember_id();
-            self.set(&mut set.0[at])?;
-            let id = set.0[at].id();
-            if set.0.iter().filter(|other| other.id().is(&id)).count() != 1 {
+        for at in set.candidates(None) {
+            set.change(at, |resource| {
+                resource.remember_id();
+                self.set(resource)
+            })?;
+            let id = set.get(at).id();
+            if set.count(&id) != 1 {
                 return Err(format!("namespace transformation produces ID conflict: {id}"));
             }
         }

@@ -113,8 +113,10 @@ impl Transform for Ready {
             }
             (Content::Operations(operations), Some(target)) => {
                 for at in set.select(target)? {
-                    set.0[at].remember_id();
-                    operate(&mut set.0[at], operations)?;
+                    set.change(at, |resource| {
+                        resource.remember_id();
+                        operate(resource, operations)
+                    })?;
                 }
                 Ok(())
             }
@@ -135,7 +137,7 @@ impl Transform for Ready {
                 let at = set
                     .place(&id)
                     .map_err(|why| format!("no resource matches strategic merge patch \"{id}\": {why}"))?;
-                set.0[at].patch(patch)
+                set.change(at, |resource| resource.patch(patch))
             }),
         }
     }

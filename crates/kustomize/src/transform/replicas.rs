@@ -35,12 +35,15 @@ impl Transform for Replicas {
         let mut found = false;
         for place in &self.field_specs {
             let kind = place.gvk();
-            let named = set.places(|id| id.name == self.replica.name && kind.selects(&id.gvk));
+            let named =
+                set.places(&self.replica.name, |id| id.name == self.replica.name && kind.selects(&id.gvk));
             for at in named {
                 found = true;
-                fields::change(&mut set.0[at], place, Some(fields::no_text), &mut |node| {
-                    *node = Node::bare(self.replica.count.to_string());
-                    Ok(())
+                set.change(at, |resource| {
+                    fields::change(resource, place, Some(fields::no_text), &mut |node| {
+                        *node = Node::bare(self.replica.count.to_string());
+                        Ok(())
+                    })
                 })?;
             }
         }

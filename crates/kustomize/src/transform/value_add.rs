@@ -53,23 +53,25 @@ impl Transform for ValueAdd {
         for target in &self.targets {
             let places = match &target.selector {
                 Some(selector) => set.select(selector)?,
-                None => (0..set.0.len()).collect(),
+                None => set.candidates(None),
             };
             for at in places {
                 if target.field_path == "metadata/namespace" {
-                    Namespace::named(&self.value).set(&mut set.0[at])?;
+                    set.change(at, |resource| Namespace::named(&self.value).set(resource))?;
                     continue;
                 }
                 let place = FieldSpec::everywhere(&target.field_path);
-                fields::change(&mut set.0[at], &place, Some(fields::no_text), &mut |node| {
-                    let Node::Scalar { text, .. } = node else {
-                        return Err("wrong node kind: expected ScalarNode".to_owned());
-                    };
-                    *node = Node::text(match target.file_path_position {
-                        0 => self.value.clone(),
-                        position => inserted(text, position - 1, &self.value),
-                    });
-                    Ok(())
+                set.change(at, |resource| {
+                    fields::change(resource, &place, Some(fields::no_text), &mut |node| {
+                        let Node::Scalar { text, .. } = node else {
+                            return Err("wrong node kind: expected ScalarNode".to_owned());
+                        };
+                        *node = Node::text(match target.file_path_position {
+                            0 => self.value.clone(),
+                            position => inserted(text, position - 1, &self.value),
+                        });
+                        Ok(())
+                    })
                 })?;
             }
         }

@@ -84,9 +84,9 @@ impl Source {
         };
         let field = if self.field_path.is_empty() { "metadata.name" } else { &self.field_path };
         let shown = if self.field_path.is_empty() { id.to_string() } else { format!("{id}:{field}") };
-        let found = match set.places(|other| id.selects(other)).as_slice() {
+        let found = match set.places(&id.name, |other| id.selects(other)).as_slice() {
             [] => return Err(format!("nothing selected by {shown}")),
-            [at] => fields::lookup(&set.0[*at].body, &paths::split_dotted(field)),
+            [at] => fields::lookup(&set.get(*at).body, &paths::split_dotted(field)),
             _ => return Err(format!("multiple matches for selector {shown}")),
         };
         let value = found
@@ -115,7 +115,8 @@ impl Target {
         let matcher = select.matcher()?;
         let rejects = self.reject.iter().map(|reject| Ok((reject, reject.matcher()?)));
         let rejects: Vec<_> = rejects.collect::<Result<_, String>>()?;
-        for resource in &mut set.0 {
+        for at in set.candidates(select.literal_name()) {
+            let resource = set.get(at);
             let ids = resource.all_ids();
             let rejected = rejects.iter().any(|(reject, matcher)| {
                 let by_labels = !reject.label_selector.is_empty() || !reject.annotation_selector.is_empty();
@@ -123,7 +124,7 @@ impl Target {
                     || (!reject.names_nothing() && ids.iter().any(|id| matcher.takes_id(id)))
             });
             if !rejected && matcher.takes_labels(resource) && ids.iter().any(|id| matcher.takes_id(id)) {
-                self.copy(resource, value)?;
+                set.change(at, |resource| self.copy(resource, value))?;
             }
         }
         Ok(())
