@@ -1,6 +1,8 @@
 //! Bad input by REST and by gRPC: both fronts give the same status, the server's
 //! memory stays bounded, and it goes on serving.
 
+mod limits;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

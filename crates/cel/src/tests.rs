@@ -256,6 +256,19 @@ fn every_prefix_and_every_cut_is_answered() {
 }
 
 #[test]
+fn the_cost_limits_are_exact() {
+    let spend = |budget: &Budget, units: u64| {
+        // An evaluation starts the count for one expression, and has a cost of its own.
+        let before = budget.left.get();
+        evaluate("true", budget).is_ok() && budget.charge(units - (before - budget.left.get())).is_ok()
+    };
+    assert!(!spend(&Budget::default(), 1_000_001));
+    let budget = Budget::default();
+    assert!((0..10).all(|_| spend(&budget, 1_000_000)));
+    assert!(budget.charge(1).is_err() && budget.is_spent());
+}
+
+#[test]
 fn costs_are_bounded() {
     let list = "[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20]";
     let all = |depth: usize| {

@@ -72,3 +72,15 @@ pub fn expand(text: &str, lookup: impl Fn(&str) -> Option<String>) -> String {
     result.push_str(rest);
     result
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expansion_may_have_six_mebibytes() {
+        let lookup = |_: &str| Some("x".repeat(3 << 20));
+        assert!(Budget::default().expand("$(A)$(A)", lookup).is_ok());
+        assert!(Budget::default().expand("$(A)$(A)x", lookup).is_err());
+    }
+}

@@ -124,6 +124,16 @@ mod tests {
     }
 
     #[test]
+    fn a_role_that_needs_too_many_comparisons_is_not_covered() {
+        // Each wanted rule costs one step, and four times the held rule's size: 49,997.
+        let held = [Arc::new(rule(&["*"].repeat(12_497), &["*"], &[]))];
+        for (rules, is_covered) in [(1000, true), (1001, false)] {
+            let wanted: Vec<Rule> = (0..rules).map(|_| rule(&["get"], &["pods"], &[])).collect();
+            assert_eq!(escalation(&held, &wanted).is_none(), is_covered, "{rules}");
+        }
+    }
+
+    #[test]
     fn a_billion_permissions_are_not_enumerated() {
         let values: Vec<String> = (0..1000).map(|number| format!("v{number}")).collect();
         let values: Vec<&str> = values.iter().map(String::as_str).collect();
