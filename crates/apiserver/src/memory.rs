@@ -6,8 +6,8 @@ use nix::sys::resource::{Resource, getrlimit};
 
 /// Assumed if the host's memory cannot be read.
 const UNKNOWN_HOST: u64 = 8 << 30;
-/// Set aside for the store's own buffers and for requests.
-const BASE: u64 = 192 << 20;
+/// Set aside for the empty server, the store's own buffers and requests.
+const BASE: u64 = 256 << 20;
 const SMALLEST_SHARE: u64 = 16 << 20;
 
 /// The least of the host's memory, the limits of this process's cgroups, and its resource limits.
@@ -25,7 +25,7 @@ pub(crate) fn store_quota(limit: u64) -> u64 {
 
 /// The size of each shared buffer: for stalled responses, for unfinished lists, and for recent changes.
 pub(crate) fn buffer_budget() -> usize {
-    usize::try_from((limit() / 8).max(SMALLEST_SHARE)).unwrap_or(usize::MAX)
+    usize::try_from((limit().saturating_sub(BASE) / 8).max(SMALLEST_SHARE)).unwrap_or(usize::MAX)
 }
 
 fn host_memory(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn the_default_quota_follows_the_memory() {
-        for (memory, quota) in [(128, 16), (300, 27), (1024, 208), (8192, 2000)] {
+        for (memory, quota) in [(128, 16), (300, 16), (1024, 192), (8192, 1984)] {
             assert_eq!(store_quota(memory << 20), quota << 20);
         }
     }

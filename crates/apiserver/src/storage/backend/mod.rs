@@ -70,8 +70,10 @@ impl StorageBackend {
             return external(flags, Arc::clone(&shell.clock)).await;
         }
         let mut config = store::Config::new(&flags.data_dir);
+        let budget = crate::memory::buffer_budget();
         // The watch cache serves reads, so sled caches only for compaction and history.
-        config.page_cache = 32 << 20;
+        config.page_cache = (budget as u64 / 2).min(32 << 20);
+        config.recent_events = config.recent_events.min(budget / 4);
         config.history = flags.history;
         config.history_max_size = flags.store.history_max_size - flags.store.user_history_size();
         config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);

@@ -25,6 +25,8 @@ use std::sync::Arc;
 
 /// How many blocks are kept as they were read last: neighbours are often read together.
 const KEPT: usize = 32;
+/// Bytes that they may hold beside the newest, since a block is as large as its largest record.
+const KEPT_BYTES: usize = 4 << 20;
 
 /// The files, as readers see them.
 #[derive(Debug)]
@@ -160,9 +162,7 @@ impl History {
         let records = block::records(bytes).ok_or_else(|| {
             StoreError::corrupt(path, format!("the block at {} is damaged", block.position))
         })?;
-        let mut kept = self.kept.lock();
-        kept.truncate(KEPT - 1);
-        kept.push_front((block.first, records.clone()));
+        keep(&mut self.kept.lock(), block.first, records.clone());
         Ok(records)
     }
 
@@ -198,6 +198,14 @@ impl State {
     fn block(&self, revision: u64) -> Option<&Block> {
         self.blocks.get(self.blocks.partition_point(|block| block.last < revision))
     }
+}
+
+fn keep(kept: &mut VecDeque<(u64, Bytes)>, first: u64, records: Bytes) {
+    kept.truncate(KEPT - 1);
+    while kept.iter().map(|(_, records)| records.len()).sum::<usize>() > KEPT_BYTES {
+        kept.pop_back();
+    }
+    kept.push_front((first, records));
 }
 
 /// Finds the blocks of a file, from revision `next` up to `revision`; cuts what follows. Gives the
@@ -258,4 +266,18 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<(u64, PathBuf)>, StoreError> 
 
 fn remove(disk: &dyn Disk, path: &Path) -> Result<(), StoreError> {
     disk.remove(path).map_err(|source| StoreError::io("remove", path, source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kept_blocks_are_limited_in_number_and_in_bytes() {
+        for (size, expected) in [(32 << 10, KEPT), (1 << 20, 5)] {
+            let (mut kept, records) = (VecDeque::new(), Bytes::from(vec![0; size]));
+            (0..100).for_each(|first| keep(&mut kept, first, records.clone()));
+            assert_eq!((kept.len(), kept[0].0), (expected, 99));
+        }
+    }
 }
