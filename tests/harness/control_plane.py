@@ -66,6 +66,8 @@ class ControlPlane(contextlib.AbstractContextManager["ControlPlane"]):
         self.servers: dict[int, Daemon] = {}
         self.daemons: list[Daemon] = []
         self.clients: dict[tuple[tuple[int, ...], float], Api] = {}
+        # A command that API servers are started through, such as prlimit.
+        self.server_launcher: tuple[Word, ...] = ()
         # The directory of stock's programs, once its API server runs.
         self.stock: Path | None = None
         # While faults are injected, clients also retry after internal errors.
@@ -112,7 +114,8 @@ class ControlPlane(contextlib.AbstractContextManager["ControlPlane"]):
             --store-client-certificate=member.crt --store-client-key=member.key"""
         if number > 1:
             own += f" --store-join={endpoint(1)}"
-        self.servers[number] = self.start(f"{API_SERVER}-{number}", self.programs / API_SERVER, *own.split(), *flags)
+        command = (*self.server_launcher, self.programs / API_SERVER, *own.split(), *flags)
+        self.servers[number] = self.start(f"{API_SERVER}-{number}", *command)
         Path("servers").write_text("".join(f"https://{endpoint(n)}\n" for n in self.servers if not self.is_stock(n)))
         self.wait_until_ready(number)
 
@@ -123,7 +126,8 @@ class ControlPlane(contextlib.AbstractContextManager["ControlPlane"]):
             --advertise-address=10.99.0.{STOCK} --secure-port={6440 + STOCK}
             --service-account-issuer=test --service-cluster-ip-range=10.96.0.0/16 --authorization-mode=RBAC
             --watch-cache=false --enable-priority-and-fairness=false"""
-        self.servers[STOCK] = self.start(f"{API_SERVER}-{STOCK}", self.stock / API_SERVER, *own.split(), *flags)
+        command = (*self.server_launcher, self.stock / API_SERVER, *own.split(), *flags)
+        self.servers[STOCK] = self.start(f"{API_SERVER}-{STOCK}", *command)
         self.wait_until_ready(STOCK)
 
     def start_component(self, program: str, number: int = 1, *flags: str, user: str = "", name: str = "") -> Daemon:

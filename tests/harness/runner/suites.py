@@ -203,6 +203,8 @@ MANUAL_SUITES = [
     Suite("network-bench", "benchmark: kube-proxy and kube-dns with 10,000 Services",
           'tests/control-plane/network_bench.py --programs "$CORTEN_BIN"',
           (*CONTROL_PLANE, packages("bench")), RELEASE),
+    Suite("tenants-bench", "benchmark: one tenant's heaviest loads beside another tenant, on Corten and on stock",
+          'tests/control-plane/tenants_bench.py "$CORTEN_BIN"', (*CONTROL_PLANE, STOCK, ETCD), RELEASE),
     Suite("idle-writes", "benchmark: disk writes of an idle API server",
           'tests/control-plane/idle_writes.py "$CORTEN_BIN"', CONTROL_PLANE, RELEASE),
 ]
