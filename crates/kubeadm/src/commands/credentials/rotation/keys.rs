@@ -53,8 +53,7 @@ pub(super) fn generate(
         }
         Credential::ServiceAccountKey => {
             let key = KeyPair::generate().context("cannot generate the ServiceAccount key")?;
-            let id = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(key.subject_public_key_info()));
-            (vec![("sa.pub", key.public_key_pem()), ("sa.key", key.serialize_pem())], id)
+            (vec![("sa.pub", key.public_key_pem()), ("sa.key", key.serialize_pem())], key_id(&key))
         }
         Credential::SecretsKey => {
             let secret = BASE64_STANDARD.encode(rand::random::<[u8; 32]>());
@@ -64,6 +63,32 @@ pub(super) fn generate(
         }
     };
     Ok((files.into_iter().map(|(name, text)| (name.to_owned(), text)).collect(), public))
+}
+
+/// The keys of `step`, if this host signs with them already, as one that joined after the switch does.
+pub(super) fn in_use(host: &Host, step: &Step) -> anyhow::Result<Option<Keys>> {
+    let file = |name: &str| read(&host.pki.join(name));
+    let first = |pem: &str| bundle::merge(bundle::blocks(pem).first().copied().unwrap_or_default(), "");
+    let pairs: &[(&str, &str)] = match step.credential {
+        Credential::Ca if first(&file("ca.crt")?) == first(&step.public) => {
+            &[("ca.crt", "ca.key"), ("front-proxy-ca.crt", "front-proxy-ca.key")]
+        }
+        Credential::ServiceAccountKey
+            if KeyPair::from_pem(&file("sa.key")?).is_ok_and(|key| key_id(&key) == step.public) =>
+        {
+            &[("sa.pub", "sa.key")]
+        }
+        _ => return Ok(None),
+    };
+    let mut keys = Keys::new();
+    for &(public, private) in pairs {
+        keys.extend([(public.to_owned(), first(&file(public)?)), (private.to_owned(), file(private)?)]);
+    }
+    Ok(Some(keys))
+}
+
+fn key_id(key: &KeyPair) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(key.subject_public_key_info()))
 }
 
 /// An X25519 private key.

@@ -188,9 +188,11 @@ async fn begin(
             "another rotation is unfinished; first run: kubeadm certs rotate {other}"
         );
         let state = State::read(host)?;
-        if state.id == *id && !state.keys.is_empty() {
+        let is_journaled = state.id == *id && !state.keys.is_empty();
+        let held = if is_journaled { Some(state.keys) } else { keys::in_use(host, &announced.step)? };
+        if let Some(keys) = held {
             say("[rotate] Resuming the unfinished rotation");
-            return Ok((announced.clone(), state.keys));
+            return Ok((announced.clone(), keys));
         }
         say("[rotate] This host lacks the keys of the unfinished rotation; starting again with new ones");
     }

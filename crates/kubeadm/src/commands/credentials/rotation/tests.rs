@@ -153,3 +153,16 @@ fn a_newer_journal_is_refused_by_name() {
     std::fs::write(host.kubelet_pki().join("rotation.json"), r#"{"version": 2}"#).unwrap();
     assert!(State::read(&host).err().unwrap().to_string().contains("rotation.json has version 2"));
 }
+
+#[tokio::test]
+async fn a_host_without_a_journal_finds_the_new_keys_in_its_files() {
+    for credential in [Credential::Ca, Credential::ServiceAccountKey] {
+        let root = tempfile::tempdir().unwrap();
+        let host = control_plane(&root, "host");
+        let rotation = start(&host, credential);
+        carry_out(&host, &rotation, Phase::Trust).await;
+        assert_eq!(keys::in_use(&host, &rotation.0).unwrap(), None, "{credential}");
+        carry_out(&host, &rotation, Phase::Switch).await;
+        assert_eq!(keys::in_use(&host, &rotation.0).unwrap(), Some(rotation.1), "{credential}");
+    }
+}
