@@ -98,6 +98,9 @@ fn identify(host: &Host, target: &str, say: &dyn Fn(&str)) -> anyhow::Result<(St
                  file or ID, revoke that too",
             );
         }
+        say(
+            "\t[WARNING Revocation]: kubeadm cannot tell whether a certificate has this digest; check it for typos",
+        );
         return Ok((digest.to_ascii_lowercase(), "given by its digest".to_owned()));
     }
     let pem = if Path::new(target).is_file() {
