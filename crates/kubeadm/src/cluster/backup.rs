@@ -23,6 +23,7 @@ pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const NAME: &str = "corten-backup";
 /// The passphrase's file in `/etc/kubernetes`.
 pub(crate) const PASSPHRASE_FILE: &str = "backup-passphrase";
+pub(crate) const GENERATION_FILE: &str = "backup-generation.json";
 pub(crate) const SHORTEST_PASSPHRASE: usize = 8;
 /// A week of the default schedule.
 pub(crate) const DEFAULT_KEEP: usize = 14;
@@ -86,9 +87,20 @@ pub(crate) struct S3Access {
 /// The Secret. It outlives the schedule, because existing backups need it.
 pub(crate) struct Keys {
     pub(crate) passphrase: Vec<u8>,
+    /// How often the passphrase has changed.
+    generation: u64,
     /// Nodes get this instead of the passphrase, which would give them the CA's key.
     pub(crate) restic_password: String,
     pub(crate) s3: Option<S3Access>,
+}
+
+/// The generation of a host's passphrase. It outlasts a rollback of the Secret.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct HostGeneration {
+    /// Identifies the cluster: it never changes.
+    restic_password: String,
+    generation: u64,
 }
 
 impl Keys {
@@ -98,7 +110,40 @@ impl Keys {
         let existing = fs::read(passphrase_file(host)).ok();
         let existing = existing.filter(|bytes| bytes.trim_ascii().len() >= SHORTEST_PASSPHRASE);
         let passphrase = existing.unwrap_or_else(|| (random() + "\n").into_bytes());
-        Self { passphrase, restic_password: random(), s3: None }
+        Self { passphrase, generation: 0, restic_password: random(), s3: None }
+    }
+
+    pub(crate) fn set_passphrase(&mut self, passphrase: Vec<u8>) {
+        self.generation += u64::from(passphrase != self.passphrase);
+        self.passphrase = passphrase;
+    }
+
+    /// Loads the keys, and gives the host their passphrase. If a restore has brought back a replaced
+    /// passphrase, the Secret gets the host's instead.
+    pub(crate) async fn synchronize(
+        host: &Host,
+        client: &Client,
+        now: Timestamp,
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(mut keys) = Self::load(client).await? else { return Ok(None) };
+        if keys.take_newer_passphrase(host)? {
+            keys.store(client).await?;
+        }
+        keys.save_passphrase(host, now)?;
+        Ok(Some(keys))
+    }
+
+    fn take_newer_passphrase(&mut self, host: &Host) -> anyhow::Result<bool> {
+        let path = host.configuration.join(GENERATION_FILE);
+        let (Ok(json), Ok(passphrase)) = (fs::read(&path), fs::read(passphrase_file(host))) else {
+            return Ok(false);
+        };
+        let own: HostGeneration = decode(&json, &path.display().to_string())?;
+        let is_newer = own.restic_password == self.restic_password && own.generation > self.generation;
+        if is_newer {
+            (self.passphrase, self.generation) = (passphrase, own.generation);
+        }
+        Ok(is_newer)
     }
 
     pub(crate) async fn load(client: &Client) -> anyhow::Result<Option<Self>> {
@@ -112,6 +157,7 @@ impl Keys {
         check_version(String::from_utf8(take("version")?)?.parse()?, &what)?;
         Ok(Some(Self {
             passphrase: take("passphrase")?,
+            generation: String::from_utf8(take("generation")?)?.parse()?,
             restic_password: String::from_utf8(take("restic-password")?)?,
             s3: s3.map(|json| decode(&json.0, &what)).transpose()?,
         }))
@@ -121,6 +167,7 @@ impl Keys {
         let mut entries = vec![
             ("version", VERSION.to_string().into_bytes()),
             ("passphrase", self.passphrase.clone()),
+            ("generation", self.generation.to_string().into_bytes()),
             ("restic-password", self.restic_password.clone().into_bytes()),
         ];
         if let Some(access) = &self.s3 {
@@ -134,15 +181,14 @@ impl Keys {
     /// Writes the passphrase to the host. Another one is set aside, because older backups need it.
     pub(crate) fn save_passphrase(&self, host: &Host, now: Timestamp) -> anyhow::Result<()> {
         let path = passphrase_file(host);
-        match fs::read(&path) {
-            Ok(old) if old == self.passphrase => return Ok(()),
-            Ok(old) => {
-                let aside = path.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
-                files::write(&aside, old, 0o600)?;
-            }
-            Err(_) => {}
+        if let Some(old) = fs::read(&path).ok().filter(|old| *old != self.passphrase) {
+            let aside = path.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
+            files::write(&aside, old, 0o600)?;
         }
-        files::write(&path, &self.passphrase, 0o600)
+        files::write(&path, &self.passphrase, 0o600)?;
+        let own =
+            HostGeneration { restic_password: self.restic_password.clone(), generation: self.generation };
+        files::write(&host.configuration.join(GENERATION_FILE), encode(&own)?, 0o600)
     }
 }
 
@@ -229,6 +275,31 @@ mod tests {
     }
 
     #[test]
+    fn a_rollback_does_not_bring_a_replaced_passphrase_back() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let (mut current, mut foreign) = (Keys::generate(&host), Keys::generate(&host));
+        let mut restored = Keys { restic_password: current.restic_password.clone(), ..Keys::generate(&host) };
+        current.set_passphrase(b"the new passphrase\n".to_vec());
+        current.save_passphrase(&host, fixtures::NOW).unwrap();
+        assert!(restored.take_newer_passphrase(&host).unwrap());
+        assert_eq!(restored.passphrase, current.passphrase);
+        assert!(!foreign.take_newer_passphrase(&host).unwrap());
+        restored.set_passphrase(b"changed on another host\n".to_vec());
+        assert!(!restored.take_newer_passphrase(&host).unwrap());
+    }
+
+    #[test]
+    fn a_passphrase_that_the_operator_wrote_becomes_private() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        files::write(&passphrase_file(&host), "correct horse", 0o644).unwrap();
+        Keys::generate(&host).save_passphrase(&host, fixtures::NOW).unwrap();
+        assert_eq!(fs::metadata(passphrase_file(&host)).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
     fn a_replaced_passphrase_stays_on_the_host() {
         let root = tempfile::tempdir().unwrap();
         let host = fixtures::host(root.path());
@@ -239,7 +310,7 @@ mod tests {
         let saved =
             fs::read_dir(&host.configuration).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
         let saved: Vec<_> = saved.collect();
-        assert!(saved.len() == 2 && saved.contains(&first.passphrase));
+        assert!(saved.len() == 3 && saved.contains(&first.passphrase));
         assert_eq!(Keys::generate(&host).passphrase, second.passphrase);
     }
 }

@@ -164,7 +164,11 @@ impl Runner<'_> {
 
     /// The cluster's keys, which only a control plane uses.
     async fn keys(&self, options: &BackupOptions, is_scheduled: bool) -> anyhow::Result<Option<Keys>> {
-        let loaded = if self.has_pki { Keys::load(&self.client).await } else { Ok(None) };
+        let loaded = if self.has_pki {
+            Keys::synchronize(self.host, &self.client, self.clock.now()).await
+        } else {
+            Ok(None)
+        };
         if is_scheduled || options.volumes == Some(true) {
             return loaded?.map(Some).context(
                 "the cluster has no backup passphrase, or this is not root on a control plane; set one with \
@@ -215,7 +219,6 @@ impl Runner<'_> {
     }
 
     fn cluster_passphrase(&self, keys: &Keys) -> anyhow::Result<Passphrase> {
-        keys.save_passphrase(self.host, self.clock.now())?;
         // `kubeadm reset` keeps the passphrase on a host that has this directory.
         let directory = settings::directory(self.host);
         fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;

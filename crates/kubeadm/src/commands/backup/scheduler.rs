@@ -44,7 +44,7 @@ pub async fn set_schedule(
     calendar::next_elapse(expression).context("--schedule")?;
     let client = Client::new(session, "kubeadm")?.with_timeout(REQUEST_TIMEOUT);
     let previous = Schedule::load(&client).await?;
-    let stored = Keys::load(&client).await?;
+    let stored = Keys::synchronize(host, &client, clock.now()).await?;
     let is_generated = stored.is_none() && options.passphrase_file.is_none();
     let mut keys = stored.unwrap_or_else(|| Keys::generate(host));
     let directory =
@@ -66,7 +66,7 @@ pub async fn set_schedule(
         first_run: clock.now(),
     };
     if let Some(file) = &options.passphrase_file {
-        keys.passphrase = Passphrase::read(file)?.to_line();
+        keys.set_passphrase(Passphrase::read(file)?.to_line());
     }
     if schedule.volumes {
         volumes::check_restic().await?;
@@ -74,8 +74,8 @@ pub async fn set_schedule(
     let destination = Destination::open(location, &options.s3, keys.s3.as_ref())?;
     destination.check_writable().await.context("the schedule was not changed")?;
     keys.s3 = destination.access.or(keys.s3);
-    keys.save_passphrase(host, clock.now())?;
     keys.store(&client).await?;
+    keys.save_passphrase(host, clock.now())?;
     schedule.store(&client).await?;
     install_service(host, console.say)?;
     describe(host, &schedule, console.say);
@@ -185,9 +185,7 @@ async fn check(
     let Some(mut map) = found else { return Ok(()) };
     let Some(schedule) = Schedule::of(&map)? else { return Ok(()) };
     if installed.as_ref() != Some(&schedule) {
-        if let Some(keys) = Keys::load(&client).await? {
-            keys.save_passphrase(host, now)?;
-        }
+        Keys::synchronize(host, &client, now).await?;
         install_service(host, say)?;
         *installed = Some(schedule.clone());
     }

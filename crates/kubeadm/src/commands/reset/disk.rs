@@ -119,6 +119,7 @@ fn files(host: &Host) -> Vec<PathBuf> {
     );
     files.push(host.configuration.join(crate::host::REBUILDING_FILE));
     files.push(host.configuration.join(crate::host::RECONFIGURING_FILE));
+    files.push(host.configuration.join(backup::GENERATION_FILE));
     // The kubelet writes it for graceful node shutdown.
     files.push(host.units.with_file_name("logind.conf.d/99-kubelet.conf"));
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
