@@ -191,6 +191,9 @@ pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
         let source = Source::fetch(&host, &file, &s3, &say).await?;
         if options.passphrase.is_none() {
             options.passphrase = source.host_passphrase(&host)?;
+            if options.passphrase.is_some() {
+                say("[restore] Using the cluster's passphrase; for an earlier one, give --passphrase-file");
+            }
         }
         let now = SystemClock.now();
         backup::restore_confirmed(&host, source.path(), &options, now, replaces_cluster, &confirm, &say)

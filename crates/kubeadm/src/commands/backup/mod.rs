@@ -228,13 +228,17 @@ async fn download(
     progress: &dyn Fn(u64, u64),
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> anyhow::Result<()> {
-    let mut done = 0;
+    let (mut done, mut unwritten) = (0, None);
     let taken = client.backup(|part, left| {
         done += part.len() as u64;
         progress(done, done + left);
-        write(&part)
+        write(&part).inspect_err(|error| unwritten = Some(error.to_string()))
     });
-    taken.await.map(drop).context("cannot back up the store")
+    let taken = taken.await;
+    if let Some(error) = unwritten {
+        anyhow::bail!("cannot write to the backup's destination: {error}");
+    }
+    taken.map(drop).context("cannot back up the store")
 }
 
 /// Creates a file with mode 0600 that gets its name once it is complete and durable; returns its size.

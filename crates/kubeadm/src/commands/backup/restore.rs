@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -111,7 +111,7 @@ pub async fn restore_confirmed(
     let _lock = rollback::lock(parent)?;
     let staging = tempfile::TempDir::with_prefix_in(rollback::STAGING_PREFIX, parent)?;
     let store = staging.path().join("store");
-    let manifest =
+    let (manifest, summary) =
         unpack(host, backup, options, &store).context("the backup was not restored; nothing was changed")?;
     let is_installed = host.units.join(UNIT).exists();
     ensure!(
@@ -122,6 +122,7 @@ pub async fn restore_confirmed(
     let is_complete = is_installed && !rollback::rebuilding_file(host).exists();
     let others =
         Rollback::confirm(host, &manifest, &store, is_complete, replaces_cluster, confirm, say).await?;
+    say(summary.trim_end());
     match (&manifest.control_plane, manifest.has_ca_of(host)) {
         (Some(lost), _) if !is_complete => {
             rebuild(host, (&manifest, lost), &store, options, others.is_separate, now, say).await?;
@@ -147,8 +148,13 @@ pub async fn restore_confirmed(
     Ok(())
 }
 
-/// Verifies the backup, and makes the data directory `store` from it.
-fn unpack(host: &Host, backup: &Path, options: &RestoreOptions, store: &Path) -> anyhow::Result<Manifest> {
+/// Verifies the backup, and makes the data directory `store` from it. Also returns a line about its revision.
+fn unpack(
+    host: &Host,
+    backup: &Path,
+    options: &RestoreOptions,
+    store: &Path,
+) -> anyhow::Result<(Manifest, String)> {
     let mut decrypted = tempfile::NamedTempFile::new_in(store.with_file_name(""))?;
     let (manifest, snapshot) = if archive::is_encrypted(backup)? {
         let passphrase = options.passphrase.as_ref().context("it is encrypted; give --passphrase-file")?;
@@ -161,14 +167,11 @@ fn unpack(host: &Host, backup: &Path, options: &RestoreOptions, store: &Path) ->
     command.arg("restore").arg("--backup").arg(snapshot).arg("--data-dir").arg(store);
     command.args(options.moment.revision.map(|revision| format!("--revision={revision}")));
     command.args(options.moment.time.map(|time| format!("--time={time}")));
-    ensure!(
-        command.status().context("cannot run kube-apiserver restore")?.success(),
-        "kube-apiserver restore failed"
-    );
-    manifest.map_or_else(
-        || Ok(Manifest::default()),
-        |json| serde_json::from_slice(&json).context("cannot read its manifest"),
-    )
+    let output = command.stderr(Stdio::inherit()).output().context("cannot run kube-apiserver restore")?;
+    ensure!(output.status.success(), "kube-apiserver restore failed");
+    let manifest = manifest.map(|json| serde_json::from_slice(&json)).transpose();
+    let summary = String::from_utf8_lossy(&output.stdout).into_owned();
+    Ok((manifest.context("cannot read its manifest")?.unwrap_or_default(), summary))
 }
 
 /// Once the data directory is aside, the API server or the next restore can finish the swap.
