@@ -16,8 +16,10 @@ pub(super) fn if_missing<K: api::Resource>(
     name: &str,
 ) -> Option<Finding> {
     let names = snapshot.names::<K>(namespace).ok()?;
-    let hint =
-        closest(name, &names).map(|similar| format!("a {} with a similar name exists: {similar}", K::KIND));
+    // The names of Nodes are alike.
+    let hint = closest(name, &names)
+        .filter(|_| K::KIND != "Node")
+        .map(|similar| format!("a {} with a similar name exists: {similar}", K::KIND));
     (!names.contains(&name)).then(|| not_found(&ObjectRef::new::<K>(namespace, name)).details(hint))
 }
 
@@ -65,6 +67,12 @@ pub(super) fn not_found(object: &ObjectRef) -> Finding {
         )
         .details(errors)
         .remedy("correct the reference to it");
+    }
+    if object.kind == "Node" {
+        return Finding::failing("NodeNotFound", "does not exist").remedy(
+            "if the host is gone, its Pods are deleted within a minute; restore its local volumes with kubeadm \
+             restore --volumes --to-node NODE. Otherwise restart its kubelet, or correct the Pod's nodeName",
+        );
     }
     Finding::failing(&format!("{}NotFound", object.kind), "does not exist")
         .remedy(format!("create the {}, or correct the reference to it", object.kind))

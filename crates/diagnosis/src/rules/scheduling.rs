@@ -222,9 +222,13 @@ fn remove_obstacle(
             "add a Node, run fewer replicas, or drop the required pod anti-affinity".into(),
             relax("podAntiAffinity"),
         ),
-        Obstacle::Volume(volume) => {
-            (format!("restore the Node of PersistentVolume {volume}, or use another claim"), None)
-        }
+        Obstacle::Volume(volume) => (
+            format!(
+                "bring back the Node of PersistentVolume {volume}, or use another claim. If a local-path volume is \
+                 in a backup: kubeadm restore --volumes --to-node NODE"
+            ),
+            None,
+        ),
         Obstacle::HostPort { port, .. } => {
             let container =
                 containers(pod).find(|&container| items(at!(container.ports)).any(|own| own == *port));

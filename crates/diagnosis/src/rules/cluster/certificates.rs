@@ -62,6 +62,22 @@ pub(super) fn authority(snapshot: &Snapshot) -> Option<Link> {
     Some(finding.remedy("run on a control plane: kubeadm certs rotate ca").about(map.reference()))
 }
 
+/// A rotation whose old credential is still accepted.
+pub(super) fn rotation(snapshot: &Snapshot) -> Option<Link> {
+    let map = snapshot.get::<ConfigMap>("kube-system", "kubeadm-rotation").ok()??;
+    let announced: serde_json::Value = serde_json::from_str(lookup(at!(map.data), "rotation")?).ok()?;
+    let credential = ["ca", "service-account-key", "secrets-key"]
+        .into_iter()
+        .find(|name| announced["step"]["credential"] == *name)?;
+    let finding =
+        Finding::failing("RotationUnfinished", format!("records an unfinished rotation of the {credential}"))
+            .details(["the old credential is still accepted"])
+            .remedy(format!(
+                "unless it is still running, run on a control plane: kubeadm certs rotate {credential}"
+            ));
+    Some(finding.about(map.reference()))
+}
+
 /// The user's own client certificate.
 pub(super) fn kubeconfig(snapshot: &Snapshot) -> Option<Link> {
     let leaf = *Validity::of_each(snapshot.client_certificate.as_deref()?).first()?;

@@ -26,6 +26,7 @@ pub(crate) fn faults(snapshot: &Snapshot) -> Vec<Link> {
     let mut links = store::faults(snapshot);
     links.extend(backups::faults(snapshot));
     links.extend(certificates::authority(snapshot));
+    links.extend(certificates::rotation(snapshot));
     links.extend(certificates::kubeconfig(snapshot));
     links.extend(certificates::on_hosts(snapshot, &nodes));
     links.extend(versions::faults(snapshot, &nodes, |_| true));

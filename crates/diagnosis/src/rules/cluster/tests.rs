@@ -307,3 +307,12 @@ async fn a_named_node_has_the_faults_of_its_host() {
     assert_eq!(found, ["StoreDiskFull", "CertificateExpiring"]);
     assert!(cause.health.is_problem());
 }
+
+#[tokio::test]
+async fn an_unfinished_rotation_names_its_command() {
+    let rotation = json!({"version": 1, "step": {"id": "1", "credential": "ca", "phase": "Switch"}});
+    let report =
+        Server::new().with_map("kubeadm-rotation", json!({"rotation": rotation.to_string()})).scan().await;
+    assert_eq!(reasons(&report), "RotationUnfinished");
+    assert!(text(&report).contains("kubeadm certs rotate ca"), "{report:?}");
+}
