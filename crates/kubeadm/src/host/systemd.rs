@@ -12,6 +12,8 @@ use crate::host::units::Unit;
 
 /// How long a daemon may take to become ready, on a slow machine too.
 pub const START_TIMEOUT: Duration = Duration::from_mins(5);
+/// How long a restart that another process has begun is waited for.
+const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
 /// Polling backs off between these intervals: on a slow machine `systemctl` competes with the daemon.
 const POLL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
 /// Restarts after which a starting unit is taken to be in a crash loop.
@@ -50,7 +52,8 @@ struct State {
 impl State {
     fn of(unit: &str) -> Self {
         Self::parse(
-            &systemctl(&["show", "--property=ActiveState,StatusText,NRestarts", unit]).unwrap_or_default(),
+            &systemctl(&["show", "--property=ActiveState,StatusText,NRestarts,Job", unit])
+                .unwrap_or_default(),
         )
     }
 
@@ -58,6 +61,7 @@ impl State {
         let property = |name: &str| shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         Self {
             is_ready: property("ActiveState") == Some("active")
+                && property("Job").is_none_or(str::is_empty)
                 && property("StatusText") != Some(daemon::systemd::STATUS_STARTING),
             restarts: property("NRestarts").and_then(|count| count.parse().ok()).unwrap_or(0),
         }
@@ -102,8 +106,21 @@ pub async fn start(unit: &str, patience: Duration) -> anyhow::Result<()> {
 /// # Errors
 /// It is not ready in time; the message has its last words.
 pub async fn restart(unit: &str, patience: Duration) -> anyhow::Result<()> {
-    systemctl(&["stop", unit])?;
+    // One job, which systemd finishes even if this process is killed.
+    systemctl(&["restart", "--no-block", unit])?;
     start(unit, patience).await
+}
+
+/// Waits for a start or restart that an interrupted command has left under way.
+pub(crate) async fn wait_for_job(unit: &str) {
+    let started = tokio::time::Instant::now();
+    let is_under_way = || {
+        let shown = systemctl(&["show", "--value", "--property=Job,StatusText", unit]).unwrap_or_default();
+        shown.lines().any(|line| line == daemon::systemd::STATUS_STARTING || line.parse::<u32>().is_ok())
+    };
+    while is_under_way() && started.elapsed() < RESTART_TIMEOUT {
+        tokio::time::sleep(POLL.0 * 5).await;
+    }
 }
 
 fn last_words(unit: &str) -> String {
@@ -156,5 +173,7 @@ mod tests {
             let state = State::parse(&format!("NRestarts=3\nStatusText={status}\nActiveState={active}\n"));
             assert_eq!(state, State { is_ready, restarts: 3 }, "{active} {status}");
         }
+        assert!(!State::parse("ActiveState=active\nJob=7\n").is_ready);
+        assert!(State::parse("ActiveState=active\nJob=\n").is_ready);
     }
 }

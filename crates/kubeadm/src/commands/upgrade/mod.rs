@@ -94,6 +94,7 @@ fn release_of(version: &str) -> Option<Vec<u64>> {
 impl Plan {
     async fn check(&self, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         if self.installation.control_plane.is_some() {
+            systemd::wait_for_job("kube-apiserver.service").await;
             return self.check_members(say).await;
         }
         let version = self.client.server_version().await.context("cannot get the API server's version")?;
