@@ -149,6 +149,8 @@ SLOW_SUITES = [
           CONTROL_PLANE, RELEASE),
     Suite("authorization", "records the authorization matrix from a stock API server, and compares",
           'tests/authorization/run "$(command -v kube-apiserver)"', (USER_NAMESPACES, STOCK, ETCD, COMPILER)),
+    Suite("work", "counted work at n and 10 n, for every list and map of the catalogue",
+          "CORTEN_WORK_SUITE=all cargo test --locked --workspace --test work", (COMPILER,)),
     Suite("extremes", "extreme values in every field, on real daemons", 'tests/extremes/run "$CORTEN_BIN"',
           (USER_NAMESPACES, COMPILER), DEBUG),
     *(Suite(f"network-{name}", f"two subnets behind a router: {subject}", f'tests/network "$CORTEN_BIN" {name}',
