@@ -130,6 +130,12 @@ impl Hosts {
         self.join(1, 3)?;
         self.run(WORKER, &self.join_command(1, "")?)?;
         self.are_the_members(&[1, 2, 3])?;
+        // As on a Node that has registered again after a rollback.
+        self.run(WORKER, "ip address add 10.244.99.1/24 dev cni0")?;
+        wait("the earlier pod CIDR leaves the bridge", || {
+            let routes = self.run(WORKER, "ip route show dev cni0")?;
+            Ok(routes.contains("10.244.") && !routes.contains("10.244.99."))
+        })?;
         let refusal = self.host(1)?.refused("kubeadm members recover --force")?;
         ensure!(refusal.contains("has a quorum"), "{refusal}");
         Ok(())

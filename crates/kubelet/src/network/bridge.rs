@@ -17,6 +17,7 @@ use super::conf_dir::{OWN_NAME, default_route};
 use super::configuration::{Attachment, NetworkList};
 use super::ipam::{HostLocalIpam, PreviousAddresses, gateway};
 use super::netlink::{Link, Netlink};
+use super::uplink;
 
 /// Our configuration of the plugin `bridge`; any other is the plugin's business.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -178,6 +179,27 @@ impl Bridge {
             }
         }
         Ok(index)
+    }
+
+    /// Removes the gateways of the node's earlier pod CIDRs, once no Pod needs them. Their routes would hide
+    /// the node that gets such a CIDR next.
+    pub(super) fn remove_former_gateways(&self, index: u32) -> io::Result<()> {
+        let own = uplink::networks().into_iter().filter(|(interface, _)| *interface == self.name);
+        for former in own.map(|(_, network)| network).filter(|network| self.is_former_gateway(*network)) {
+            let leases = HostLocalIpam::new(&self.data).allocated().unwrap_or_default();
+            if !leases.iter().any(|(address, _)| former.contains(address)) {
+                let removed = Netlink::open().and_then(|kernel| kernel.remove_address(index, former));
+                context(&format!("remove {former} from {}", self.name), removed)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_former_gateway(&self, address: IpNet) -> bool {
+        let is_link_local = matches!(address.addr(), IpAddr::V6(ip) if ip.is_unicast_link_local());
+        !is_link_local
+            && address.addr() == gateway(address)
+            && !self.ranges.iter().any(|range| range.contains(&address.addr()))
     }
 
     /// Lets the host reach host ports at 127.0.0.1. kube-proxy keeps Pods away from that address.

@@ -80,7 +80,7 @@ impl HostLocalIpam {
     }
 
     /// Every allocated address, with the file that names its owner.
-    fn allocated(&self) -> io::Result<Vec<(IpAddr, PathBuf)>> {
+    pub(super) fn allocated(&self) -> io::Result<Vec<(IpAddr, PathBuf)>> {
         let mut allocated = Vec::new();
         for entry in std::fs::read_dir(&self.directory)? {
             let entry = entry?;

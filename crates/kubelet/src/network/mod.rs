@@ -140,7 +140,11 @@ impl Network {
         let network = self.configuration().map_err(|error| format!("{error}; correct or remove the file"))?;
         let Some(main) = network.plugins.first() else { return Ok(()) };
         if let Some(bridge) = Bridge::of(&network, main) {
-            return bridge.ensure().map(drop).map_err(|error| error.to_string());
+            let index = bridge.ensure().map_err(|error| error.to_string())?;
+            if let Err(error) = bridge.remove_former_gateways(index) {
+                tracing::warn!(%error, "cannot remove the gateway of an earlier pod CIDR");
+            }
+            return Ok(());
         }
         let (name, directories) = (main["type"].as_str().unwrap_or_default(), &self.settings.bin_dirs);
         if directories.iter().any(|directory| directory.join(name).is_file()) {

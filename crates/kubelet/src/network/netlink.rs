@@ -39,6 +39,18 @@ impl Link<'_> {
     }
 }
 
+fn address_message(index: u32, address: IpNet) -> AddressMessage {
+    let (mut message, ip) = (AddressMessage::default(), address.addr());
+    message.header.family = if ip.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    (message.header.index, message.header.prefix_len) = (index, address.prefix_len());
+    message.attributes = vec![
+        AddressAttribute::Local(ip),
+        AddressAttribute::Address(ip),
+        AddressAttribute::Flags(AddressFlags::Nodad),
+    ];
+    message
+}
+
 pub(super) struct Netlink(OwnedFd);
 
 impl Netlink {
@@ -103,15 +115,11 @@ impl Netlink {
 
     /// Adds an address without duplicate address detection, which IPAM makes unnecessary.
     pub(super) fn add_address(&self, index: u32, address: IpNet) -> nix::Result<()> {
-        let (mut message, ip) = (AddressMessage::default(), address.addr());
-        message.header.family = if ip.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
-        (message.header.index, message.header.prefix_len) = (index, address.prefix_len());
-        message.attributes = vec![
-            AddressAttribute::Local(ip),
-            AddressAttribute::Address(ip),
-            AddressAttribute::Flags(AddressFlags::Nodad),
-        ];
-        self.execute(Request::NewAddress(message), CREATE)
+        self.execute(Request::NewAddress(address_message(index, address)), CREATE)
+    }
+
+    pub(super) fn remove_address(&self, index: u32, address: IpNet) -> nix::Result<()> {
+        self.execute(Request::DelAddress(address_message(index, address)), 0)
     }
 
     pub(super) fn add_default_route(&self, index: u32, gateway: IpAddr) -> nix::Result<()> {

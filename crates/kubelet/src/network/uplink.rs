@@ -2,6 +2,9 @@
 
 use std::net::{IpAddr, UdpSocket};
 
+use ipnet::IpNet;
+use nix::sys::socket::SockaddrStorage;
+
 use super::netlink::Netlink;
 
 /// Name prefixes of interfaces whose addresses no other host reaches.
@@ -43,12 +46,22 @@ fn choose(
 
 /// All addresses, each with the name of its interface.
 fn assigned() -> Vec<(String, IpAddr)> {
+    networks().into_iter().map(|(interface, network)| (interface, network.addr())).collect()
+}
+
+/// All addresses with their prefix lengths, each with the name of its interface.
+pub(super) fn networks() -> Vec<(String, IpNet)> {
+    let ip = |address: SockaddrStorage| {
+        let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+        ipv4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
+    };
     let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
     interfaces
         .filter_map(|interface| {
-            let address = interface.address?;
-            let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-            Some((interface.interface_name, ipv4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))?))
+            let address = ip(interface.address?)?;
+            let network =
+                interface.netmask.and_then(ip).and_then(|mask| IpNet::with_netmask(address, mask).ok());
+            Some((interface.interface_name, network.unwrap_or_else(|| address.into())))
         })
         .collect()
 }
