@@ -117,6 +117,32 @@ async fn a_member_that_was_left_behind_follows_the_recovered_one() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_missed_a_rotation_does_not_join_the_successor() -> anyhow::Result<()> {
+    let mut first = named("first", None).await?;
+    let mut second = named("second", Some(&first)).await?;
+    have_voters(&second, 2).await?;
+    first.stop().await?;
+    let keys = std::fs::read_to_string(first.folder().join("pki/sa.pub"))?
+        + &rcgen::KeyPair::generate()?.public_key_pem();
+    std::fs::write(first.folder().join("pki/sa.pub"), &keys)?;
+    std::fs::write(first.folder().join("store/recover"), "")?;
+    first.restart().await?;
+    is_superseded(&second).await?;
+
+    let (client, folder) = (first.admin()?, second.folder().to_owned());
+    let copy_keys_later = async {
+        poll("the data is moved aside", TIMEOUT, async || holds(!folder.join("store/state").exists()))
+            .await?;
+        // Two attempts to join.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        ensure!(client.members().await?.len() == 1, "it joined without the new key");
+        Ok(std::fs::write(folder.join("pki/sa.pub"), &keys)?)
+    };
+    tokio::try_join!(copy_keys_later, second.restart())?;
+    have_voters(&first, 2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_member_of_a_related_cluster_can_be_a_successor() -> anyhow::Result<()> {
     let plane = ControlPlane::start().await?;
     let id = plane.admin()?.store_report().await?.cluster.id;

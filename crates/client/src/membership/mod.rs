@@ -154,6 +154,8 @@ pub struct Report {
     pub hosts: BTreeMap<u64, MemberHost>,
     /// The store quota; only at [`REPORT_PATH`].
     pub quota: Option<QuotaUsage>,
+    /// Digests of the server's encryption and ServiceAccount keys; only for a member that has yet to open its store.
+    pub key_digests: Vec<String>,
 }
 
 impl Report {

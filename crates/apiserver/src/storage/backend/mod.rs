@@ -80,7 +80,8 @@ impl StorageBackend {
         config.address =
             SocketAddr::new(flags.store.store_advertise_address.unwrap_or(flags.advertise_address), port)
                 .to_string();
-        let membership = Membership::load(&config, peer_files(flags), shell)?;
+        let membership =
+            Membership::load(&config, peer_files(flags), membership::KeyFiles::of(flags), shell)?;
         doorway.serve_reports(Arc::clone(&membership));
         if membership.is_superseded() {
             doorway.port_needed.notify_one();

@@ -5,6 +5,7 @@
 //! could come from any holder of a serving certificate, such as a kubelet at a former member's address.
 //! So a successor that hears from a predecessor sends its own report before it responds.
 
+mod keys;
 mod node_deletion;
 mod rejoin;
 mod view;
@@ -28,6 +29,7 @@ use parking_lot::Mutex;
 use store::{Embedded, MemberId, Members, Role};
 use tokio::time::Instant;
 
+pub(super) use self::keys::KeyFiles;
 use crate::storage::quota::StoreQuota;
 use crate::storage::watch_cache::WatchCache;
 
@@ -82,6 +84,7 @@ pub(super) struct Membership {
     name: String,
     address: String,
     files: ClientFiles,
+    keys: KeyFiles,
     clock: Arc<dyn Clock>,
     file: Mutex<MemberFile>,
     /// The file's content on disk. The lock orders the writes.
@@ -102,6 +105,7 @@ impl Membership {
     pub(super) fn load(
         config: &store::Config,
         files: ClientFiles,
+        keys: KeyFiles,
         shell: &Shell,
     ) -> anyhow::Result<Arc<Self>> {
         let dir = &config.data_dir;
@@ -121,6 +125,7 @@ impl Membership {
             name: config.name.clone(),
             address: config.address.clone(),
             files,
+            keys,
             clock: Arc::clone(&shell.clock),
             is_superseded: AtomicBool::new(saved.successor.is_some()),
             file: Mutex::new(MemberFile { is_founding, ..saved.clone() }),
@@ -214,7 +219,8 @@ impl Membership {
             }
             view::Relation::Behind | view::Relation::Other => {}
         }
-        self.report()
+        let key_digests = if other.member == 0 { self.keys.digests() } else { Vec::new() };
+        Report { key_digests, ..self.report() }
     }
 
     fn store(&self) -> Option<Arc<Embedded>> {
@@ -258,6 +264,7 @@ impl Membership {
             health: cluster.members.iter().map(|member| (member.id, health(member.id))).collect(),
             cluster,
             quota: None,
+            key_digests: Vec::new(),
         }
     }
 

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
-use client::membership::MemberFile;
+use anyhow::{Context as _, anyhow, bail, ensure};
+use client::membership::{self, Answer, MemberFile};
 use jiff::Timestamp;
 
-use super::Membership;
+use super::{Membership, PROBE_TIMEOUT};
 use crate::storage::backend::join;
 
 const RETRY: Duration = Duration::from_secs(1);
@@ -64,12 +64,30 @@ impl Membership {
         }
         let mut outcome = Err(anyhow!("no other member is known"));
         for member in &members {
-            outcome = join::ensure(&member.address, config, self.files.clone()).await;
+            outcome = match self.check_keys(&member.address).await {
+                Ok(()) => join::ensure(&member.address, config, self.files.clone()).await,
+                refused => refused,
+            };
             if outcome.is_ok() {
                 break;
             }
         }
         outcome
+    }
+
+    /// A member that cannot serve must not get a vote, for the successor's quorum would depend on it.
+    async fn check_keys(&self, address: &str) -> anyhow::Result<()> {
+        let answer = membership::exchange(address, &self.files, &self.report(), PROBE_TIMEOUT).await;
+        let Answer::Report(other) = answer.with_context(|| format!("no answer from {address}"))? else {
+            return Ok(());
+        };
+        let own = self.keys.digests();
+        ensure!(
+            other.key_digests.iter().all(|digest| own.contains(digest)),
+            "{address} has an encryption or ServiceAccount key that this host lacks, as after a rotation; run \
+             kubeadm reset here, and join again"
+        );
+        Ok(())
     }
 }
 

@@ -75,6 +75,7 @@ pub async fn rotate(
     );
     let starting = with_retries(host, options, async |client| {
         check_skipped(client, &options.skipped).await?;
+        warn_of_former_members(client, say).await?;
         init::ensure_roles(client).await?;
         begin(host, client, credential, clock, say).await
     });
@@ -165,6 +166,22 @@ async fn check_skipped(client: &Client, skipped: &[String]) -> anyhow::Result<()
             "{name} is a control plane and cannot be skipped; start it, or if it is lost: kubeadm members remove {name}"
         );
         ensure!(client.find::<Node>("", name).await?.is_some(), "--skip: there is no Node {name:?}");
+    }
+    Ok(())
+}
+
+/// After a restore or a recovery, the absent control planes are Nodes but no members.
+async fn warn_of_former_members(client: &Client, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let members = client.members().await.context("cannot list the members of the store")?;
+    let labels = "node-role.kubernetes.io/control-plane".to_owned();
+    for node in client.list::<Node>(&ListOptions { labels, ..ListOptions::default() }).await?.items {
+        let name = node.metadata.name.unwrap_or_default();
+        if members.iter().all(|member| member.name != name) {
+            say(&format!(
+                "\t[WARNING Members]: {name} is no member of the store, so it misses this rotation; if it \
+                 returns, run kubeadm reset there and join it again"
+            ));
+        }
     }
     Ok(())
 }
