@@ -154,7 +154,10 @@ fn renew_with_token(hosts: &[Machine], cause: &str) -> anyhow::Result<()> {
     let refusal = worker.refused("kubeadm certs renew all")?;
     ensure!(refusal.contains(cause) && refusal.contains("--token"), "{refusal}");
     let (_, values) = join.split_once("--token").context("a token")?;
-    worker.run(&format!("kubeadm certs renew all --token{values}"))?;
+    let other = hosts[1].run("sed -n 's|^ *server: https://||p' /etc/kubernetes/super-admin.conf")?;
+    let other = other.trim();
+    worker.run(&format!("kubeadm certs renew all --token{values} --api-server {other}"))?;
+    worker.run(&format!("grep -F 'server: https://{other}' /etc/kubernetes/kubelet.conf"))?;
     ensure!(containers(worker)? == running, "the worker's containers were restarted");
     worker.run("systemctl start kubeadm-monitor")?;
     worker_serves(hosts)

@@ -40,6 +40,9 @@ pub(crate) struct Renew {
     /// SHA-256 hash of the cluster CA's public key, from the join command, if the CA has changed. Repeatable.
     #[arg(long, value_name = "sha256:DIGEST", requires = "token")]
     discovery_token_ca_cert_hash: Vec<Digest>,
+    /// API server to ask, and to use afterwards, if the control plane has moved.
+    #[arg(long, value_name = "HOST:PORT", value_parser = kubeadm::commands::join::endpoint, requires = "token")]
+    api_server: Option<String>,
 }
 
 #[derive(Args)]
@@ -93,7 +96,14 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
             };
             anyhow::ensure!(flags.name == "all", "--token renews all certificates; give the name all");
             let digests = &flags.discovery_token_ca_cert_hash;
-            block_on(renewal::renew_with_token(&host, token, digests, SystemClock.now(), &say))
+            block_on(renewal::renew_with_token(
+                &host,
+                token,
+                digests,
+                flags.api_server.as_deref(),
+                SystemClock.now(),
+                &say,
+            ))
         }
         Command::Revoke(flags) => {
             block_on(revocation::revoke(&flags.host.host()?, &flags.certificate, SystemClock.now(), &say))

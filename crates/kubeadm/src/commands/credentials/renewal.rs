@@ -14,7 +14,9 @@ use crate::cluster::bootstrap_token::Token;
 use crate::cluster::discovery;
 use crate::commands::certs::{self, ManagedCertificate};
 use crate::commands::join;
-use crate::host::{Host, WORKER_DNS_KUBECONFIG, files, installation, node, proxy_identity, systemd};
+use crate::host::{
+    Host, NODE_KUBECONFIGS, WORKER_DNS_KUBECONFIG, files, installation, node, proxy_identity, systemd,
+};
 use crate::pki::certificate::Digest;
 use crate::pki::csr::{self, CertificateRequest};
 use crate::pki::{bundle, kubeconfigs};
@@ -87,7 +89,8 @@ async fn renew_due(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) -> anyhow
 }
 
 /// Renews all certificates of a worker that the cluster no longer accepts, and restarts its daemons, but no
-/// container. With `digests`, it takes the CA from the API server as `kubeadm join` does.
+/// container. With `digests`, it takes the CA from the API server as `kubeadm join` does. With `endpoint`,
+/// the worker moves to that API server.
 ///
 /// # Errors
 /// The token is refused, or the cluster has another CA than this host and `digests` is empty.
@@ -95,6 +98,7 @@ pub async fn renew_with_token(
     host: &Host,
     token: &Token,
     digests: &[Digest],
+    endpoint: Option<&str>,
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
@@ -104,6 +108,9 @@ pub async fn renew_with_token(
     }
     let name = node::installed_name(host)?;
     let mut session = Session::from_file(&host.kubeconfig("kubelet.conf"))?;
+    if let Some(endpoint) = endpoint {
+        (session.server, session.servers_file) = (format!("https://{endpoint}"), None);
+    }
     let trusted = if digests.is_empty() {
         read(&host.pki.join("ca.crt"))?
     } else {
@@ -126,6 +133,11 @@ pub async fn renew_with_token(
     kubeconfigs::update_authority(host)?;
     node::write_client(host, &kubelet)?;
     proxy_identity::install(host, &proxy)?;
+    if let Some(endpoint) = endpoint {
+        for file in NODE_KUBECONFIGS {
+            kubeconfigs::replace_server(&host.kubeconfig(file), None, endpoint)?;
+        }
+    }
     if host.kubeconfig(WORKER_DNS_KUBECONFIG).exists() {
         proxy_identity::share_with_dns(host)?;
     }
@@ -151,7 +163,7 @@ async fn discover(session: &Session, digests: &[Digest]) -> anyhow::Result<Strin
             Err(error) => errors.push(format!("{error:#}")),
         }
     }
-    anyhow::bail!("no API server has shown the CA: {}", errors.join("; "))
+    anyhow::bail!("no API server has shown the CA: {}. If it has moved, give --api-server", errors.join("; "))
 }
 
 #[cfg(test)]
