@@ -98,7 +98,8 @@ async fn select(client: &Client, options: &VolumeOptions) -> anyhow::Result<Vec<
 
 fn needs_work(volume: &Volume, options: &VolumeOptions) -> bool {
     let is_wanted_elsewhere = options.node.as_ref().is_some_and(|node| *node != volume.node);
-    volume.state != State::Present || is_wanted_elsewhere && !options.claims.is_empty()
+    volume.state != State::Present
+        || (is_wanted_elsewhere || options.snapshot.is_some()) && !options.claims.is_empty()
 }
 
 /// The repository of `--dir`, else the one beside the restored backup, else the schedule's.
@@ -219,5 +220,18 @@ mod tests {
         assert_eq!(target(State::Present, db, new), "refused");
         assert_eq!(target(State::Present, db, Some("old")), "untouched");
         assert_eq!(target(State::Present, &[], new), "untouched");
+    }
+
+    #[test]
+    fn a_snapshot_of_a_present_volume_is_refused() {
+        let [name, namespace, claim, path, node] =
+            ["pvc-1", "shop", "db", "/pvc-1", "old"].map(str::to_owned);
+        let volume = Volume { name, namespace, claim, path, node, state: State::Present };
+        let options = VolumeOptions {
+            claims: vec!["shop/db".to_owned()],
+            snapshot: Some("ab".to_owned()),
+            ..VolumeOptions::default()
+        };
+        assert!(needs_work(&volume, &options) && target_node(&volume, &options).is_err());
     }
 }
