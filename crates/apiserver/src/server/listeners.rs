@@ -4,6 +4,7 @@
 //! fail over, and their TLS handshakes do not slow the start.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ const LONGEST_REFUSAL: Duration = Duration::from_secs(30);
 /// Capped by `net.core.somaxconn`. With the usual 128, nodes that reconnect together wait seconds
 /// for their SYN to be retransmitted.
 const BACKLOG: u32 = 65_535;
+/// The unsent bytes that the kernel takes for a connection. With its default of megabytes, a slow reader
+/// would seem stalled for a long time.
+const MAX_UNSENT: u32 = 128 << 10;
 /// Each node connects three times: its kubelet, kube-proxy and kube-dns.
 const MAX_CONNECTIONS: usize = 100_000;
 
@@ -54,6 +58,7 @@ impl Listeners {
         let mut activated = Vec::new();
         for socket in daemon::systemd::listen_sockets() {
             let socket = std::net::TcpListener::from(socket);
+            limit_unsent(&socket).context("cannot use a socket passed by systemd")?;
             let listener = socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket));
             activated.push(start_serving(listener.context("cannot use a socket passed by systemd")?));
         }
@@ -75,9 +80,14 @@ impl Listeners {
     }
 }
 
+fn limit_unsent(listener: &impl AsFd) -> std::io::Result<()> {
+    socket2::SockRef::from(listener).set_tcp_notsent_lowat(MAX_UNSENT)
+}
+
 fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
+    limit_unsent(&socket)?;
     socket.bind(address)?;
     Ok(socket)
 }
