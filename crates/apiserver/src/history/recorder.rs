@@ -167,12 +167,18 @@ impl History {
         let current = self.revisions.store.range(keys.clone()).await?;
         let live = current.kvs.first().map(|kv| kv.mod_revision);
         let revision = live.unwrap_or(current.revision);
-        self.erasures.add(&key, Mark { revision, time: self.clock.now() }).await?;
+        let tiers = [&self.archive.tier, &self.spill.tier];
         let mut found = live.is_some() || !self.revisions.changed_keys(keys, 1..=revision).await?.is_empty();
-        for tier in [&self.archive.tier, &self.spill.tier] {
+        for tier in tiers {
+            found |= !tier.entries(&prefix_of(address), 0).await?.is_empty();
+        }
+        if !found {
+            return Ok(Erasure { revision, exists: false, found });
+        }
+        self.erasures.add(&key, Mark { revision, time: self.clock.now() }).await?;
+        for tier in tiers {
             let mut entries = tier.entries(&prefix_of(address), 0).await?;
             entries.retain(|entry| entry.revision <= revision);
-            found |= !entries.is_empty();
             tier.delete(entries).await?;
         }
         Ok(Erasure { revision, exists: live.is_some(), found })

@@ -139,6 +139,7 @@ async fn an_erased_past_stays_erased() -> anyhow::Result<()> {
         for query in ["", "people=true", &format!("{query}&name=kept"), &format!("{query}&name=gone")] {
             let page = history(&admin, query).await.to_string();
             assert!(!page.contains(MARKER) && page.contains("was erased"), "{query}: {page}");
+            assert!(!page.contains("typo"), "{query}: {page}");
         }
         assert_expired(&admin, "/default/configmaps", leaked).await?;
         let other =

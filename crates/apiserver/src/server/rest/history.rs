@@ -68,7 +68,9 @@ pub(super) async fn erase(
         return Err(Status::bad_request("an erasure needs the resource and the name of one object"));
     };
     let erasure = reader.history.erase(address).await.map_err(|error| store_failed(&error))?;
-    tracing::info!(user = request.user.name, key = address.key(), "erased the past of an object");
+    if erasure.found {
+        tracing::info!(user = request.user.name, key = address.key(), "erased the past of an object");
+    }
     Ok(json(200, &erasure))
 }
 
