@@ -533,12 +533,13 @@ impl ApiService {
         audit::request_options(options);
         let write = Box::pin(self.registry.delete(caller, &allowed.address, options));
         let request = WriteRequest { caller, verb: "delete", target, address: &allowed.address };
-        let deleted = self.run_write(request, 0, write).await?;
-        match &deleted {
-            Deleted::Gone(status) => audit::response_object(200, || status.to_bytes().into()),
-            Deleted::Later(written) => tell(written),
-        }
-        Ok(deleted)
+        Ok(match self.run_write(request, 0, write).await? {
+            Deleted::Gone(status) => {
+                audit::response_object(200, || status.to_bytes().into());
+                Deleted::Gone(status)
+            }
+            Deleted::Later(written) => Deleted::Later(finish(written)),
+        })
     }
 
     /// Deletes what a query selects.
@@ -583,13 +584,8 @@ fn list_json(kind: &Descriptor, listed: &Listed<Entry>) -> Bytes {
 /// Limits the warnings of a write, and records its response for the audit log.
 fn finish(mut written: Written) -> Written {
     crate::request::warnings::limit(&mut written.warnings);
-    tell(&written);
-    written
-}
-
-/// Notes what was written in the request's record.
-fn tell(written: &Written) {
     audit::response_object(if written.created { 201 } else { 200 }, || written.json.clone());
+    written
 }
 
 /// What was written, as its scale.
