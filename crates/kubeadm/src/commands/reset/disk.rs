@@ -120,8 +120,10 @@ fn files(host: &Host) -> Vec<PathBuf> {
     files.push(host.configuration.join(crate::host::REBUILDING_FILE));
     files.push(host.configuration.join(crate::host::RECONFIGURING_FILE));
     files.push(host.configuration.join(backup::GENERATION_FILE));
-    // The kubelet writes it for graceful node shutdown.
-    files.push(host.units.with_file_name("logind.conf.d/99-kubelet.conf"));
+    // The kubelet writes the first for graceful node shutdown; earlier releases wrote the second.
+    files.extend(
+        ["zz", "99"].map(|order| host.units.with_file_name(format!("logind.conf.d/{order}-kubelet.conf"))),
+    );
     files.push(host.cni_configuration.join(OWN_CNI_CONFIGURATION));
     // A host that has taken a backup, to any destination, has one of these directories.
     if !backup::directory(host).exists() && !backup::upgrade_directory(host).exists() {

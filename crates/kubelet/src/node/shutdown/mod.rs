@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use crate::pods::worker::manager::PodManager;
 use crate::pods::worker::stage::Verdict;
 
-/// Where logind's longest delay is raised.
-const LOGIND: &str = "/etc/systemd/logind.conf.d/99-kubelet.conf";
+/// Where logind's longest delay is raised. The name sorts after the drop-in of unattended-upgrades.
+const LOGIND: &str = "/etc/systemd/logind.conf.d/zz-kubelet.conf";
 /// Matches only logind's own signal; any local user can send logind a message of the same name.
 const SHUTDOWN_SIGNAL: &str = "type='signal',sender='org.freedesktop.login1',member='PrepareForShutdown'";
 /// How soon a lost connection to logind is made again.
@@ -68,10 +68,10 @@ pub async fn follow(pods: Arc<PodManager>, periods: Periods, is_ending: watch::S
 
 /// Lets logind wait as long as pods may take.
 async fn raise_limit(time: Duration) -> std::io::Result<()> {
-    let text = format!("[Login]\nInhibitDelayMaxSec={}\n", time.as_secs());
-    if std::fs::read_to_string(LOGIND).is_ok_and(|old| old == text) {
+    if inhibit_delay().await.is_some_and(|limit| limit >= time) {
         return Ok(());
     }
+    let text = format!("[Login]\nInhibitDelayMaxSec={}\n", time.as_secs());
     if let Some(directory) = Path::new(LOGIND).parent() {
         std::fs::create_dir_all(directory)?;
     }
@@ -79,6 +79,15 @@ async fn raise_limit(time: Duration) -> std::io::Result<()> {
     let status =
         Command::new("systemctl").args(["kill", "--signal=HUP", "systemd-logind.service"]).status().await?;
     if status.success() { Ok(()) } else { Err(std::io::Error::other(format!("systemctl kill: {status}"))) }
+}
+
+/// logind's current `InhibitDelayMaxSec`.
+async fn inhibit_delay() -> Option<Duration> {
+    let manager = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
+    let mut command = Command::new("busctl");
+    command.args(["--system", "get-property"]).args(manager).arg("InhibitDelayMaxUSec");
+    let reply = String::from_utf8(command.output().await.ok()?.stdout).ok()?;
+    reply.trim().strip_prefix("t ")?.parse().ok().map(Duration::from_micros)
 }
 
 /// A command that ends when its standard input closes. The kubelet's unit does not kill child processes,
