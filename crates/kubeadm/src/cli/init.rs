@@ -99,7 +99,12 @@ impl Flags {
         Ok(Options {
             address,
             port: self.apiserver_bind_port,
-            extra_names: self.apiserver_cert_extra_sans.clone(),
+            extra_names: self
+                .apiserver_cert_extra_sans
+                .iter()
+                .filter(|name| !name.is_empty())
+                .cloned()
+                .collect(),
             cluster: Cluster {
                 endpoint: self.endpoint()?,
                 pod_range,

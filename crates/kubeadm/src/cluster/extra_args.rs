@@ -175,6 +175,7 @@ impl ExtraArgs {
             });
             daemon.flags.extend(values.iter().map(|value| (name.clone(), value.clone())));
         }
+        yield_default_periods(daemon);
     }
 
     /// Checks the flags of a configured daemon, before its unit is written.
@@ -216,6 +217,17 @@ impl ExtraArgs {
 
 fn managed_by(daemon: &str, flag: &str) -> Option<&'static str> {
     MANAGED.iter().find(|managed| (managed.0, managed.1) == (daemon, flag)).map(|managed| managed.2)
+}
+
+/// Drops the default shutdown periods if the kubelet's configuration file sets one, for flags would win.
+fn yield_default_periods(daemon: &mut Daemon) {
+    let has_defaults = SHUTDOWN_PERIODS.iter().all(|(name, value)| daemon.flag(name) == Some(*value));
+    let Some(path) = daemon.flag("config").filter(|_| has_defaults) else { return };
+    let file = api::yaml::read_text(Path::new(path)).ok().and_then(|text| api::yaml::parse(&text).ok());
+    let mut keys = file.iter().filter_map(serde_json::Value::as_object).flat_map(|fields| fields.keys());
+    if keys.any(|key| key.starts_with("shutdownGracePeriod") || key.starts_with(SHUTDOWN_PERIODS[0].0)) {
+        daemon.flags.retain(|(flag, _)| SHUTDOWN_PERIODS.iter().all(|(name, _)| flag != name));
+    }
 }
 
 #[cfg(test)]
@@ -261,6 +273,12 @@ mod tests {
             arguments(&new),
             ["--shutdown-grace-period=60s", "--shutdown-grace-period-critical-pods=20s"]
         );
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let config = flags(THIS_KUBELET, &format!("config={}", file.path().display()));
+        for (text, count) in [("shutdownGracePeriod: 5m", 1), ("# shutdownGracePeriod: 5m\nmaxPods: 9", 3)] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(arguments(&new.clone().merged(&config)).len(), count, "{text}");
+        }
         let short = flags("kubelet", "shutdown-grace-period=10s");
         assert_eq!(arguments(&short.over_new_cluster_defaults()), ["--shutdown-grace-period=10s"]);
         for (period, is_valid) in [("10s", false), ("0s", true), ("2m", true)] {

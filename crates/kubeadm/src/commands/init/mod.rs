@@ -210,7 +210,7 @@ pub async fn init_with(
     }
     check_attempt(host, options, is_resumed, say)?;
     let installation = options.installation(host, setup);
-    installation.check(&setup.extra_args)?;
+    installation.check(&ExtraArgs::default().changed_by(&setup.extra_args)?)?;
     let progress = Progress::begin(host, &fixed)?;
     credentials::make(host, options, clock.now(), say)?;
     start_control_plane(&installation, say).await?;
