@@ -69,7 +69,9 @@ impl Walk {
         match shape {
             Shape::Struct(id) => {
                 let parent = kind.shape.0.get(*id);
-                if !self.seen.insert((parent.name.clone(), kind.kind == "Pod")) {
+                // The structs of a custom resource have no names of their own.
+                let name = if kind.kind == "Custom" { pointer } else { &parent.name };
+                if !self.seen.insert((name.to_owned(), kind.kind == "Pod")) {
                     return;
                 }
                 for (name, field) in &parent.fields {
