@@ -31,6 +31,15 @@ async fn have_voters(plane: &ControlPlane, count: usize) -> anyhow::Result<()> {
     .await
 }
 
+/// A restart changes a test server's port, so its peer learns of a recovery only if the server knew it.
+async fn has_recorded_its_peer(plane: &ControlPlane) -> anyhow::Result<()> {
+    let data = plane.folder().join("store");
+    poll("the member records its peer", TIMEOUT, async || {
+        holds(MemberFile::read(&data)?.is_some_and(|file| file.cluster.members.len() == 2))
+    })
+    .await
+}
+
 async fn create(client: &Client, name: &str) -> anyhow::Result<()> {
     let map: ConfigMap = serde_json::from_value(json!({"metadata": {"name": name, "namespace": "default"}}))?;
     client.create(&map).await?;
@@ -94,6 +103,7 @@ async fn a_member_that_was_left_behind_follows_the_recovered_one() -> anyhow::Re
     let mut second = named("second", Some(&first)).await?;
     have_voters(&second, 2).await?;
     create(&first.admin()?, "before").await?;
+    has_recorded_its_peer(&first).await?;
     first.stop().await?;
 
     let client = second.admin()?;
@@ -121,6 +131,7 @@ async fn a_member_that_missed_a_rotation_does_not_join_the_successor() -> anyhow
     let mut first = named("first", None).await?;
     let mut second = named("second", Some(&first)).await?;
     have_voters(&second, 2).await?;
+    has_recorded_its_peer(&first).await?;
     first.stop().await?;
     let keys = std::fs::read_to_string(first.folder().join("pki/sa.pub"))?
         + &rcgen::KeyPair::generate()?.public_key_pem();
