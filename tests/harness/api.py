@@ -7,6 +7,7 @@ import random
 import select
 import ssl
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -20,6 +21,8 @@ APPLY_PATCH = "application/apply-patch+yaml"
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 CONNECTION_ERRORS = (OSError, http.client.HTTPException)
+# The API server closes a connection after 30 idle seconds, and would lose a request that is sent just then.
+LONGEST_IDLE_SECONDS = 20
 DEFAULT = "/api/v1/namespaces/default"
 CONFIG_MAPS, EVENTS, PODS = f"{DEFAULT}/configmaps", f"{DEFAULT}/events", f"{DEFAULT}/pods"
 
@@ -45,6 +48,9 @@ class Api:
     def send(self, method: str, path: str, body: Object | None = None, media: str = JSON) -> Response:
         """Makes one attempt."""
         connection = getattr(self.local, "connection", None)
+        if connection and time.monotonic() - self.local.used > LONGEST_IDLE_SECONDS:
+            connection.close()
+        self.local.used = time.monotonic()
         if not connection or is_closed(connection):
             connection = self.local.connection = self.connect(self.timeout)
         try:
