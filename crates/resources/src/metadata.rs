@@ -19,6 +19,8 @@ use api::names;
 pub const IMMUTABLE: &str = "field is immutable";
 /// The message for a number below zero.
 pub const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
+/// How many errors of one rule may each show a whole list. One for every item would be quadratic.
+pub(crate) const MAX_REPEATS: usize = 8;
 /// The largest sum of annotation keys and values, in bytes.
 pub const MAX_ANNOTATIONS: usize = 256 * 1024;
 
@@ -194,7 +196,7 @@ fn owners(owners: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
             let detail = "/v1, Kind=Event is disallowed from being an owner";
             errors.push(FieldError::invalid(path, owner.clone(), detail));
         }
-        if owner.flag("controller") && controllers <= crate::report::MAX_REPEATS {
+        if owner.flag("controller") && controllers <= MAX_REPEATS {
             controllers += 1;
             let this = format!("{}/{}", owner.text("kind"), owner.text("name"));
             match &controller {

@@ -5,8 +5,7 @@ use serde_json::Value;
 
 use api::json::Fields;
 
-/// How many errors of one rule may each show a whole list. One for every item would be quadratic.
-pub(crate) const MAX_REPEATS: usize = 8;
+use crate::metadata::MAX_REPEATS;
 
 /// Adds errors to a list.
 pub(crate) trait Report {

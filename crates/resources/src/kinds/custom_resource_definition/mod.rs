@@ -19,7 +19,8 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{cells, defaults};
-use crate::report::{MAX_REPEATS, Report};
+use crate::metadata::MAX_REPEATS;
+use crate::report::Report;
 use crate::{Part, Strategy, custom, metadata, tables};
 use api::json::Fields;
 use api::names;

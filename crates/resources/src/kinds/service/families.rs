@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{is_headless, needs_cluster_ip, validate};
 use crate::fields::same;
-use crate::report::{MAX_REPEATS, Report};
+use crate::metadata::MAX_REPEATS;
+use crate::report::Report;
 use api::json::Fields;
 
 const SINGLE: &str = "SingleStack";

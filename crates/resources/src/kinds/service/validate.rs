@@ -9,7 +9,8 @@ use super::{is_external, is_headless, needs_health_check};
 use crate::kinds::endpoints::reachable;
 use crate::kinds::pod::port_rules;
 use crate::metadata;
-use crate::report::{MAX_REPEATS, Report};
+use crate::metadata::MAX_REPEATS;
+use crate::report::Report;
 use api::json::Fields;
 use api::names;
 
