@@ -49,9 +49,10 @@ fn custom_kind() -> Arc<Descriptor> {
         "set": {"type": "array", "items": text, "x-kubernetes-list-type": "set"},
     }});
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
-    let definition = json!({"metadata": {"name": "customs.example.com"}, "spec": {
-        "group": "example.com", "scope": "Namespaced",
-        "names": {"plural": "customs", "singular": "custom", "kind": "Custom", "listKind": "CustomList"},
+    let names =
+        json!({"plural": "customs", "singular": "custom", "kind": "Custom", "listKind": "CustomList"});
+    let definition = json!({"metadata": {"name": "customs.example.com"}, "status": {"acceptedNames": names}, "spec": {
+        "group": "example.com", "scope": "Namespaced", "names": names,
         "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
     }});
     let kinds = resources::custom::descriptors(&Object::from_value(definition).expect("an object"));
@@ -69,9 +70,7 @@ impl Walk {
         match shape {
             Shape::Struct(id) => {
                 let parent = kind.shape.0.get(*id);
-                // The structs of a custom resource have no names of their own.
-                let name = if kind.kind == "Custom" { pointer } else { &parent.name };
-                if !self.seen.insert((name.to_owned(), kind.kind == "Pod")) {
+                if !self.seen.insert((parent.name.clone(), kind.kind == "Pod")) {
                     return;
                 }
                 for (name, field) in &parent.fields {
