@@ -67,6 +67,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_third_request_gets_429_after_five_seconds() {
+        let slots = Slots::default();
+        let _held = (slots.acquire("jane").await.ok(), slots.acquire("jane").await.ok());
+        let started = tokio::time::Instant::now();
+        assert_eq!(slots.acquire("jane").await.err().map(|status| status.code), Some(429));
+        assert!(started.elapsed() >= Duration::from_secs(5));
+    }
+
+    #[tokio::test]
     async fn unread_answers_hold_up_only_their_tenant() {
         let slots = Slots::default();
         let take = |user: &str| Some(slots.acquire(user).now_or_never()?.ok()?.attach(vec![1]));

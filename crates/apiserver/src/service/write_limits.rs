@@ -120,12 +120,15 @@ pub(super) struct Slots {
 
 impl Default for Slots {
     fn default() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Self { per_tenant: (cores / 2).clamp(2, 8), tenants: Mutex::default() }
+        Self::for_cores(std::thread::available_parallelism().map_or(1, usize::from))
     }
 }
 
 impl Slots {
+    fn for_cores(cores: usize) -> Self {
+        Self { per_tenant: (cores / 2).clamp(2, 8), tenants: Mutex::default() }
+    }
+
     async fn acquire(&self, tenant: String, may_reject: bool) -> Result<OwnedSemaphorePermit, Status> {
         let slots = self.of(tenant);
         let is_overflow = may_reject && Arc::strong_count(&slots) > self.per_tenant + MAX_WAITING;
@@ -164,6 +167,12 @@ mod tests {
         assert_eq!(seats(patch_cost(PatchKind::Apply { force: false }, b"a: &a [1]\nb: *a")), 2);
         assert_eq!(seats(patch_cost(PatchKind::Json, br#"[{"op":"copy"}]"#)), 2);
         assert_eq!(seats(patch_cost(PatchKind::Json, br#"[{"op":"move"}]"#)), 1);
+    }
+
+    #[test]
+    fn a_namespace_gets_half_of_the_cores_between_two_and_eight() {
+        let slots = [1, 5, 6, 15, 16, 18].map(|cores| Slots::for_cores(cores).per_tenant);
+        assert_eq!(slots, [2, 2, 3, 7, 8, 8]);
     }
 
     #[tokio::test]
