@@ -91,6 +91,10 @@ impl PodWatches {
         self.watches.retain(|source, _| {
             wanted.contains(source) || (keeps_replaced && snapshot.synced.contains(source))
         });
+        // The snapshot may have outdated Pods from a stopped watch, which no event will correct.
+        if snapshot.synced.iter().any(|source| !self.watches.contains_key(source)) {
+            wake();
+        }
         for source in wanted {
             self.watch(source, wake);
         }

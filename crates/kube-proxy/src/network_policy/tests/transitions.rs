@@ -1,17 +1,20 @@
 //! Changes of the set of watches. The policies are real, and the test fills each Pod informer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::ObjectKey;
 use api::types::core::v1::Pod;
 use client::Informer;
+use network_policy::selection::{PodSelection, select_peers};
 use parking_lot::Mutex;
 use testkit::ControlPlane;
 
 use super::{NODE, admits, evaluate, no_wake, pod};
 use crate::network_policy::informers::PolicyInformers;
+use crate::network_policy::pod_watches::{PodWatches, Source, StartInformer, Wake};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -124,4 +127,30 @@ async fn a_watch_that_never_syncs_fails_closed() -> anyhow::Result<()> {
     fixture.watch("app=db").replace(vec![pod("default", "db", "there", "10.0.1.1")], 4);
     fixture.assert(&sandboxes, "ip saddr 10.0.1.1 return; drop", false);
     Ok(())
+}
+
+#[tokio::test]
+async fn stopping_a_lagging_watch_asks_for_rules_without_its_pods() {
+    let is_woken = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&is_woken);
+    let wake: Wake = Arc::new(move || flag.store(true, Ordering::Relaxed));
+    let start: StartInformer = Box::new(|_| Arc::new(Informer::<Pod>::empty(Vec::new())));
+    let mut watches = PodWatches::new(start, Vec::new());
+    watches.watch(&Source::Peers(PodSelection::default()), &no_wake());
+    watches.informers()[0].replace(vec![version("deleted", "db", "there", "10.0.1.1", 3)], 3);
+
+    let web = pod("default", "web", NODE, "10.0.0.1");
+    let peers = select_peers(&[Arc::new(admits("web", "db"))], &BTreeMap::new(), &[&web]);
+    let wanted: BTreeSet<Source> = peers.into_iter().map(Source::Peers).collect();
+    // The number of Pods that the rules are computed from, and whether new rules were asked for.
+    let step = |watches: &mut PodWatches| {
+        let snapshot = watches.snapshot(NODE);
+        assert!(watches.update(&wanted, &snapshot, &wake));
+        (snapshot.pods.len(), is_woken.swap(false, Ordering::Relaxed))
+    };
+    assert_eq!(step(&mut watches), (1, false));
+    // The narrower watch lists after the deletion, which the wider one has not seen yet.
+    watches.informers()[1].replace(Vec::new(), 4);
+    assert_eq!(step(&mut watches), (1, true));
+    assert_eq!(step(&mut watches), (0, false));
 }
