@@ -9,6 +9,8 @@ use api::types::core::v1::Pod;
 use client::checkpoint::Checkpoint;
 
 const LIST: &str = "network-policy-pods";
+/// The list of every Pod, which releases up to 0.2.0 write instead.
+const RELEASED_LIST: &str = "/v1//pods?labels=&fields=status.phase!=Succeeded,status.phase!=Failed";
 
 pub(super) struct SavedPods {
     checkpoint: Checkpoint,
@@ -16,11 +18,17 @@ pub(super) struct SavedPods {
 }
 
 impl SavedPods {
+    /// Takes over the list of an older release. Each start empties that, so its Pods are the newer ones.
     pub(super) fn read(checkpoint: &Checkpoint) -> Self {
-        let entries = checkpoint.entries(LIST);
-        let pods = entries.iter().filter_map(|(_, json)| api::json::decode::<Pod>(json).ok());
-        let pods = pods.map(|pod| (ObjectKey::of(&pod), Arc::new(pod))).collect();
-        Self { checkpoint: checkpoint.clone(), pods }
+        let mut saved = Self { checkpoint: checkpoint.clone(), pods: decode(checkpoint, LIST) };
+        let released = decode(checkpoint, RELEASED_LIST);
+        if !released.is_empty() {
+            saved.replace(released);
+        }
+        for (key, _) in checkpoint.entries(RELEASED_LIST) {
+            checkpoint.remove(RELEASED_LIST, &key);
+        }
+        saved
     }
 
     pub(super) fn list(&self) -> Vec<Arc<Pod>> {
@@ -40,5 +48,29 @@ impl SavedPods {
             }
         }
         self.pods = pods;
+    }
+}
+
+fn decode(checkpoint: &Checkpoint, list: &str) -> BTreeMap<ObjectKey, Arc<Pod>> {
+    let entries = checkpoint.entries(list);
+    let pods = entries.iter().filter_map(|(_, json)| api::json::decode::<Pod>(json).ok());
+    pods.map(|pod| (ObjectKey::of(&pod), Arc::new(pod))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_pods_of_an_older_release_are_taken_over_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let checkpoint = Checkpoint::open(directory.path()).unwrap();
+        checkpoint.insert(LIST, "n/stale", br#"{"metadata":{"namespace":"n","name":"stale"}}"#);
+        checkpoint.insert(RELEASED_LIST, "n/db", br#"{"metadata":{"namespace":"n","name":"db"}}"#);
+        for _ in 0..2 {
+            let keys = Vec::from_iter(SavedPods::read(&checkpoint).pods.into_keys());
+            assert_eq!(keys, [ObjectKey::new("n", "db")]);
+            assert!(checkpoint.entries(RELEASED_LIST).is_empty());
+        }
     }
 }
