@@ -12,6 +12,7 @@ use tokio::sync::{Notify, watch as latest};
 
 use super::blocking::{lock_after_pass, long_pass};
 use super::slot::{Base, Decode, Encode, Identity, Object, Slot, key_of, version_of};
+use crate::checkpoint::REPLAYED_REVISION;
 use crate::decode::without_managed_fields;
 use crate::field_set::FieldSet;
 use crate::reflector::{Projection, Sink, Step};
@@ -210,9 +211,14 @@ impl Cache {
 
     fn listed(&self, object: Box<dyn Object>) -> Listed {
         let key = key_of(&*object);
-        let is_cached =
-            self.state.read().objects.get(&key).is_some_and(|slot| slot.has_version(version_of(&*object)));
+        let is_cached = !self.may_lack_fields()
+            && self.state.read().objects.get(&key).is_some_and(|slot| slot.has_version(version_of(&*object)));
         Listed { key, changed: (!is_cached).then(|| self.lightened(object)) }
+    }
+
+    /// Objects from a checkpoint have only the fields that the release which wrote it asked for.
+    fn may_lack_fields(&self) -> bool {
+        self.fields.is_some() && self.revision() == REPLAYED_REVISION
     }
 
     fn lightened(&self, mut object: Box<dyn Object>) -> Arc<dyn Object> {
@@ -224,7 +230,7 @@ impl Cache {
 
     /// The item for JSON whose version is cached, which spares a relist most of its decoding.
     fn unchanged(&self, json: &[u8]) -> Option<Listed> {
-        if self.len() == 0 {
+        if self.len() == 0 || self.may_lack_fields() {
             return None;
         }
         let Identity { metadata } = serde_json::from_slice(json).ok()?;

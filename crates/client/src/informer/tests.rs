@@ -89,6 +89,20 @@ fn a_relist_decodes_only_new_versions() {
 }
 
 #[test]
+fn the_first_list_after_a_checkpoint_brings_the_fields_that_it_lacked() {
+    let mut informer = Informer::<ConfigMap>::empty(vec![]);
+    informer.cache.fields = Some(crate::field_set::FieldSet::parse("metadata.labels,immutable").unwrap());
+    let cache = Arc::new(informer);
+    cache.replace(vec![config_map("a", "5", "x")], crate::checkpoint::REPLAYED_REVISION);
+    let mut feed = Feed(Arc::downgrade(&cache) as _);
+    let json = r#"{"immutable":true,"metadata":{"name":"a","resourceVersion":"5"}}"#;
+    let item = feed.decode(json.into()).unwrap();
+    assert!(feed.replace(vec![item], 6));
+    assert_eq!(cache.get("", "a").unwrap().immutable, Some(true));
+    assert!(feed.decode(json.into()).unwrap().changed.is_none());
+}
+
+#[test]
 fn subscribers_see_each_change_once_and_indexes_follow() {
     let cache = Informer::<ConfigMap>::empty(vec![("label", by_label)]);
     cache.insert(config_map("a", "1", "x"));
