@@ -4,6 +4,7 @@
 //! `status.conditions.type`. A map key may follow in brackets: `metadata.labels[example.com/zone]`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
@@ -40,11 +41,12 @@ pub enum FieldSetError {
 /// assert_eq!(projected.unwrap(), br#"{"spec":{"ports":[{"port":53}]}}"#);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct FieldSet(Tree);
+pub struct FieldSet(Arc<Tree>);
 
-/// The selected members of an object. A tree without any selects the whole value.
+/// The selected members of an object, sorted by name. A tree without any selects the whole value.
+/// A server holds one for each watch, and a map would allocate room for eleven members at each level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Tree(BTreeMap<String, Tree>);
+struct Tree(Vec<(String, Tree)>);
 
 impl FieldSet {
     /// Parses paths that are separated by commas.
@@ -62,7 +64,7 @@ impl FieldSet {
         for path in IDENTITY {
             tree.insert(&segments(path)?);
         }
-        Ok(Self(tree))
+        Ok(Self(Arc::new(tree)))
     }
 
     /// These fields of an object, with its kind, name, namespace, UID and resource version.
@@ -98,12 +100,19 @@ fn segments(path: &str) -> Result<Vec<&str>, FieldSetError> {
 
 impl Tree {
     fn insert(&mut self, path: &[&str]) {
-        let Some((first, rest)) = path.split_first() else {
-            self.0.clear();
+        let Some((&first, rest)) = path.split_first() else {
+            self.0 = Vec::new();
             return;
         };
-        if !self.0.get(*first).is_some_and(|member| member.0.is_empty()) {
-            self.0.entry((*first).to_owned()).or_default().insert(rest);
+        match self.0.binary_search_by(|(name, _)| name.as_str().cmp(first)) {
+            Ok(index) if self.0[index].1.0.is_empty() => {}
+            Ok(index) => self.0[index].1.insert(rest),
+            Err(index) => {
+                let mut member = Self::default();
+                member.insert(rest);
+                self.0.reserve_exact(1);
+                self.0.insert(index, (first.to_owned(), member));
+            }
         }
     }
 
@@ -182,6 +191,18 @@ mod tests {
         for text in ["spec,spec.ports", "spec.ports,spec", "kind,spec,spec"] {
             assert_eq!(FieldSet::parse(text), FieldSet::parse("spec"), "{text}");
         }
+    }
+
+    fn allocated(tree: &Tree) -> usize {
+        let members: usize = tree.0.iter().map(|(name, member)| name.capacity() + allocated(member)).sum();
+        members + tree.0.capacity() * size_of::<(String, Tree)>()
+    }
+
+    #[test]
+    fn the_longest_list_takes_little_memory() {
+        let paths = Vec::from_iter((0..115).map(|number| format!("{number}.b.c.d.e.f.g.h")));
+        let fields = FieldSet::parse(&paths.join(",")).unwrap();
+        assert!(allocated(&fields.0) < 64 << 10);
     }
 
     #[test]
