@@ -212,7 +212,8 @@ impl Log {
         self.events.back().map_or(self.complete_after, |event| event.object.revision)
     }
 
-    /// Appends a round, whatever its size, and drops older events beyond `limit` bytes.
+    /// Appends a round, and drops older events beyond `limit` bytes. The round may take twice that,
+    /// because a full one ends past the limit.
     fn append(&mut self, round: Vec<Transition>, revision: u64, limit: usize) {
         self.revision = revision;
         let Some(first) = round.first() else { return };
@@ -222,13 +223,18 @@ impl Log {
             self.gaps.pop_front();
         }
         self.bytes += footprint(&round);
+        self.trim(limit);
+        self.events.extend(round);
+        self.trim(2 * limit);
+    }
+
+    fn trim(&mut self, limit: usize) {
         while self.bytes > limit
             && let Some(oldest) = self.events.pop_front()
         {
             self.bytes -= oldest.object.footprint();
             self.complete_after = oldest.object.revision;
         }
-        self.events.extend(round);
     }
 
     fn skip_gap(&self, revision: u64) -> u64 {

@@ -67,6 +67,21 @@ async fn other_fields_neither_wake_nor_expire_a_watcher() {
 }
 
 #[tokio::test]
+async fn a_large_object_is_delivered_but_not_kept() {
+    let resource = Arc::new(Resource::new(0));
+    let feed = start(&resource, Selected::default());
+    let woken = feed.subscribe();
+    put(&resource, 1, ("", &"x".repeat(2 * BYTES_PER_WATCHER)));
+    caught_up(&feed, 1).await;
+    assert_eq!(feed.source.log.read().bytes, 0);
+    assert!(woken.has_changed().unwrap() && feed.has_more(0));
+    put(&resource, 2, ("", "small"));
+    caught_up(&feed, 2).await;
+    assert_eq!(events(&feed, 0), [(Added, 1)]);
+    assert_eq!(events(&feed, 1), [(Modified, 2)]);
+}
+
+#[tokio::test]
 async fn watchers_expire_with_the_resource() {
     let resource = Arc::new(Resource::new(0));
     put(&resource, 1, ("", "a"));
