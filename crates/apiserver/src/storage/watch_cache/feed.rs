@@ -22,6 +22,9 @@ use crate::storage::stored::Entry;
 /// The pause after a round, per watcher. Changes during it share the next round.
 const PAUSE_PER_WATCHER: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// A container gets variables only for the Services that its kubelet knows when it starts, so a Pod
+/// must not overtake the Services that were created just before it.
+const LONGEST_SERVICE_PAUSE: Duration = Duration::from_millis(100);
 /// The size of a round and of the log, per watcher, so that a feed costs no more than its watchers.
 const BYTES_PER_WATCHER: usize = 64 << 10;
 const MAX_BYTES: usize = 8 << 20;
@@ -43,6 +46,7 @@ struct Source {
     resource: Arc<Resource>,
     selected: Selected,
     projection: Arc<Projection>,
+    longest_pause: Duration,
     log: RwLock<Log>,
     published: latest::Sender<u64>,
 }
@@ -60,11 +64,16 @@ struct Log {
 }
 
 impl Feed {
-    pub(super) fn start(resource: Arc<Resource>, selected: Selected, projection: Arc<Projection>) -> Self {
+    pub(super) fn start(
+        resource: Arc<Resource>,
+        selected: Selected,
+        projection: Arc<Projection>,
+        longest_pause: Duration,
+    ) -> Self {
         let changed = resource.changed_for(&selected);
         let revision = resource.newest_revision();
         let (log, published) = (RwLock::new(Log::starting_at(revision)), latest::Sender::new(revision));
-        let source = Arc::new(Source { resource, selected, projection, log, published });
+        let source = Arc::new(Source { resource, selected, projection, longest_pause, log, published });
         Self { task: tasks::spawn("watch-feed", Arc::clone(&source).run(changed, revision)), source }
     }
 
@@ -129,9 +138,8 @@ impl Source {
                         tokio::task::yield_now().await;
                         continue;
                     }
-                    if !is_empty && watchers >= MANY_WATCHERS {
-                        let pause = PAUSE_PER_WATCHER * u32::try_from(watchers).unwrap_or(u32::MAX);
-                        tokio::time::sleep(pause.min(LONGEST_PAUSE)).await;
+                    if !is_empty && let Some(pause) = pause(watchers, self.longest_pause) {
+                        tokio::time::sleep(pause).await;
                     }
                 }
                 Err(oldest) => {
@@ -185,6 +193,16 @@ impl Source {
         });
         Ok((events.collect(), seen))
     }
+}
+
+/// The longest pause of a stored resource's feeds.
+pub(super) fn longest_pause(group: &str, resource: &str) -> Duration {
+    if group.is_empty() && resource == "services" { LONGEST_SERVICE_PAUSE } else { LONGEST_PAUSE }
+}
+
+fn pause(watchers: usize, longest: Duration) -> Option<Duration> {
+    let unlimited = PAUSE_PER_WATCHER * u32::try_from(watchers).unwrap_or(u32::MAX);
+    (watchers >= MANY_WATCHERS).then_some(unlimited.min(longest))
 }
 
 fn footprint(events: &[Transition]) -> usize {

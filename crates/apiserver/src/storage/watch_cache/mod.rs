@@ -116,7 +116,8 @@ impl WatchCache {
             (self.resource(group, resource), self.projection(group, resource, fields));
         let selection = format!("{:?}", (&selected.namespace, &selected.labels, &selected.fields));
         let key = (prefix(group, resource), selection, fields.clone());
-        self.feeds.get_or_create(key, || Feed::start(objects, selected.clone(), projection))
+        let longest_pause = feed::longest_pause(group, resource);
+        self.feeds.get_or_create(key, || Feed::start(objects, selected.clone(), projection, longest_pause))
     }
 
     /// Accounts for a change that took its resource's size from `before` to `after`.

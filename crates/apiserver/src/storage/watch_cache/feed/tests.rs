@@ -16,7 +16,7 @@ fn put(resource: &Resource, revision: u64, (label, spec): (&str, &str)) {
 
 fn start(resource: &Arc<Resource>, selected: Selected) -> Feed {
     let projection = Projection::new(FieldSet::parse("spec").unwrap(), Arc::new(Budget::new(4096)));
-    Feed::start(Arc::clone(resource), selected, Arc::new(projection))
+    Feed::start(Arc::clone(resource), selected, Arc::new(projection), LONGEST_PAUSE)
 }
 
 fn events(feed: &Feed, revision: u64) -> Vec<(ChangeKind, u64)> {
@@ -90,4 +90,14 @@ async fn watchers_expire_with_the_resource() {
     resource.expire_watches();
     woken.changed().await.unwrap();
     assert_eq!(feed.since(1).err(), Some(1));
+}
+
+#[test]
+fn the_pause_grows_with_the_watchers_but_stays_short_for_services() {
+    let milliseconds = |resource: &str| {
+        let longest = longest_pause("", resource);
+        [99, 300, 5000].map(|watchers| pause(watchers, longest).unwrap_or_default().as_millis())
+    };
+    assert_eq!(milliseconds("nodes"), [0, 300, 1000]);
+    assert_eq!(milliseconds("services"), [0, 100, 100]);
 }
