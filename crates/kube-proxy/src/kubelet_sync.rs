@@ -114,6 +114,11 @@ pub(crate) async fn read_request(stream: &mut UnixStream) -> io::Result<String> 
     Ok(line.trim().to_owned())
 }
 
+/// Whether the kubelet still waits for the reply to a request that was read.
+pub(crate) fn is_awaited(stream: &UnixStream) -> bool {
+    stream.try_read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+}
+
 /// Tells the kubelet that its Pod may start.
 pub(crate) async fn acknowledge(mut stream: UnixStream) {
     // A kubelet that has stopped waiting asks again.
@@ -125,6 +130,17 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_is_awaited_until_the_kubelet_closes_it() {
+        let (mut kubelet, mut request) = UnixStream::pair().expect("a pair");
+        kubelet.write_all(b"default\n").await.expect("written");
+        assert_eq!(read_request(&mut request).await.expect("read"), "default");
+        assert!(is_awaited(&request));
+        drop(kubelet);
+        request.readable().await.expect("closed");
+        assert!(!is_awaited(&request));
+    }
 
     #[test]
     fn an_error_outlives_a_restart_until_a_sync_succeeds() {

@@ -329,7 +329,10 @@ impl Proxier {
 
     /// The steps that need the new rules in force.
     async fn finish_sync(&mut self) {
-        if !self.dirty.policies {
+        if self.dirty.policies {
+            // The kubelet repeats a request after its timeout, and each holds a file descriptor.
+            self.kubelet_requests.retain(kubelet_sync::is_awaited);
+        } else {
             futures::future::join_all(self.kubelet_requests.drain(..).map(kubelet_sync::acknowledge)).await;
         }
         let latency = NETWORK_PROGRAMMING.with([]);
