@@ -1,7 +1,7 @@
 //! Informers for NetworkPolicy. While a policy exists, they also watch Namespaces, the node's own Pods,
 //! and the peers that the rules of those Pods select.
 //!
-//! Rules computed from too few Pods allow too little, never too much. So a change that needs a new watch
+//! Rules computed from too few peers allow too little, never too much. So a change that needs a new watch
 //! is held back until that has synced, but at most for `PEER_TIMEOUT`.
 
 use std::collections::{BTreeMap, BTreeSet};
