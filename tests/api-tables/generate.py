@@ -30,7 +30,8 @@ OTHER_MODULES = {
     "apiregistration/v1": "kube-aggregator/pkg/apis/apiregistration/v1",
     "metrics/v1beta1": "metrics/pkg/apis/metrics/v1beta1",
 }
-TYPE_FILES = ["types.go", "types_jsonschema.go", "group_version.go", "time_proto.go", "watch.go"]
+# Patterns for the files of a package that declare its types. Tests are left out.
+TYPE_FILES = ["types.go", "types_*.go", "group_version.go", "time_proto.go", "watch.go"]
 # Upstream's registry gives these the default columns, although they have a printer.
 UNUSED_PRINTERS = ["CSIStorageCapacity"]
 # Corten's API server serves what upstream leaves to metrics-server.
@@ -161,7 +162,8 @@ def columns(source: str) -> list[Row]:
 def field_rows(staging: Path, served: set[str]) -> Iterator[Row]:
     in_api = sorted({*served, *WITHOUT_RESOURCES} - OTHER_MODULES.keys())
     for package, directory in ({package: f"api/{package}" for package in in_api} | OTHER_MODULES).items():
-        files = [file for name in TYPE_FILES if (file := staging / directory / name).exists()]
+        found = (file for pattern in TYPE_FILES for file in sorted((staging / directory).glob(pattern)))
+        files = [file for file in found if not file.name.endswith("_test.go")]
         if not files:
             raise LookupError(f"there are no types in {directory}")
         for declared in sorted((one for file in files for one in read_types(file)), key=lambda one: one.name):
