@@ -9,6 +9,11 @@ use crate::cache::pod_info::PodInfo;
 
 /// The name under which it is configured.
 pub const NAME: &str = "GangScheduling";
+/// Upstream's message for an unknown PodGroup, with `{}` for its quoted name.
+pub(crate) const POD_GROUP_NOT_FOUND: &str = "waiting for pods's pod group {} to appear in scheduling queue";
+/// Upstream's message for a gang with fewer than `minCount` Pods.
+pub(crate) const GANG_INCOMPLETE: &str =
+    "waiting for minCount pods from a gang to appear in scheduling queue";
 
 /// The groups that are known, and the pods of each.
 #[derive(Debug, Default)]
@@ -99,18 +104,13 @@ impl Gangs {
     #[must_use]
     pub fn turn(&self, key: &ObjectKey) -> Turn {
         let Some((group, least)) = self.groups.get(key).and_then(|group| Some((group, group.least?))) else {
-            let name = &key.name;
-            return Turn::Early(format!(
-                "waiting for pods's pod group {name:?} to appear in scheduling queue"
-            ));
+            return Turn::Early(POD_GROUP_NOT_FOUND.replace("{}", &format!("{:?}", key.name)));
         };
         if least == 0 {
             return Turn::Single;
         }
         if group.waiting.len() + group.placed.len() < least {
-            return Turn::Early(
-                "waiting for minCount pods from a gang to appear in scheduling queue".to_owned(),
-            );
+            return Turn::Early(GANG_INCOMPLETE.to_owned());
         }
         Turn::Together { pods: group.waiting.clone(), least: least.saturating_sub(group.placed.len()) }
     }

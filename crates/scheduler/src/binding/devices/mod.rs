@@ -200,7 +200,9 @@ impl Needed {
     ) -> Result<Self, String> {
         let key = ObjectKey::of(&**claim);
         let state = match allocation(claim) {
-            Some(_) if bind::is_full_for(claim, &pod.uid) => return Err("resourceclaim in use".to_owned()),
+            Some(_) if bind::is_full_for(claim, &pod.uid) => {
+                return Err(ReasonCode::ResourceClaimInUse.text().to_owned());
+            }
             Some(given) => State::Given {
                 nodes: given.node_selector.as_ref().map(NodeTerms::new),
                 has_failed: bind::readiness(claim).is_err(),
@@ -232,7 +234,7 @@ fn usable<'a>(
     devices: &'a Devices,
 ) -> Result<&'a Arc<ResourceClaim>, String> {
     let Some(claim) = devices.claim(&ObjectKey::new(pod.namespace(), name)) else {
-        return Err(format!("resourceclaim.resource.k8s.io {name:?} not found"));
+        return Err(ReasonCode::ResourceClaimNotFound.quoted_message(name));
     };
     if claim.metadata.deletion_timestamp.is_some() {
         return Err(format!("resourceclaim {name:?} is being deleted"));

@@ -14,6 +14,7 @@ use crate::cache::devices::inventory::{Class, Devices};
 use crate::cache::devices::selector::Selector;
 
 use crate::cache::pod::Pod;
+use crate::interface::reason_code::ReasonCode;
 
 /// How many devices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,7 +125,7 @@ impl SubRequest {
     ) -> Result<Self, String> {
         let class = &asked.device_class_name;
         let Some(class) = devices.class(class) else {
-            return Err(format!("request {name}: device class {class} does not exist"));
+            return Err(ReasonCode::DeviceClassNotFound.message(&[name.as_str(), class.as_str()]));
         };
         let number = match asked.allocation_mode.as_deref() {
             None | Some("" | "ExactCount") => {
@@ -194,7 +195,7 @@ pub fn claims_of(pod: &Pod) -> Result<Vec<(String, bool)>, String> {
         }
         match statuses().find(|status| status.name == entry.name) {
             Some(status) => claims.extend(status.resource_claim_name.clone().map(|name| (name, true))),
-            None => return Err(format!("ResourceClaim for {} not created yet", entry.name)),
+            None => return Err(ReasonCode::ResourceClaimNotCreated.message(&[entry.name.as_str()])),
         }
     }
     Ok(claims)

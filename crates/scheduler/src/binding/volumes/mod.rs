@@ -181,9 +181,9 @@ fn usable<'a>(
 ) -> Result<&'a Arc<PersistentVolumeClaim>, Rejection> {
     let Some(claim) = volumes.claim(&ObjectKey::new(pod.namespace(), name)) else {
         return Err(lasting(if is_ephemeral {
-            format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}")
+            ReasonCode::EphemeralPvcNotCreated.quoted_message(name)
         } else {
-            format!("persistentvolumeclaim {name:?} not found")
+            ReasonCode::PvcNotFound.quoted_message(name)
         }));
     };
     let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref());

@@ -73,15 +73,15 @@ pub fn remedy(plugin: &str, objection: &Rejection, case: Case<'_>) -> Option<Str
 /// What would help where a plugin is against every node, or against all that it does not name.
 #[must_use]
 pub fn general_remedy(plugin: &str, objection: &Rejection, pod: &PodInfo) -> Option<String> {
-    let said = objection.reasons.first().map_or("", |reason| &*reason.text);
+    let code = ReasonCode::of(objection);
     let text = match plugin {
         "NodeAffinity" => {
             "the pod's node affinity names missing or conflicting nodes: correct the names".to_owned()
         }
-        "VolumeRestrictions" | "VolumeZone" | "VolumeBinding" => claims(said, pod),
-        "DynamicResources" => claims_for_devices(said),
+        "VolumeRestrictions" | "VolumeZone" | "VolumeBinding" => claims(code, pod),
+        "DynamicResources" => claims_for_devices(code),
         "SchedulingGates" => "the controller that set spec.schedulingGates has to remove them".to_owned(),
-        crate::cache::gangs::NAME => gang(said, pod)?,
+        crate::cache::gangs::NAME => gang(code, pod)?,
         _ => return None,
     };
     Some(text)
@@ -169,38 +169,38 @@ fn devices(code: Option<ReasonCode>, node: &str) -> String {
     )
 }
 
-fn claims(said: &str, pod: &PodInfo) -> String {
-    if said.contains("waiting for ephemeral volume controller") {
+fn claims(code: Option<ReasonCode>, pod: &PodInfo) -> String {
+    if code == Some(ReasonCode::EphemeralPvcNotCreated) {
         return "kube-controller-manager creates the claim: check that it is running".to_owned();
     }
-    if said.starts_with("persistentvolumeclaim") && said.ends_with("not found") {
+    if code == Some(ReasonCode::PvcNotFound) {
         return "create the claim, or correct its name in the pod".to_owned();
     }
     let names: Vec<String> = pod.claims().map(|(name, _)| format!("pvc/{name}")).collect();
     format!("the pod waits for its claims: kubectl why {} -n {}", names.join(" "), pod.namespace())
 }
 
-fn claims_for_devices(said: &str) -> String {
-    if said.contains("not created yet") {
+fn claims_for_devices(code: Option<ReasonCode>) -> String {
+    if code == Some(ReasonCode::ResourceClaimNotCreated) {
         return "kube-controller-manager creates the claim: check that it is running and that the \
             ResourceClaimTemplate exists"
             .to_owned();
     }
-    if said.contains("not found") || said.contains("does not exist") {
+    if matches!(code, Some(ReasonCode::ResourceClaimNotFound | ReasonCode::DeviceClassNotFound)) {
         return "create the missing object, or correct its name: kubectl get resourceclaims,deviceclasses"
             .to_owned();
     }
-    if said.contains("in use") {
+    if code == Some(ReasonCode::ResourceClaimInUse) {
         return "the ResourceClaim has reached its limit of consumers: delete one of those pods".to_owned();
     }
     "see the pod's claims: kubectl describe resourceclaims".to_owned()
 }
 
-fn gang(said: &str, pod: &PodInfo) -> Option<String> {
+fn gang(code: Option<ReasonCode>, pod: &PodInfo) -> Option<String> {
     let group = crate::cache::gangs::group_of(pod)?.name;
-    Some(if said.contains("pod group") {
+    Some(if code == Some(ReasonCode::PodGroupNotFound) {
         format!("create the PodGroup {group}, or correct its name in the pod")
-    } else if said.contains("minCount") {
+    } else if code == Some(ReasonCode::GangIncomplete) {
         format!(
             "the gang is not complete: create the rest of its pods, or lower minCount of podgroup \
             {group}"

@@ -64,7 +64,7 @@ impl FilterPlugin for VolumeRestrictions {
         let mut exclusive = BTreeSet::new();
         for (name, _) in pod.claims().filter(|(_, is_ephemeral)| !is_ephemeral) {
             let Some(claim) = snapshot.volumes.claim(&ObjectKey::new(pod.namespace(), name.as_str())) else {
-                let text = format!("persistentvolumeclaim {name:?} not found").into();
+                let text = ReasonCode::PvcNotFound.quoted_message(&name).into();
                 return PreFilterResult::Unschedulable(Rejection::lasting(Reason { text, shortage: None }));
             };
             let modes = claim.spec.as_ref().and_then(|spec| spec.access_modes.as_ref());

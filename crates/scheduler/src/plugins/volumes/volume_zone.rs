@@ -11,6 +11,7 @@ use crate::binding::volumes::WAITS;
 use crate::cache::pod_info::PodInfo;
 use crate::cache::snapshot::{NodeInfo, Snapshot, class_of_claim};
 use crate::interface::cluster_events::{Event, Kinds};
+use crate::interface::reason_code::ReasonCode;
 use crate::interface::rejection::{Reason, Rejection};
 use crate::interface::{FilterPlugin, NoArgs, Plugin, PreFilterResult, Roles};
 
@@ -90,7 +91,7 @@ fn demands(pod: &PodInfo, snapshot: &Snapshot) -> Result<Vec<Demand>, String> {
     let mut demands = Vec::new();
     for (name, _) in pod.claims().filter(|(_, is_ephemeral)| !is_ephemeral) {
         let claim = volumes.claim(&ObjectKey::new(pod.namespace(), name.as_str()));
-        let claim = claim.ok_or_else(|| format!("persistentvolumeclaim {name:?} not found"))?;
+        let claim = claim.ok_or_else(|| ReasonCode::PvcNotFound.quoted_message(&name))?;
         let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
         let Some(volume) = volume.filter(|volume| !volume.is_empty()) else {
             let class = class_of_claim(claim);
