@@ -1,5 +1,6 @@
 //! States that are hard to plant in a real cluster. `tests/diagnosis` has the others.
 
+mod advice;
 mod general;
 mod origins;
 mod root_causes;

@@ -295,6 +295,9 @@ fn file_error(snapshot: &Snapshot, container: &PodContainer<'_>, line: &Line) ->
     let covering = covering.max_by_key(|(mount, _)| mount.mount_path.len()).copied();
     let mut details = Vec::from_iter(covering.map(|(mount, volume)| describe_mount(mount, volume)));
     if line.mentions(&["read-only file system", "erofs"]) {
+        if let Some(hint) = covering.and_then(|(mount, volume)| read_only_mount(mount, volume)) {
+            return Some(Hint { details, ..hint });
+        }
         if covering.is_some() || !is_true(at!(own.security_context.read_only_root_filesystem)) {
             let remedy = "write elsewhere: ConfigMap, Secret and readOnly mounts cannot be written";
             return Some(Hint::new(remedy, details));
@@ -337,6 +340,27 @@ fn file_error(snapshot: &Snapshot, container: &PodContainer<'_>, line: &Line) ->
         let path = path.filter(|_| is_file && line.mentions(MISSING_FILE))?;
         Some(missing_file(snapshot, container, spec, path, covering))
     }
+}
+
+/// A volume for the Pod's own data that only `readOnly` keeps from being written.
+fn read_only_mount(mount: &VolumeMount, volume: &Volume) -> Option<Hint> {
+    let holds_data =
+        volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some() || volume.empty_dir.is_some();
+    let patch = is_true(at!(mount.read_only)).then(
+        || json!({"volumeMounts": [{"mountPath": mount.mount_path, "name": mount.name, "readOnly": false}]}),
+    );
+    let place = match (patch.is_some(), is_true(at!(volume.persistent_volume_claim.read_only))) {
+        (true, true) => "volumeMount and the persistentVolumeClaim",
+        (true, false) => "volumeMount",
+        (false, true) => "persistentVolumeClaim",
+        (false, false) => return None,
+    };
+    let remedy = format!(
+        "remove readOnly from the {place} of volume {}, if the program is meant to write there",
+        volume.name
+    );
+    let patch = patch.filter(|_| !is_true(at!(volume.persistent_volume_claim.read_only)));
+    holds_data.then(|| Hint { patch, ..Hint::new(remedy, Vec::new()) })
 }
 
 fn missing_file(
