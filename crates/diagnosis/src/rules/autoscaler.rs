@@ -16,7 +16,7 @@ use crate::snapshot::{GRACE, Read, Snapshot};
 const METRICS_DELAY: i64 = 120;
 /// A utilization target up to this percentage is probably a mistake.
 const LOW_TARGET: i64 = 20;
-/// A utilization from this percentage means that the request is too small.
+/// A utilization from this percentage may mean that the request is too small.
 const HIGH_UTILIZATION: i64 = 300;
 
 pub(super) fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler) -> Read<Finding> {
@@ -149,7 +149,10 @@ fn readings(autoscaler: &HorizontalPodAutoscaler) -> (Vec<String>, Option<String
                 "the {name} target of {wanted}% is so low that idle Pods exceed it: try one near 70%"
             ));
         } else if now > wanted && now >= HIGH_UTILIZATION && doubt.is_none() {
-            doubt = Some(format!("the {name} request is far below what the Pods use: raise the request"));
+            doubt = Some(format!(
+                "if the load is real, raise maxReplicas; raise the request only if idle Pods use this much \
+                 {name}, since that adds no replica"
+            ));
         }
     }
     (lines, doubt)

@@ -301,9 +301,11 @@ async fn a_waiting_object_leads_to_its_operator() {
 
 #[tokio::test]
 async fn an_autoscaler_at_its_maximum_doubts_its_settings() {
-    for (target, current, expected) in
-        [(1, 12, "target of 1% is so low"), (70, 900, "raise the request"), (70, 95, "the load is real")]
-    {
+    for (target, current, expected) in [
+        (1, 12, "target of 1% is so low"),
+        (70, 900, "raise maxReplicas; raise the request only"),
+        (70, 95, "the load is real"),
+    ] {
         let target = json!({"type": "Utilization", "averageUtilization": target});
         let spec = json!({
             "scaleTargetRef": {"kind": "Other", "name": "web"}, "minReplicas": 1, "maxReplicas": 2,
