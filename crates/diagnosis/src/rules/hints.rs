@@ -5,12 +5,12 @@ use api::types::core::v1::{PodSpec, Volume, VolumeMount};
 use component_rules::typed::{at, is_true, items, text};
 use serde_json::{Value, json};
 
-use super::MAX_LINKS;
 use super::configuration::{self, MAX_REFERENCES, Variable};
 use super::known_errors::{self, BAD_CONFIGURATION, PORT_IN_USE, REJECTED_LOGIN};
 use super::log_lines::Line;
 use super::parse::{closest, containers, mentions};
 use super::template::PodContainer;
+use super::{MAX_LINKS, lookups};
 use crate::finding::Finding;
 use crate::object_ref::Kind as _;
 use crate::report::abridged;
@@ -119,6 +119,9 @@ fn known_error(
     variables: &[Variable],
 ) -> Option<Hint> {
     let (file, advice) = (mounted_file(snapshot, container, line), known_errors::remedy(line));
+    if let Some((remedy, details)) = lookups::of_existing_service(snapshot, container.pod, line) {
+        return Some(Hint::new(remedy, details));
+    }
     let remedy = match (advice, &file) {
         (Some(advice), Some(file)) => format!("{advice}; the error is about {file}"),
         (Some(advice), None) => advice.to_owned(),

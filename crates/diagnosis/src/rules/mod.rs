@@ -24,6 +24,7 @@ mod job;
 mod known_errors;
 mod log_lines;
 mod logs;
+mod lookups;
 mod missing;
 mod namespace;
 mod near_misses;

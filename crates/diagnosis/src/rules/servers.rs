@@ -269,7 +269,7 @@ fn is_named_in(line: &Line, service: &Service) -> bool {
             .any(|address| address.host == ip || address.host.split('.').next() == Some(name))
 }
 
-fn resolve<'a>(snapshot: &'a Snapshot, client: &Pod, address: &Address) -> Option<&'a Service> {
+pub(super) fn resolve<'a>(snapshot: &'a Snapshot, client: &Pod, address: &Address) -> Option<&'a Service> {
     let local = snapshot.list::<Service>(client.namespace()).ok()?;
     let service = match address.host.split('.').collect::<Vec<_>>()[..] {
         _ if address.is_ip() => local.into_iter().find(|&own| text(at!(own.spec.cluster_ip)) == address.host),

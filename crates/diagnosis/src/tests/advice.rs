@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::root_causes::{assert_reports, logging, mounting};
+use super::root_causes::{assert_reports, client_and_server, logging, mounting};
 
 #[tokio::test]
 async fn a_read_only_mount_of_data_is_made_writable() {
@@ -16,5 +16,20 @@ async fn a_read_only_mount_of_data_is_made_writable() {
         let cluster =
             logging("ERROR open /data/a: read-only file system").with("configmaps", "files", json!({}));
         assert_reports(cluster.with("pods", "p", pod), expected).await;
+    }
+}
+
+#[tokio::test]
+async fn the_name_of_an_existing_service_is_not_corrected() {
+    for (host, rewrites, expected) in [
+        ("store.ns.svc.cluster.local.", "store.ns.svc.cluster.local a.test", "remove that rewrite"),
+        ("store", "*.ns.svc.cluster.local *.old.svc.cluster.local", "remove that rewrite"),
+        ("store", "a.test b.test", "the Service exists"),
+        ("store.ns.svc.cluster.locl", "", "correct the host name"),
+    ] {
+        let mut cluster = client_and_server(&format!("ERROR dial tcp: lookup {host}: no such host"));
+        let metadata = json!({"name": "kube-dns", "namespace": "kube-system"});
+        cluster.objects.push(("configmaps", json!({"metadata": metadata, "data": {"rewrites": rewrites}})));
+        assert_reports(cluster, expected).await;
     }
 }
