@@ -1,7 +1,7 @@
 //! Relates a logged error to the Pod spec: the variable, mount or limit that it is about.
 
 use api::types::batch::v1::Job;
-use api::types::core::v1::{PodSpec, Volume, VolumeMount};
+use api::types::core::v1::{Container, PodSpec, Volume, VolumeMount};
 use component_rules::typed::{at, is_true, items, text};
 use serde_json::{Value, json};
 
@@ -325,24 +325,63 @@ fn file_error(snapshot: &Snapshot, container: &PodContainer<'_>, line: &Line) ->
         Some(Hint { pod_patch, ..Hint::new("the volume is full: free space on it, or enlarge it", details) })
     } else if line.mentions(NOT_PERMITTED) && (path.is_some() || !line.mentions(&["denied for", "user"])) {
         details.push(identity(container, spec));
-        let remedy = match covering {
-            _ if line.mentions(&["bind", "listen"]) => "listen on a port above 1023, or add NET_BIND_SERVICE",
-            Some(_) => "set fsGroup or the volume's defaultMode so that this user has access",
-            None => "check runAsUser, fsGroup and capabilities against what the program accesses",
+        let hint = match covering {
+            _ if line.mentions(&["bind", "listen"]) => {
+                Hint::new("listen on a port above 1023, or add NET_BIND_SERVICE", Vec::new())
+            }
+            Some((_, volume)) => denied_volume(container, spec, volume),
+            None => Hint::new(
+                "check runAsUser, fsGroup and capabilities against what the program accesses",
+                Vec::new(),
+            ),
         };
-        // fsGroup has no effect on a hostPath.
-        let is_owned = covering.is_some_and(|(_, volume)| volume.host_path.is_none());
-        let group = at!(own.security_context.run_as_user).or(at!(spec.security_context.run_as_user));
-        let pod_patch = group
-            .filter(|_| is_owned && at!(spec.security_context.fs_group).is_none())
-            .map(|group| json!({"securityContext": {"fsGroup": group}}));
-        Some(Hint { pod_patch, ..Hint::new(remedy, details) })
+        Some(Hint { details, ..hint })
     } else {
         // "Not found" may be about a URL.
         let is_file = covering.is_some() || line.mentions(&["file", "enoent", "director", "open", "config"]);
         let path = path.filter(|_| is_file && line.mentions(MISSING_FILE))?;
         Some(missing_file(snapshot, container, spec, path, covering))
     }
+}
+
+/// Whether the kubelet writes the volume's files. Such a volume is always read-only.
+fn is_projected(volume: &Volume) -> bool {
+    volume.config_map.is_some()
+        || volume.secret.is_some()
+        || volume.projected.is_some()
+        || volume.downward_api.is_some()
+}
+
+/// The kubelet applies fsGroup when it mounts a volume: not to a hostPath, nor to later files.
+fn denied_volume(container: &PodContainer<'_>, spec: &PodSpec, volume: &Volume) -> Hint {
+    let user_of = |own: &Container| {
+        at!(own.security_context.run_as_user).or(at!(spec.security_context.run_as_user)).copied()
+    };
+    let user = user_of(container.spec);
+    let mut earlier = items(at!(spec.init_containers)).take_while(|init| init.name != container.spec.name);
+    let writer = earlier.find(|&init| {
+        user_of(init) != user
+            && items(at!(init.volume_mounts))
+                .any(|mount| mount.name == volume.name && mount.read_only != Some(true))
+    });
+    let can_help = volume.host_path.is_none()
+        && volume.empty_dir.is_none()
+        && at!(spec.security_context.fs_group).is_none();
+    let remedy = match writer {
+        _ if is_projected(volume) => {
+            "set fsGroup or the volume's defaultMode so that this user has access".to_owned()
+        }
+        Some(init) => format!(
+            "init container {} has another runAsUser, and owns what it creates in the volume: run it as this \
+             user, or make it chown those files{}",
+            init.name,
+            if can_help { "; fsGroup helps only with files that exist before it runs" } else { "" }
+        ),
+        None if can_help => "set fsGroup so that this user has access".to_owned(),
+        None => "give this user access to the path: change its owner or mode, or runAsUser".to_owned(),
+    };
+    let pod_patch = user.filter(|_| can_help).map(|group| json!({"securityContext": {"fsGroup": group}}));
+    Hint { pod_patch, ..Hint::new(remedy, Vec::new()) }
 }
 
 /// A volume for the Pod's own data that only `readOnly` keeps from being written.

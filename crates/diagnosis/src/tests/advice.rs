@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::root_causes::{assert_reports, client_and_server, logging, mounting};
+use super::root_causes::{assert_reports, client_and_server, logging, mounting, with};
 
 #[tokio::test]
 async fn a_read_only_mount_of_data_is_made_writable() {
@@ -31,5 +31,21 @@ async fn the_name_of_an_existing_service_is_not_corrected() {
         let metadata = json!({"name": "kube-dns", "namespace": "kube-system"});
         cluster.objects.push(("configmaps", json!({"metadata": metadata, "data": {"rewrites": rewrites}})));
         assert_reports(cluster, expected).await;
+    }
+}
+
+#[tokio::test]
+async fn fs_group_is_not_advised_where_it_cannot_help() {
+    let init = json!([{"name": "layout", "volumeMounts": [{"name": "v", "mountPath": "/data"}]}]);
+    for (volume, init, expected) in [
+        (json!({"emptyDir": {}}), init, "init container layout has another runAsUser"),
+        (json!({"hostPath": {"path": "/srv"}}), json!([]), "change its owner or mode"),
+    ] {
+        let mut pod = with(mounting(volume, "/data"), "securityContext", json!({"runAsUser": 472}));
+        pod["spec"]["initContainers"] = init;
+        let cluster = logging("ERROR open /data/db/a: permission denied").with("pods", "p", pod);
+        let report = cluster.explain("Pod", "p").await.to_string();
+        assert!(report.contains(expected), "{report}");
+        assert!(!report.contains("set fsGroup") && !report.contains(r#""fsGroup""#), "{report}");
     }
 }
