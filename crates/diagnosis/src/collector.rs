@@ -10,14 +10,14 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 
-use crate::finding::Link;
+use crate::finding::{Link, UNREADABLE};
 use crate::object_list::ObjectList;
 use crate::object_ref::ObjectRef;
 use crate::problems::Subject;
 use crate::report::{Cause, Report};
 use crate::snapshot::{Read, Request, Response, Scope, Snapshot};
 use crate::walk::Walk;
-use crate::{history, problems, rules};
+use crate::{history, ownership, problems, rules};
 
 const JSON: &str = "application/json, */*";
 const METADATA: &str = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json";
@@ -111,6 +111,10 @@ pub async fn explain(source: &dyn Source, object: &ObjectRef, now: Timestamp) ->
     if !cause.health.is_problem() {
         cause.details.extend(collector.settle(|snapshot| rules::evidence::earlier(snapshot, object)).await);
     }
+    // A list's scope, so that only what the list reports is mentioned.
+    let mut wider = Collector::new(source, Scope::Namespace, now);
+    cause.details.extend(wider.settle(|snapshot| companion_problems(snapshot, object)).await);
+    collector.snapshot.gaps.get_mut().extend(wider.snapshot.gaps.take());
     if object.is::<Node>() {
         // Not in the Node's rule, because these faults explain nothing about its Pods.
         let faults = collector.settle(|snapshot| rules::cluster::host_faults(snapshot, &object.name)).await;
@@ -122,6 +126,23 @@ pub async fn explain(source: &dyn Source, object: &ObjectRef, now: Timestamp) ->
         }
     }
     Ok(collector.finish(cause).await)
+}
+
+/// Lines about the problems of a workload's autoscalers and NetworkPolicies. They are not its own.
+fn companion_problems(snapshot: &Snapshot, workload: &ObjectRef) -> Vec<String> {
+    let (mut walk, mut seen, mut lines) = (Walk::default(), BTreeSet::new(), Vec::new());
+    for link in rules::companions::of(snapshot, workload) {
+        if let Some(cause) = walk.follow(snapshot, &link)
+            && cause.health.is_problem()
+            && cause.reason != UNREADABLE
+            && !ownership::is_intended(snapshot, &cause)
+            && seen.insert(cause.key())
+        {
+            lines.push(format!("related problem: {} ({})", cause.headline(), cause.reason));
+            lines.extend(cause.details.into_iter().chain(cause.remedy).map(|line| format!("  {line}")));
+        }
+    }
+    lines
 }
 
 /// Checks a connection from a Pod to a Service or Pod. `port` is a number or name, optionally

@@ -9,6 +9,7 @@ mod admission;
 mod api_service;
 mod autoscaler;
 pub(crate) mod cluster;
+pub(crate) mod companions;
 mod configuration;
 pub(crate) mod connection;
 pub(crate) mod control_plane;

@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::root_causes::{assert_reports, client_and_server, logging, mounting, with};
+use super::{NOW, owner};
+use crate::ObjectRef;
 
 #[tokio::test]
 async fn a_read_only_mount_of_data_is_made_writable() {
@@ -47,5 +49,34 @@ async fn fs_group_is_not_advised_where_it_cannot_help() {
         let report = cluster.explain("Pod", "p").await.to_string();
         assert!(report.contains(expected), "{report}");
         assert!(!report.contains("set fsGroup") && !report.contains(r#""fsGroup""#), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn a_named_workload_mentions_its_autoscaler_and_policy() {
+    let mut cluster = client_and_server("");
+    let (_, server) =
+        cluster.objects.iter_mut().find(|(_, own)| own["metadata"]["name"] == "server").unwrap();
+    server["metadata"]["ownerReferences"] = owner("apps/v1", "StatefulSet", "web");
+    server["status"]["podIP"] = "10.244.0.3".into();
+    let autoscaler = json!({
+        "spec": {"scaleTargetRef": {"kind": "StatefulSet", "name": "web"}, "minReplicas": 1, "maxReplicas": 2},
+        "status": {
+            "desiredReplicas": 2,
+            "conditions": [{"type": "ScalingLimited", "status": "True", "reason": "TooManyReplicas"}],
+        },
+    });
+    let cluster = cluster
+        .with("statefulsets", "web", json!({"spec": {"replicas": 1}}))
+        .with("statefulsets", "other", json!({"spec": {"replicas": 0}}))
+        .with("horizontalpodautoscalers", "h", autoscaler)
+        .with("networkpolicies", "deny", json!({"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}));
+    for (name, is_mentioned) in [("web", true), ("other", false)] {
+        let object = ObjectRef::of_kind("apps/v1", "StatefulSet", "ns", name);
+        let cause = crate::explain(&cluster, &object, NOW.parse().unwrap()).await.unwrap();
+        assert!(!cause.health.is_problem(), "{cause}");
+        for reason in ["TooManyReplicas", "NetworkPolicyDenied"] {
+            assert_eq!(cause.to_string().contains(reason), is_mentioned, "{cause}");
+        }
     }
 }
