@@ -202,9 +202,7 @@ fn report_traffic(scenario: &str, cluster: &Cluster, report: &mut Report) {
     if nodes > 0.0 {
         report.add(format!("{scenario}: watch events per node"), received.events as f64 / nodes);
         report.add(format!("{scenario}: watch events per node, KiB"), received.bytes as f64 / 1024.0 / nodes);
-        if received.lists > 0 {
-            report.add(format!("{scenario}: lists over gRPC per node"), received.lists as f64 / nodes);
-        }
+        report.add(format!("{scenario}: lists over gRPC per node"), received.lists as f64 / nodes);
     }
 }
 
@@ -222,7 +220,9 @@ fn report_renewals(scenario: &str, fleet: &Fleet, report: &mut Report) {
         add_p99("Lease renewal p99 once connected", &connected);
     }
     let mut failures = Vec::from_iter(std::mem::take(&mut *fleet.failed_renewals.lock()));
-    if let failed @ 1.. = failures.iter().map(|(_, count)| count).sum::<usize>() {
+    let failed: usize = failures.iter().map(|(_, count)| count).sum();
+    // Zero too: a comparison leaves out a figure that one side lacks, and a median needs every round.
+    if failed > 0 || !all.is_empty() {
         report.add(format!("{scenario}: failed Lease renewals"), failed as f64);
     }
     failures.sort_unstable_by_key(|(_, count)| std::cmp::Reverse(*count));
