@@ -9,8 +9,8 @@ use api::types::core::v1::Pod;
 use client::checkpoint::Checkpoint;
 
 const LIST: &str = "network-policy-pods";
-/// The list of every Pod, which releases up to 0.2.0 write instead.
-const RELEASED_LIST: &str = "/v1//pods?labels=&fields=status.phase!=Succeeded,status.phase!=Failed";
+/// The list of every Pod, which some builds after 0.2.0 wrote instead. 0.2.0 has no checkpoint.
+const FORMER_LIST: &str = "/v1//pods?labels=&fields=status.phase!=Succeeded,status.phase!=Failed";
 
 pub(super) struct SavedPods {
     checkpoint: Checkpoint,
@@ -18,15 +18,15 @@ pub(super) struct SavedPods {
 }
 
 impl SavedPods {
-    /// Takes over the list of an older release. Each start empties that, so its Pods are the newer ones.
+    /// Takes over the list of an older build. Each start empties that, so its Pods are the newer ones.
     pub(super) fn read(checkpoint: &Checkpoint) -> Self {
         let mut saved = Self { checkpoint: checkpoint.clone(), pods: decode(checkpoint, LIST) };
-        let released = decode(checkpoint, RELEASED_LIST);
-        if !released.is_empty() {
-            saved.replace(released);
+        let former = decode(checkpoint, FORMER_LIST);
+        if !former.is_empty() {
+            saved.replace(former);
         }
-        for (key, _) in checkpoint.entries(RELEASED_LIST) {
-            checkpoint.remove(RELEASED_LIST, &key);
+        for (key, _) in checkpoint.entries(FORMER_LIST) {
+            checkpoint.remove(FORMER_LIST, &key);
         }
         saved
     }
@@ -62,15 +62,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_pods_of_an_older_release_are_taken_over_once() {
+    async fn the_pods_of_an_older_build_are_taken_over_once() {
         let directory = tempfile::tempdir().unwrap();
         let checkpoint = Checkpoint::open(directory.path()).unwrap();
         checkpoint.insert(LIST, "n/stale", br#"{"metadata":{"namespace":"n","name":"stale"}}"#);
-        checkpoint.insert(RELEASED_LIST, "n/db", br#"{"metadata":{"namespace":"n","name":"db"}}"#);
+        checkpoint.insert(FORMER_LIST, "n/db", br#"{"metadata":{"namespace":"n","name":"db"}}"#);
         for _ in 0..2 {
             let keys = Vec::from_iter(SavedPods::read(&checkpoint).pods.into_keys());
             assert_eq!(keys, [ObjectKey::new("n", "db")]);
-            assert!(checkpoint.entries(RELEASED_LIST).is_empty());
+            assert!(checkpoint.entries(FORMER_LIST).is_empty());
         }
     }
 }
