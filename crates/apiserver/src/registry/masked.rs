@@ -1,53 +1,40 @@
 //! Decodes only the fields of an object that a [`FieldMask`] names.
 
-use std::fmt;
-
 use api::Object;
 use resources::strategy::FieldMask;
-use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize as _, Deserializer};
 use serde_json::{Map, Value};
 
-/// `None` if the JSON has another structure than the mask expects.
+use crate::storage::stored::reader::Reader;
+
+/// Reads stored JSON. `None` if it has another structure than the mask expects.
 pub(super) fn decode(json: &[u8], mask: FieldMask) -> Option<Object> {
-    Object::from_value(Masked(mask).deserialize(&mut serde_json::Deserializer::from_slice(json)).ok()?).ok()
-}
-
-#[derive(Clone, Copy)]
-struct Masked(FieldMask);
-
-impl<'de> DeserializeSeed<'de> for Masked {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        match self.0 {
-            FieldMask::All => Value::deserialize(deserializer),
-            FieldMask::Only(_) => deserializer.deserialize_any(self),
-        }
+    match mask {
+        FieldMask::All => Object::from_slice(json).ok(),
+        FieldMask::Only(_) => Object::from_value(read(&mut Reader::new(json), mask)?).ok(),
     }
 }
 
-impl<'de> Visitor<'de> for Masked {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object or a list of objects")
+fn read(reader: &mut Reader<'_>, mask: FieldMask) -> Option<Value> {
+    let FieldMask::Only(fields) = mask else { return serde_json::from_slice(reader.raw()?).ok() };
+    if reader.peek()? == b'[' {
+        let mut items = Vec::new();
+        reader.items(|reader| {
+            // Only one level of lists, which bounds the recursion.
+            reader.peek().filter(|first| *first == b'{')?;
+            items.push(read(reader, mask)?);
+            Some(())
+        })?;
+        return Some(Value::Array(items));
     }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
-        std::iter::from_fn(|| items.next_element_seed(self).transpose()).collect()
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Value, A::Error> {
-        let mut kept = Map::new();
-        while let Some(name) = members.next_key::<&str>()? {
-            match self.0.of(name) {
-                Some(mask) => drop(kept.insert(name.to_owned(), members.next_value_seed(Self(mask))?)),
-                None => members.next_value().map(|IgnoredAny| ())?,
-            }
-        }
-        Ok(kept.into())
-    }
+    let mut kept = Map::new();
+    reader.members(|reader, name| {
+        let Some(&(field, mask)) = fields.iter().find(|(field, _)| field.as_bytes() == name) else {
+            return reader.skip();
+        };
+        kept.insert(field.to_owned(), read(reader, mask)?);
+        Some(())
+    })?;
+    Some(Value::Object(kept))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Other shapes of objects: tables for people, metadata alone for controllers
 //! that need no more.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use api::time::human_duration;
 use api::{Object, Status};
@@ -102,7 +102,7 @@ impl Tables<'_> {
             return serde_json::to_writer(out, &self.row(object)).map_err(Status::internal);
         }
         out.extend_from_slice(b"{\"cells\":");
-        out.extend_from_slice(self.cells(stored)?.as_bytes());
+        self.append_cells(out, stored)?;
         if self.include != IncludeObject::None {
             out.extend_from_slice(b",\"object\":");
         }
@@ -115,35 +115,49 @@ impl Tables<'_> {
         Ok(())
     }
 
-    /// The cells as a JSON array. They are computed once per revision, unless they show a time other
-    /// than the object's age.
-    fn cells(&self, stored: &Stored) -> Result<String, Status> {
+    /// Appends the cells as a JSON array. They are computed once per revision, unless they show a time
+    /// other than the object's age.
+    fn append_cells(&self, out: &mut Vec<u8>, stored: &Stored) -> Result<(), Status> {
         let cached = stored.table_cells().get_or_init(|| {
             let template = self.decode(stored).ok().and_then(|object| self.template(&object));
             Box::new(TableCells { kind: Arc::downgrade(self.kind), template })
         });
-        Ok(match &cached.template {
-            Some((created, cells)) if cached.kind.as_ptr() == Arc::as_ptr(self.kind) => {
-                cells.replace(AGE, &human_duration(self.now.as_second() - created.as_second()))
+        let template = cached.template.as_ref().filter(|_| cached.kind.as_ptr() == Arc::as_ptr(self.kind));
+        let Some((created, cells)) = template else {
+            let cells = self.kind.strategy.cells(&self.decode(stored)?, self.now);
+            return serde_json::to_writer(out, &cells).map_err(Status::internal);
+        };
+        for (index, part) in cells.split(AGE).enumerate() {
+            if index > 0 {
+                out.extend_from_slice(human_duration(self.now.as_second() - created.as_second()).as_bytes());
             }
-            _ => Value::from(self.kind.strategy.cells(&self.decode(stored)?, self.now)).to_string(),
-        })
+            out.extend_from_slice(part.as_bytes());
+        }
+        Ok(())
     }
 
     /// Finds the cells that depend on the clock by computing them at two ages.
     fn template(&self, object: &Object) -> Option<(Timestamp, Box<str>)> {
         const AGES: [i64; 2] = [1, 100 * 365 * 86_400];
+        static SHOWN: LazyLock<[String; 2]> = LazyLock::new(|| AGES.map(human_duration));
         let created = api::time::parse(object.text(&["metadata", "creationTimestamp"]))?;
         let [young, old] = AGES.map(|age| {
             Some(self.kind.strategy.cells(object, created.checked_add(SignedDuration::from_secs(age)).ok()?))
         });
-        let cells = young?.into_iter().zip(old?).map(|(young, old)| {
+        let mut json = Vec::with_capacity(256);
+        json.push(b'[');
+        for (index, (young, old)) in young?.into_iter().zip(old?).enumerate() {
+            json.extend((index > 0).then_some(b','));
             if young == old {
-                return Some(young.to_string());
+                serde_json::to_writer(&mut json, &young).ok()?;
+            } else if young == SHOWN[0] && old == SHOWN[1] {
+                json.extend_from_slice(&[b'"', AGE as u8, b'"']);
+            } else {
+                return None;
             }
-            ([young, old] == AGES.map(human_duration)).then(|| format!("\"{AGE}\""))
-        });
-        Some((created, format!("[{}]", cells.collect::<Option<Vec<_>>>()?.join(",")).into()))
+        }
+        json.push(b']');
+        Some((created, str::from_utf8(&json).ok()?.into()))
     }
 
     fn decode(&self, stored: &Stored) -> Result<Object, Status> {

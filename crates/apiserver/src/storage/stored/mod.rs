@@ -7,6 +7,7 @@
 
 pub(crate) mod outline;
 mod packed;
+pub(crate) mod reader;
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -568,7 +569,10 @@ mod tests {
         let packed = Entry::pack(&other, &Entry::Plain(base)).unwrap();
         let seal: fn(&[u8]) -> Result<Sealed, ()> =
             |json| Ok(Sealed { bytes: [b"k8s", json].concat().into(), message: json.to_vec().into() });
+        assert_eq!((packed.cached_message(), packed.cached_message_length()), (None, None));
         assert_eq!(packed.object().sealed(seal).unwrap().message, other.json);
+        assert_eq!(packed.cached_message(), Some(other.json.clone()));
+        assert_eq!(packed.cached_message_length(), Some(other.json.len()));
         assert_eq!(packed.object().sealed(|_| Err(())).unwrap().message, other.json, "it is cached");
     }
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use serde::de::IgnoredAny;
+use super::reader::value_end;
 
 /// Byte ranges in an object's JSON.
 #[derive(Clone, Debug)]
@@ -37,10 +37,5 @@ impl Outline {
 
 /// The offset after the `"name":value` that begins at `start`.
 pub(crate) fn member_end(json: &[u8], start: usize) -> Option<usize> {
-    let value_end = |start: usize| {
-        let mut values = serde_json::Deserializer::from_slice(json.get(start..)?).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        Some(start + values.byte_offset())
-    };
-    value_end(value_end(start)? + 1)
+    value_end(json, value_end(json, start)? + 1)
 }

@@ -82,6 +82,22 @@ impl Entry {
         }
     }
 
+    /// The protobuf message, if it was encoded before. This does not expand the JSON.
+    pub(crate) fn cached_message(&self) -> Option<Bytes> {
+        match self {
+            Self::Plain(object) => Some(object.sealed.get()?.message.clone()),
+            Self::Packed(packed) => Some(packed.cached_sealed()?.message),
+        }
+    }
+
+    /// The length of [`Self::cached_message`].
+    pub(crate) fn cached_message_length(&self) -> Option<usize> {
+        match self {
+            Self::Plain(object) => Some(object.sealed.get()?.message.len()),
+            Self::Packed(packed) => Some(packed.sealed.get()?.1),
+        }
+    }
+
     pub(crate) fn revision(&self) -> u64 {
         match self {
             Self::Plain(object) => object.revision,
@@ -108,13 +124,18 @@ impl Packed {
 
     /// The protobuf encoding of `json`, which is this object's. It is cached in compressed form too.
     pub(super) fn sealed<E>(&self, json: &[u8], make: fn(&[u8]) -> Result<Sealed, E>) -> Result<Sealed, E> {
-        let Ok(base) = self.base.sealed(make) else { return make(json) };
-        if let Some((delta, length)) = self.sealed.get().map(Box::as_ref) {
-            let bytes = Bytes::from(delta.expand(&base.bytes));
-            return Ok(Sealed { message: bytes.slice(bytes.len() - length..), bytes });
+        if let Some(sealed) = self.cached_sealed() {
+            return Ok(sealed);
         }
+        let Ok(base) = self.base.sealed(make) else { return make(json) };
         let made = make(json)?;
         self.sealed.get_or_init(|| Box::new((Delta::new(&made.bytes, &base.bytes), made.message.len())));
         Ok(made)
+    }
+
+    fn cached_sealed(&self) -> Option<Sealed> {
+        let (delta, length) = &**self.sealed.get()?;
+        let bytes = Bytes::from(delta.expand(&self.base.sealed.get()?.bytes));
+        Some(Sealed { message: bytes.slice(bytes.len() - length..), bytes })
     }
 }
