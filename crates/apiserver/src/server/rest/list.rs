@@ -23,7 +23,7 @@ use crate::registry::{Listed, MediaType, Shape, View};
 use crate::request::body::{BodyError, HttpResponse};
 use crate::server::list_pacing;
 use crate::service::ApiService;
-use crate::storage::stored::{Entry, Stored};
+use crate::storage::stored::Entry;
 use crate::storage::watch_cache::Cursor;
 
 /// Bytes encoded at a time.
@@ -114,12 +114,16 @@ impl Encoder {
             return Ok(head);
         }
         // The envelope begins with the length of all items.
-        let (mut length, mut item) = (0, Vec::new());
+        let (mut length, mut item_head) = (0, Vec::new());
         for index in 0..self.entries.remaining() {
             let Some(entry) = self.entries.peek(index)? else { break };
-            item.clear();
-            self.append(&mut item, &entry.object())?;
-            length += item.len();
+            let size = match entry.cached_message_length().filter(|_| self.view.is_plain()) {
+                Some(size) => size,
+                None => self.message(&entry)?.len(),
+            };
+            item_head.clear();
+            put_head(&mut item_head, ITEMS_FIELD, size);
+            length += item_head.len() + size;
             tokio::task::coop::consume_budget().await;
         }
         let (kind, api_version) = self.view.list_kind();
@@ -133,7 +137,7 @@ impl Encoder {
             && let Some(entry) = self.entries.take_next()?
         {
             let start = piece.len();
-            self.append(&mut piece, &entry.object())?;
+            self.append(&mut piece, &entry)?;
             if self.is_yaml {
                 let json = piece.split_off(start);
                 append_as_yaml(&mut piece, &json)?;
@@ -152,20 +156,30 @@ impl Encoder {
         Ok(std::mem::take(gzip.get_mut()).into())
     }
 
-    fn append(&mut self, out: &mut Vec<u8>, object: &Stored) -> Result<(), Status> {
+    fn append(&mut self, out: &mut Vec<u8>, entry: &Entry) -> Result<(), Status> {
         let registry = self.api_service.registry();
         match self.format {
-            ItemFormat::Json => self.view.append_item(registry, out, object)?,
+            ItemFormat::Json => self.view.append_item(registry, out, &entry.object())?,
             ItemFormat::JsonWithoutTypeMeta => {
-                append_without_type_meta(out, &self.view.object(registry, object)?)
+                append_without_type_meta(out, &self.view.object(registry, &entry.object())?)
             }
             ItemFormat::Protobuf => {
-                let message = protobuf::of_stored(&mut self.view, registry, object)?.message;
+                let message = self.message(entry)?;
                 put_head(out, ITEMS_FIELD, message.len());
                 out.extend_from_slice(&message);
             }
         }
         Ok(())
+    }
+
+    /// The protobuf message of an item.
+    fn message(&mut self, entry: &Entry) -> Result<Bytes, Status> {
+        if self.view.is_plain()
+            && let Some(message) = entry.cached_message()
+        {
+            return Ok(message);
+        }
+        Ok(protobuf::of_stored(&mut self.view, self.api_service.registry(), &entry.object())?.message)
     }
 }
 

@@ -13,6 +13,7 @@ mod request;
 mod request_info;
 mod response;
 mod server_list;
+mod transcode;
 mod write;
 
 use std::net::SocketAddr;
