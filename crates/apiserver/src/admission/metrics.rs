@@ -66,14 +66,17 @@ impl Timer {
         STEPS.with(labels).observe(self.started.elapsed().as_secs_f64());
     }
 
-    pub(super) fn record_plugin(self, plugin: &PluginMetrics, is_rejected: bool) {
+    /// Returns the timer of the next plugin, which saves a reading of the clock.
+    pub(super) fn record_plugin(self, plugin: &PluginMetrics, is_rejected: bool) -> Self {
+        let now = Instant::now();
         let series = &plugin.series[self.step as usize][self.operation as usize][usize::from(is_rejected)];
         series
             .get_or_init(|| PLUGINS.with(self.labels(plugin.name, is_rejected)))
-            .observe(self.started.elapsed().as_secs_f64());
+            .observe(now.duration_since(self.started).as_secs_f64());
         if plugin.name.ends_with("Webhook") {
             crate::filters::metrics::exclude_from_sli(self.started);
         }
+        Self { started: now, ..self }
     }
 
     pub(super) fn record_webhook(self, name: &str, is_rejected: bool) {

@@ -208,6 +208,7 @@ impl Chain {
 
     async fn run(&self, step: Step, request: &mut Request<'_>, is_reinvocation: bool) -> Result<(), Status> {
         let step_timer = Timer::start(step, request.operation);
+        let mut timer = Timer::start(step, request.operation);
         let mut result = Ok(());
         for (plugin, metrics) in
             self.plugins.iter().filter(|(plugin, _)| !(is_reinvocation && plugin.is_last_word()))
@@ -215,10 +216,9 @@ impl Chain {
             if plugin.resource().is_some_and(|resource| resource != request.kind.resource) {
                 continue;
             }
-            let timer = Timer::start(step, request.operation);
             result =
                 if step == Step::Mutate { plugin.mutate(request) } else { plugin.validate(request) }.await;
-            timer.record_plugin(metrics, result.is_err());
+            timer = timer.record_plugin(metrics, result.is_err());
             if result.is_err() {
                 break;
             }

@@ -1,10 +1,11 @@
 //! The class of a pod becomes its priority (upstream's `Priority`): of the class
 //! that it names, else of the one that is the default, else zero.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use api::{Object, Status};
 use futures::future::BoxFuture;
+use memchr::memmem::Finder;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -15,6 +16,7 @@ use crate::storage::watch_cache::WatchCache;
 const GROUP: &str = "scheduling.k8s.io";
 const RESOURCE: &str = "priorityclasses";
 const LOWER: &str = "PreemptLowerPriority";
+static GLOBAL_DEFAULT: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""globalDefault":true"#));
 
 pub(super) struct Priority {
     cache: Arc<WatchCache>,
@@ -56,7 +58,9 @@ impl Priority {
     /// The default class; of several the lowest.
     fn default_class(&self) -> Option<Class> {
         let all = self.cache.resource(GROUP, RESOURCE).all();
-        let classes = all.iter().filter_map(|stored| Class::read(stored).ok());
+        // Stored JSON is compact, so only the classes with this text have to be decoded.
+        let candidates = all.iter().filter(|stored| GLOBAL_DEFAULT.find(&stored.json).is_some());
+        let classes = candidates.filter_map(|stored| Class::read(stored).ok());
         classes.filter(|class| class.global_default).min_by_key(|class| class.value)
     }
 

@@ -1,10 +1,12 @@
 //! Field managers and server-side apply: connects a kind to [`api::managed`].
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock, Weak};
 
 use api::managed::{ApplyError, FieldSet, Identity, Operation, Ownership, Typed};
 use api::schema::{Schema, StructId};
 use api::{Object, Reason, Status};
+use parking_lot::RwLock;
 use resources::{Descriptor, Part};
 use serde_json::{Map, Value, json};
 
@@ -77,6 +79,32 @@ impl Typed for Form<'_> {
     }
 }
 
+/// The [`empty`] object of each kind, with which every create is compared.
+#[derive(Default)]
+pub(super) struct EmptyObjects {
+    /// By the address of the descriptor, which the `Weak` keeps from being reused.
+    by_kind: RwLock<HashMap<usize, EmptyObject>>,
+}
+
+struct EmptyObject {
+    kind: Weak<Descriptor>,
+    object: Arc<Object>,
+}
+
+impl EmptyObjects {
+    fn get(&self, kind: &Arc<Descriptor>) -> Arc<Object> {
+        let address = Arc::as_ptr(kind).addr();
+        if let Some(found) = self.by_kind.read().get(&address) {
+            return Arc::clone(&found.object);
+        }
+        let object = Arc::new(empty(kind));
+        let mut by_kind = self.by_kind.write();
+        by_kind.retain(|_, cached| cached.kind.strong_count() > 0);
+        by_kind.insert(address, EmptyObject { kind: Arc::downgrade(kind), object: Arc::clone(&object) });
+        object
+    }
+}
+
 /// An object of a kind in which nothing is said.
 pub(super) fn empty(kind: &Descriptor) -> Object {
     let mut map = Map::new();
@@ -91,13 +119,14 @@ pub(super) fn empty(kind: &Descriptor) -> Object {
 
 /// A configuration that nobody can own through a part of an object.
 fn reset(kind: &Descriptor, part: Part<'_>) -> FieldSet {
+    static STATUS: LazyLock<FieldSet> = LazyLock::new(|| FieldSet::from_value(&json!({"f:status": {}})));
     let others = |kept: &[&str]| -> Value {
         let fields = kind.shape.0.get(kind.shape.1).fields.keys();
         let dropped = fields.filter(|name| !kept.contains(&name.as_str()));
         Value::Object(dropped.map(|name| (format!("f:{name}"), json!({}))).collect())
     };
     match part {
-        Part::Main if kind.subresource("status").is_some() => FieldSet::from_value(&json!({"f:status": {}})),
+        Part::Main if kind.subresource("status").is_some() => STATUS.clone(),
         Part::Status => FieldSet::from_value(&others(&["apiVersion", "kind", "metadata", "status"])),
         Part::Main | Part::Other(_) => FieldSet::default(),
     }
@@ -140,7 +169,10 @@ impl Registry {
         match old {
             Some(old) => self.ownership(&form, FieldSet::default()).update(old, new, &identity, false),
             // A first status is the server's.
-            None => self.ownership(&form, reset(kind, Part::Main)).update(&empty(kind), new, &identity, true),
+            None => {
+                let live = self.empty_objects.get(kind);
+                self.ownership(&form, reset(kind, Part::Main)).update(&live, new, &identity, true);
+            }
         }
     }
 

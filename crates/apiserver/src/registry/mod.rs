@@ -97,6 +97,7 @@ pub struct Registry {
     clock: Arc<dyn Clock>,
     converter: Arc<Converter>,
     turns: quota::Turns,
+    empty_objects: field_manager::EmptyObjects,
     store_quota: Option<Arc<StoreQuota>>,
     history: Option<Arc<History>>,
 }
@@ -124,6 +125,7 @@ impl Registry {
             clock,
             converter,
             turns,
+            empty_objects: field_manager::EmptyObjects::default(),
             store_quota: None,
             history: None,
         }

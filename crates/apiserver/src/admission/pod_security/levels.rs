@@ -94,7 +94,7 @@ impl Policy {
             ("warn", &mut policy.warn, Level::Privileged),
         ];
         for ((mode, standard, fallback), explicit) in modes.into_iter().zip(&mut explicit) {
-            let (level_label, version_label) = (format!("{PREFIX}{mode}"), format!("{PREFIX}{mode}-version"));
+            let (level_label, version_label) = ([PREFIX, mode].concat(), [PREFIX, mode, "-version"].concat());
             if let Some(text) = label(&level_label) {
                 let level = Level::parse(text);
                 *explicit = Some(level.is_some());

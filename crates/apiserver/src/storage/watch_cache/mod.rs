@@ -223,14 +223,15 @@ impl WatchCache {
 #[must_use]
 pub fn prefix(group: &str, resource: &str) -> String {
     let group = if group.is_empty() { "core" } else { group };
-    format!("{ROOT}{group}/{resource}/")
+    [ROOT, group, "/", resource, "/"].concat()
 }
 
 /// The key of an object in the store.
 #[must_use]
 pub fn key(group: &str, resource: &str, namespace: &str, name: &str) -> String {
     let prefix = prefix(group, resource);
-    if namespace.is_empty() { format!("{prefix}{name}") } else { format!("{prefix}{namespace}/{name}") }
+    let separator = if namespace.is_empty() { "" } else { "/" };
+    [prefix.as_str(), namespace, separator, name].concat()
 }
 
 /// Group and plural name of the resource that a key belongs to.
