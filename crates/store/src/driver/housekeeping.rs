@@ -64,6 +64,19 @@ impl Driver {
         Ok(())
     }
 
+    /// When the loop must run although nothing arrives. An idle leader without other members has no
+    /// heartbeats to send and nothing to repeat, so it catches up on its ticks at the next housekeeping.
+    pub(super) fn next_wakeup(&self) -> Instant {
+        let is_alone = self.parts.status.is_alone() && self.members.is_alone(self.parts.config.member);
+        let is_idle = self.proposals.is_empty() && self.changes.is_empty() && self.closing.is_none();
+        if is_alone && is_idle {
+            // With a long tick, the pause must still not look like a stall.
+            self.next_housekeeping.clamp(self.next_tick, self.next_tick + super::STALL / 2)
+        } else {
+            self.next_tick
+        }
+    }
+
     /// A member that hears no leader may have moved, and not be allowed to ask for votes: so it
     /// makes itself heard.
     fn greet(&self) {
@@ -219,5 +232,36 @@ impl slog::Drain for ToTracing {
             _ => tracing::trace!(target: "store::raft", "{}", record.msg()),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::Host;
+    use crate::transport::Alone;
+    use crate::{Config, Embedded};
+    use std::sync::Arc;
+
+    #[test]
+    fn only_an_idle_lone_leader_sleeps_through_ticks() {
+        for (tick, pause) in [(100, 500), (1000, 1500)] {
+            let (tick, pause) = (Duration::from_millis(tick), Duration::from_millis(pause));
+            let dir = tempfile::tempdir().unwrap();
+            let config = Config { tick, history: Duration::ZERO, ..Config::new(dir.path()) };
+            let host = Host::real(daemon::SystemClock::shared());
+            let (_store, mut loops) = Embedded::assemble(config, host, Arc::new(Alone)).unwrap();
+            let driver = &mut loops.driver;
+            let now = driver.next_tick;
+            driver.tick(now).unwrap();
+            assert_eq!(driver.next_wakeup(), now + tick, "before the log is replayed");
+            driver.parts.status.set_alone(true);
+            assert_eq!(driver.next_wakeup(), now + pause, "idle");
+            driver.closing = Some(now);
+            assert_eq!(driver.next_wakeup(), now + tick, "closing");
+            driver.closing = None;
+            driver.propose_own(Command::Mark { unix_millis: 1 }, now);
+            assert_eq!(driver.next_wakeup(), now + tick, "with a proposal");
+        }
     }
 }

@@ -35,6 +35,10 @@ impl Changes {
         self.waiting.push(Waiting { change, ticket, reply, since, proposed: None });
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// The change with this ticket was made, or was refused.
     pub(super) fn committed(&mut self, ticket: u64, result: Result<(), &'static str>) {
         if let Some(at) = self.waiting.iter().position(|waiting| waiting.ticket == ticket) {

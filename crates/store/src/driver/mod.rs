@@ -217,7 +217,7 @@ impl Driver {
             // Time stands still for raft.
             return FULL_DISK_PAUSE;
         }
-        let until_tick = self.next_tick.saturating_duration_since(self.now());
+        let until_tick = self.next_wakeup().saturating_duration_since(self.now());
         if self.proposals.is_waiting() && self.knows_leader() {
             // The apply thread is behind: look again soon.
             return until_tick.min(Duration::from_millis(1));

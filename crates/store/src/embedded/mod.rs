@@ -277,7 +277,7 @@ impl Embedded {
         self.status.log_begins()
     }
 
-    /// Iterations of the raft loop so far. It grows at every tick unless the loop is blocked.
+    /// Iterations of the raft loop so far. It grows at least every five ticks unless the loop is blocked.
     pub fn raft_steps(&self) -> u64 {
         self.status.steps()
     }
