@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const SEGMENT: usize = 512 << 10;
-/// sled gives space back only in its background flushes.
-const BACKGROUND_FLUSH_MILLIS: u64 = 500;
+/// sled gives space back only in its background flushes, for up to half of any period. Each one syncs the
+/// file even if nothing changed. Durability comes from [`Tree::checkpoint`], not from them.
+const BACKGROUND_FLUSH_MILLIS: u64 = 2000;
 const OPEN_ATTEMPTS: u32 = 50;
 const OPEN_PAUSE: Duration = Duration::from_millis(100);
 
