@@ -141,7 +141,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     backend
         .maintain(&cache, kubelets, (flags, address.port()), history.event_keeper(), shell, &startup.peers)
         .await?;
-    history.start_maintenance(shell.shutdown.clone()).await;
+    history.start_maintenance(Arc::clone(&cache), shell.shutdown.clone()).await;
     crate::health_checks::register(shell);
     startup.open(Arc::new(router.with_goaway_chance(options.goaway_chance)));
     Ok(Running { address, serving: listeners.serving().await?, store: backend.store(), audit })

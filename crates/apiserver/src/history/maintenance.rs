@@ -16,12 +16,14 @@ use super::recorder::History;
 use super::revisions::unless_compacted;
 use super::tier::Tier;
 use crate::request::Address;
-use crate::storage::watch_cache::{self, ROOT};
+use crate::storage::watch_cache::{self, ROOT, WatchCache};
 
 const MIN_EXPIRY_PERIOD: Duration = Duration::from_millis(200);
 const MAX_EXPIRY_PERIOD: Duration = Duration::from_secs(15);
 /// The spill must notice a flood before the store compacts it.
 const SPILL_PERIOD: Duration = Duration::from_millis(200);
+/// Between the spill's checks while the watch cache sees no write, which may be because it is reloading.
+const IDLE_SPILL_PERIOD: Duration = Duration::from_secs(2);
 const SPILL_RETRY: Duration = Duration::from_secs(2);
 /// The longest delay of readiness. A key rotation goes on once the server is ready.
 const MAX_PREPARATION: Duration = Duration::from_secs(10);
@@ -82,7 +84,7 @@ impl History {
     }
 
     /// Brings the copies to the current encryption key, then enforces the history's limits until shutdown.
-    pub(crate) async fn start_maintenance(self: Arc<Self>, shutdown: Shutdown) {
+    pub(crate) async fn start_maintenance(self: Arc<Self>, cache: Arc<WatchCache>, shutdown: Shutdown) {
         if self.secret_retention() == SecretRetention::NotEncrypted {
             tracing::warn!("--history-secrets has no effect, because Secrets are not encrypted at rest");
         }
@@ -90,7 +92,7 @@ impl History {
         tasks::spawn("history-expiry", async move {
             tokio::select! {
                 () = shutdown.begun() => {}
-                () = self.maintain() => {}
+                () = self.maintain(&cache) => {}
                 () = self.follow_keys(is_prepared) => {}
             }
         });
@@ -129,13 +131,14 @@ impl History {
         }
     }
 
-    async fn maintain(&self) {
+    async fn maintain(&self, cache: &WatchCache) {
         let period = match self.people.tier.retention.age {
             Duration::ZERO => MAX_EXPIRY_PERIOD,
             age => (age / 100).clamp(MIN_EXPIRY_PERIOD, MAX_EXPIRY_PERIOD),
         };
         let mut next_expiry = Instant::now();
         loop {
+            let seen = cache.revision();
             let mut pause = if self.spill.tier.is_enabled() { SPILL_PERIOD } else { period };
             let status = self.revisions.member.as_ref().map(|member| member.status());
             if status.is_none_or(|status| status.leader == status.member) {
@@ -154,7 +157,7 @@ impl History {
                     }
                 }
             }
-            tokio::time::sleep(pause).await;
+            wait_for_write(cache.reached(seen + 1), pause, period.min(IDLE_SPILL_PERIOD)).await;
         }
     }
 
@@ -170,5 +173,30 @@ impl History {
     /// Every tier that holds copies.
     fn tiers(&self) -> Vec<&Tier> {
         self.archives().into_iter().map(|archive| &archive.tier).chain([&self.spill.tier]).collect()
+    }
+}
+
+/// Waits for `written`, but at most for `timeout`. Whatever happens, it takes at least `pause`.
+async fn wait_for_write(written: impl Future<Output = ()>, pause: Duration, timeout: Duration) {
+    let earliest = Instant::now() + pause;
+    let _written_or_timeout = tokio::time::timeout(timeout, written).await;
+    tokio::time::sleep_until(earliest).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_write_or_the_timeout_ends_the_wait_but_not_the_pause() {
+        let (none, long) = (Duration::ZERO, Duration::from_secs(3600));
+        wait_for_write(ready(()), none, long).await;
+        wait_for_write(pending(), none, none).await;
+        assert_eq!(wait_for_write(pending(), none, long).now_or_never(), None);
+        assert_eq!(wait_for_write(ready(()), long, none).now_or_never(), None);
     }
 }
