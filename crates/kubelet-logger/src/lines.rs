@@ -2,9 +2,11 @@
 //! too long for one, is written in parts.
 
 use std::fs::File;
-use std::io::Read as _;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
+
+use rustix::buffer::spare_capacity;
+use rustix::io::Errno;
 
 use super::file::Log;
 
@@ -17,6 +19,7 @@ const LONGEST: usize = 16 << 10;
 pub(super) struct Stream {
     name: &'static str,
     pipe: File,
+    /// Not zeroed, so that only the pages that a read has filled take memory.
     buffer: Vec<u8>,
     /// A line that has not ended.
     pending: Vec<u8>,
@@ -27,7 +30,8 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn new(name: &'static str, pipe: File) -> Self {
-        Self { name, pipe, buffer: vec![0; 32 << 10], pending: Vec::new(), since: None, has_ended: false }
+        let buffer = Vec::with_capacity(32 << 10);
+        Self { name, pipe, buffer, pending: Vec::new(), since: None, has_ended: false }
     }
 
     pub(super) fn descriptor(&self) -> BorrowedFd<'_> {
@@ -45,9 +49,10 @@ impl Stream {
 
     /// Reads the available bytes into the log, and returns them.
     pub(super) fn read(&mut self, log: &mut Log, now: Instant) -> &[u8] {
-        let length = match self.pipe.read(&mut self.buffer) {
+        self.buffer.clear();
+        let length = match rustix::io::read(&self.pipe, spare_capacity(&mut self.buffer)) {
             Ok(length) => length,
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => return &[],
+            Err(Errno::INTR) => return &[],
             Err(_) => 0,
         };
         self.has_ended = length == 0;
