@@ -71,6 +71,17 @@ def private_copy(programs: Path) -> Path:
     return directory
 
 
+def set_pause_threshold(directory: Path, threshold: float) -> None:
+    """Wraps the private containerd, to add the setting to the configuration that `kubeadm dev` writes."""
+    wrapper, program = directory / "containerd", directory / "wrapped/containerd"
+    program.parent.mkdir()
+    wrapper.rename(program)
+    setting = f'[plugins."io.containerd.gc.v1.scheduler"]\npause_threshold = {threshold}'
+    append = f"case $1 in --config=*) echo '{setting}' >> \"${{1#--config=}}\" ;; esac"
+    wrapper.write_text(f'#!/bin/sh\n{append}\nexec "{program}" "$@"\n')
+    wrapper.chmod(0o755)
+
+
 def stop_duplicates() -> None:
     """The control plane of `kubeadm dev` has a kube-proxy and a kube-dns beside the node's."""
     for pid, program, command in processes():
@@ -146,9 +157,13 @@ def main() -> None:
     parser.add_argument("--settle", type=int, default=40, help="seconds to wait before a measurement")
     parser.add_argument("--seconds", type=int, default=60, help="length of the idle period")
     parser.add_argument("--pods", type=int, default=20, help="number of further Pods")
+    parser.add_argument("--pause-threshold", type=float, help="this setting of containerd's garbage collector")
     arguments = parser.parse_args()
     isolate()
-    cluster = DevCluster(private_copy(arguments.programs))
+    programs = private_copy(arguments.programs)
+    if arguments.pause_threshold:
+        set_pause_threshold(programs, arguments.pause_threshold)
+    cluster = DevCluster(programs)
     image = ([images.busybox()], {"Cmd": ["/bin/sleep", "86400"]})
     with Results() as results, cluster.running({IMAGE: image}, "--nodes=1", "--no-restart"):
         stop_duplicates()
