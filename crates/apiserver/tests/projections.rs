@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use api::types::core::v1::ConfigMap;
+use api::types::core::v1::{ConfigMap, Service};
 use client::field_set::FIELDS_METADATA;
 use client::verbs::target;
 use client::{Client, Informer, Scope, Subscription};
 use serde_json::{Value, json};
 use testkit::{ControlPlane, Rest};
 use tokio::time::timeout;
+use tonic::codec::CompressionEncoding;
 use tonic::{Request, Streaming};
 use wire::objects::watch_event::Type;
 use wire::objects::{ListRequest, WatchBatch, WatchRequest};
@@ -172,6 +173,78 @@ async fn requests_without_permission_or_with_invalid_fields_are_refused() -> Res
             let status = client::of_grpc(&refusal.context("not refused")?);
             assert!(status.code == code && status.message.contains(text), "{status:?}");
         }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_watchers_get_the_same_event_with_or_without_compression() -> Result<()> {
+    let plane = ControlPlane::start().await?;
+    let (client, rest) = (plane.admin()?, plane.rest()?);
+    let created = create(&rest).await?;
+    let mut streams = Vec::new();
+    for _ in 0..20 {
+        let mut objects = client.objects().accept_compressed(CompressionEncoding::Gzip);
+        let response = objects.watch(with_fields(watch_request(created.to_string()), FIELDS)).await?;
+        assert!(response.metadata().contains_key("grpc-encoding"));
+        streams.push(response.into_inner());
+        streams.push(watch(&client, watch_request(created.to_string())).await?);
+    }
+    let data = json!({"read": "x".repeat(4000)});
+    let changed = patch(&rest, json!({"data": data})).await?;
+    for stream in &mut streams {
+        assert_eq!(next(stream).await?, [(Type::Modified, changed, data.clone())]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_with_too_many_field_lists_gets_whole_objects() -> Result<()> {
+    let plane = ControlPlane::start().await?;
+    let (client, rest) = (plane.admin()?, plane.rest()?);
+    let created = create(&rest).await?;
+    let mut others = Vec::new();
+    for number in 0..32 {
+        let request = with_fields(watch_request(String::new()), &format!("data.f{number}"));
+        others.push(client.objects().watch(request).await?);
+    }
+    let mut stream = watch(&client, watch_request(String::new())).await?;
+    assert_eq!(next(&mut stream).await?, [(Type::Added, created, json!({"read": "1", "other": "1"}))]);
+    drop(others);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_gets_each_service_once_although_its_pods_interrupt_the_pause() -> Result<()> {
+    const NAMESPACE: &str = "/api/v1/namespaces/default";
+    let plane = ControlPlane::start().await?;
+    let (node, rest) =
+        (Client::new(&plane.session("system:node:w", &["system:nodes"])?, "test")?, plane.rest()?);
+    rest.post(&format!("{NAMESPACE}/serviceaccounts"), &json!({"metadata": {"name": "default"}})).await?;
+    let from = create(&rest).await?;
+    let mut streams = Vec::new();
+    // So many make the feed pause.
+    for _ in 0..100 {
+        let request =
+            WatchRequest { target: Some(target::<Service>("", "")), ..watch_request(from.to_string()) };
+        streams.push(node.objects().watch(with_fields(request, "spec.type")).await?.into_inner());
+    }
+    let mut expected = Vec::new();
+    for name in ["a", "b", "c"] {
+        let spec = json!({"type": "ExternalName", "externalName": "example.com"});
+        let service = json!({"metadata": {"name": name, "labels": {"set": "in"}}, "spec": spec});
+        let created = revision(&rest.post(&format!("{NAMESPACE}/services"), &service).await?.json())?;
+        expected.push((Type::Added, created, Value::Null));
+        let spec = json!({"nodeName": "w", "containers": [{"name": "c", "image": "i"}]});
+        let pod = json!({"metadata": {"name": name}, "spec": spec});
+        revision(&rest.post(&format!("{NAMESPACE}/pods"), &pod).await?.json())?;
+    }
+    for stream in &mut streams {
+        let mut events = Vec::new();
+        while events.len() < expected.len() {
+            events.extend(next(stream).await?);
+        }
+        assert_eq!(events, expected);
     }
     Ok(())
 }

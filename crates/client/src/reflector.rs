@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::{Reason, Status};
 use bytes::Bytes;
+use tonic::codec::CompressionEncoding;
 use tonic::metadata::AsciiMetadataValue;
 use wire::objects::watch_event::Type;
 use wire::objects::{Form, ListRequest, Target, WatchRequest};
@@ -330,7 +331,9 @@ async fn once<S: Sink>(
         form,
         ..Default::default()
     });
-    let mut batches = client.objects().watch(request).await.map_err(|status| of_grpc(&status))?.into_inner();
+    // The server compresses only the messages that many watchers share.
+    let mut objects = client.objects().accept_compressed(CompressionEncoding::Gzip);
+    let mut batches = objects.watch(request).await.map_err(|status| of_grpc(&status))?.into_inner();
     while let Some(batch) = batches.message().await.map_err(|status| of_grpc(&status))? {
         for event in batch.events {
             let step = match event.r#type() {

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Watch, WatchBatch};
+use crate::storage::watch_cache::Feed;
 
 /// Time between bookmarks.
 const BOOKMARK: Duration = Duration::from_secs(60);
@@ -69,6 +70,11 @@ impl PacedWatch {
         let stopping = Box::pin(async move { shutdown.begun().await });
         let (retired, rhythm) = (watch.retired(), Rhythm { due: now });
         Self { watch, bookmarks, ends, alarm, stopping, retired, is_draining: false, rhythm }
+    }
+
+    /// The feed of a projected watch.
+    pub(crate) fn feed(&self) -> Option<&Feed> {
+        self.watch.feed()
     }
 
     /// Waits for what comes next; `None` at the end.

@@ -1,6 +1,7 @@
 //! Watch: the initial state and later changes, from the watch cache.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::{FieldSelector, LabelSelector, Status};
 use client::field_set::FieldSet;
@@ -13,14 +14,17 @@ use super::read::{Matching, parse_version, selection};
 use crate::conversion::Converter;
 use crate::kinds::Kinds;
 use crate::request::Address;
+use crate::request::user::User;
 use crate::storage::stored::Stored;
-use crate::storage::watch_cache::{ChangeKind, Cursor, Feed, Resource, Selected};
+use crate::storage::watch_cache::{ChangeKind, Cursor, Feed, FieldListLease, Resource, Selected};
 
 /// Changes looked at in one go, so that a watcher that is far behind does not
 /// hold the lock for long.
 const BATCH: usize = 512;
 /// A batch ends with the object that reaches this many bytes of JSON.
 const BATCH_BYTES: usize = 128 << 10;
+/// For watchers of Services whose node is not known, and which may still have to keep up with its Pods.
+const LONGEST_SERVICE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The options of a watch request.
 #[derive(Clone, Debug, Default)]
@@ -61,6 +65,7 @@ impl Registry {
             }
         }
         let initial = query.send_initial_events.unwrap_or(!matches!(version, Some(1..)));
+        let rewinds = self.cache.rewinds();
         let resource = self.resource_of(address);
         let changed = resource.changed_for(&selected);
         let (at, objects) = if initial {
@@ -86,7 +91,11 @@ impl Registry {
             selected,
             at,
             changed,
+            rewinds,
             feed: None,
+            lease: None,
+            own_pods: None,
+            reads_ahead: false,
             has_more: true,
             initial: initial.then(|| self.cache.cursor(objects)),
             bookmark_after_initial: query.send_initial_events == Some(true),
@@ -96,6 +105,11 @@ impl Registry {
 
 fn invalid_list(why: &str) -> Status {
     Status::new(api::Reason::Invalid, format!("ListOptions.meta.k8s.io \"\" is invalid: {why}"))
+}
+
+/// The node whose kubelet, kube-proxy or kube-dns the user is.
+fn node_of(user: &User) -> Option<&str> {
+    user.node().or_else(|| user.name.strip_prefix("system:kube-proxy:")).filter(|node| !node.is_empty())
 }
 
 /// A watch that is under way.
@@ -109,8 +123,17 @@ pub struct Watch {
     /// Everything up to this revision was delivered.
     at: u64,
     changed: latest::Receiver<u64>,
+    /// The cache's rewinds when the watch began.
+    rewinds: u64,
     /// The source of a projected watch's events.
     feed: Option<Arc<Feed>>,
+    /// Counts the feed's fields against the user's limit.
+    lease: Option<FieldListLease>,
+    /// For a node's watch of Services: changes of the node's Pods. A container gets variables only for
+    /// the Services that its kubelet knows when it starts, so a Pod must not overtake a paused feed.
+    own_pods: Option<latest::Receiver<u64>>,
+    /// The watch does not wait for its feed's next round until it has caught up with the resource.
+    reads_ahead: bool,
     /// There are changes to look at already.
     has_more: bool,
     /// The initial events that are yet to be sent.
@@ -140,12 +163,31 @@ pub struct WatchBatch {
 
 impl Watch {
     /// Narrows the objects to some fields, and skips changes of other fields. The kind must be
-    /// served as it is stored.
-    pub(crate) fn project(&mut self, fields: &FieldSet) {
+    /// served as it is stored. Returns `false`, and does nothing, if the user has too many field lists.
+    pub(crate) fn project(&mut self, user: &User, fields: &FieldSet) -> bool {
+        let Some(lease) = self.cache.lease_field_list(&user.name, fields) else { return false };
         let (group, resource) = &self.kind.storage;
-        let feed = self.cache.feed(group, resource, &self.selected, fields);
+        let mut longest_pause = Feed::LONGEST_PAUSE;
+        if group.is_empty() && resource == "services" {
+            match node_of(user) {
+                Some(node) => {
+                    let pods = self.cache.resource("", "pods");
+                    self.own_pods = Some(pods.changed_for(&Selected::on_node("", node)));
+                    self.reads_ahead = true;
+                }
+                None => longest_pause = LONGEST_SERVICE_PAUSE,
+            }
+        }
+        let feed =
+            self.cache.feed((group.as_str(), resource.as_str()), &self.selected, fields, longest_pause);
         self.changed = feed.subscribe();
         self.feed = Some(feed);
+        self.lease.replace(lease);
+        true
+    }
+
+    pub(super) fn feed(&self) -> Option<&Feed> {
+        self.feed.as_deref()
     }
 
     /// Waits until there may be something to see.
@@ -156,7 +198,18 @@ impl Watch {
         if self.has_pending() {
             return Ok(());
         }
-        self.changed.changed().await.map_err(|_| Status::unavailable("the server is stopping"))
+        let changed = match &mut self.own_pods {
+            None => self.changed.changed().await,
+            Some(own_pods) => tokio::select! {
+                biased;
+                changed = own_pods.changed() => {
+                    self.reads_ahead = true;
+                    changed
+                }
+                changed = self.changed.changed() => changed,
+            },
+        };
+        changed.map_err(|_| Status::unavailable("the server is stopping"))
     }
 
     /// The next changes that concern the watcher; there may be none yet.
@@ -167,7 +220,8 @@ impl Watch {
         let mut batch = self.changes()?;
         if self.kind.conversion.is_some() {
             let objects = batch.items.iter().map(|item| Arc::clone(&item.object)).collect();
-            let converted = self.converter.shared(&self.kind, objects).await?;
+            // Boxed, so that other watches do not keep room for a webhook call.
+            let converted = Box::pin(self.converter.shared(&self.kind, objects)).await?;
             for (item, object) in batch.items.iter_mut().zip(converted) {
                 item.object = object;
             }
@@ -195,17 +249,23 @@ impl Watch {
             });
         }
         self.changed.mark_unchanged();
+        if self.cache.rewinds() != self.rewinds {
+            return Err(Status::expired("the store went back to an earlier revision; list again"));
+        }
         let found = match &self.feed {
+            Some(feed) if self.reads_ahead => feed.ahead_since(self.at),
             Some(feed) => feed.since(self.at),
             None => self.resource.since_within(self.at, &self.selected, BATCH, BATCH_BYTES),
         };
         let (changes, seen) = found
             .map_err(|oldest| Status::expired(format!("too old resource version: {} ({oldest})", self.at)))?;
         self.has_more = seen > self.at
-            && self
-                .feed
-                .as_ref()
-                .map_or_else(|| self.resource.last_change() > seen, |feed| feed.has_more(seen));
+            && match &self.feed {
+                Some(_) if self.reads_ahead => self.resource.newest_revision() > seen,
+                Some(feed) => feed.has_more(seen),
+                None => self.resource.last_change() > seen,
+            };
+        self.reads_ahead &= self.has_more;
         self.at = seen;
         let items = changes
             .into_iter()

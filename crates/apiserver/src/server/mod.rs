@@ -106,7 +106,9 @@ impl Router {
             let limit = self.api_service.filters().deadline.longest();
             let answering = tokio::time::timeout(limit, self.services.objects.clone().call(request));
             let Ok(answered) = answering.await else { return refused(&late()) };
-            answered.map(|response| grpc::metrics::measure(uri, started, response))
+            answered
+                .map(grpc::watch_body::install)
+                .map(|response| grpc::metrics::measure(uri, started, response))
         };
         if answered.as_ref().is_ok_and(|response| response.headers().contains_key("grpc-status")) {
             Box::pin(audit::begin_malformed(&user, method.path())).await;

@@ -7,6 +7,7 @@ mod node;
 mod objects;
 mod rest_query;
 mod verdicts;
+pub(crate) mod watch_body;
 
 use std::sync::Arc;
 

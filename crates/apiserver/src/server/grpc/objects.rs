@@ -19,19 +19,19 @@ use wire::objects::objects_server::Objects;
 use super::aggregated::{AggregatedApis, With};
 use super::list_pages::{pages, table_page};
 use super::rest_query::audited;
+use super::watch_body::{self, WatchBody, WatchMessages};
 use super::{admit, refused, sender_of};
 use crate::filters::chain::{RequestGuard, RequestOrigin};
 use crate::filters::flow_control::Reading;
 use crate::registry::{
-    Beat, DeleteOptions, Deleted, FieldValidation, IncludeObject, ListQuery, Matching, MediaType,
-    MetaVersion, PacedWatch, PatchKind, Shape, UpdateOptions, View, WatchBatch, WatchQuery, Written,
-    decode_options,
+    DeleteOptions, Deleted, FieldValidation, IncludeObject, ListQuery, Matching, MediaType, MetaVersion,
+    PacedWatch, PatchKind, Shape, UpdateOptions, View, WatchQuery, Written, decode_options,
 };
 use crate::request::body::WatchTimeout;
 use crate::request::{Caller, RequestAttributes, Target};
 use crate::server::rest;
 use crate::service::{ApiService, Body, Shown, field_selector, label_selector};
-use crate::storage::watch_cache::{ChangeKind, Projection};
+use crate::storage::watch_cache::Projection;
 
 type Reply<T> = Result<Response<T>, tonic::Status>;
 type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
@@ -260,6 +260,7 @@ impl Objects for ObjectsHandler {
     }
 
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Reply<Self::WatchStream> {
+        let accepts_gzip = watch_body::accepts_gzip(request.metadata());
         let omits = request.metadata().contains_key(OMIT_MANAGED_FIELDS);
         let paths = request.metadata().get(FIELDS_METADATA).cloned();
         let sender = sender_of(&request)?;
@@ -295,26 +296,17 @@ impl Objects for ObjectsHandler {
         let (kind, mut watch) =
             self.api_service.watch(&entered.user, &target, &query).await.map_err(refused)?;
         let view = View::new(kind, shape(request.form));
-        let fields = fields.filter(|_| view.is_plain());
-        if let Some(fields) = &fields {
-            watch.project(fields);
-        }
+        let is_projected =
+            fields.filter(|_| view.is_plain()).is_some_and(|fields| watch.project(&entered.user, &fields));
         let lifetime =
             (request.timeout_seconds > 0).then(|| Duration::from_secs(request.timeout_seconds.into()));
-        let batches = Batches {
+        let mut response: Response<Self::WatchStream> = Response::new(stream::empty().boxed());
+        response.extensions_mut().insert(WatchBody::new(WatchMessages {
             watch: PacedWatch::new(watch, request.allow_bookmarks, lifetime, self.shutdown.clone()),
-            view: view.omitting_managed_fields(omits && fields.is_none()),
+            view: view.omitting_managed_fields(omits && !is_projected),
             api_service: Arc::clone(&self.api_service),
-        };
-        let stream = stream::unfold(Some(batches), |state| async {
-            let mut state = state?;
-            match state.next().await {
-                Some(Ok(batch)) => Some((Ok(batch), Some(state))),
-                Some(Err(status)) => Some((Ok(error_batch(&status)), None)),
-                None => None,
-            }
-        });
-        let mut response = Response::new(stream.boxed());
+            accepts_gzip: accepts_gzip && is_projected,
+        }));
         if let Some(lifetime) = lifetime {
             response.extensions_mut().insert(WatchTimeout(lifetime));
         }
@@ -503,55 +495,5 @@ impl Objects for ObjectsHandler {
     async fn version(&self, request: Request<pb::VersionRequest>) -> Reply<pb::Object> {
         let _entered = self.enter_path(&request, "/version").await?;
         Ok(made(&rest::version()))
-    }
-}
-
-fn error_batch(status: &Status) -> pb::WatchBatch {
-    let event = pb::WatchEvent {
-        r#type: pb::watch_event::Type::Error.into(),
-        json: status.to_bytes().into(),
-        revision: 0,
-    };
-    pb::WatchBatch { events: vec![event] }
-}
-
-/// A watch as the batches that a client reads.
-struct Batches {
-    watch: PacedWatch,
-    view: View,
-    api_service: Arc<ApiService>,
-}
-
-impl Batches {
-    async fn next(&mut self) -> Option<Result<pb::WatchBatch, Status>> {
-        let events = match self.watch.next().await? {
-            Ok(Beat::Changes(batch)) => self.events(&batch),
-            Ok(Beat::Bookmark(revision)) => Ok(vec![self.bookmark(revision, false)]),
-            Err(status) => Err(status),
-        };
-        Some(events.map(|events| pb::WatchBatch { events }))
-    }
-
-    fn events(&mut self, batch: &WatchBatch) -> Result<Vec<pb::WatchEvent>, Status> {
-        use pb::watch_event::Type;
-        let mut events = Vec::with_capacity(batch.items.len() + 1);
-        for item in &batch.items {
-            let kind = match item.kind {
-                ChangeKind::Added => Type::Added,
-                ChangeKind::Modified => Type::Modified,
-                ChangeKind::Deleted => Type::Deleted,
-            };
-            let json = self.view.object(self.api_service.registry(), &item.object)?;
-            events.push(pb::WatchEvent { r#type: kind.into(), json, revision: item.object.revision });
-        }
-        if batch.initial_end {
-            events.push(self.bookmark(batch.revision, true));
-        }
-        Ok(events)
-    }
-
-    fn bookmark(&self, revision: u64, initial_end: bool) -> pb::WatchEvent {
-        let json = self.view.bookmark(revision, initial_end);
-        pb::WatchEvent { r#type: pb::watch_event::Type::Bookmark.into(), json, revision }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use daemon::tasks;
 use parking_lot::RwLock;
 use tokio::sync::watch as latest;
@@ -15,19 +16,19 @@ use tokio::task::JoinHandle;
 
 use super::batching::MANY_WATCHERS;
 use super::change::{Change, ChangeKind, Selected, Transition};
+use super::messages::{Message, Messages};
 use super::projection::Projection;
 use super::resource::Resource;
-use crate::storage::stored::Entry;
+use crate::storage::stored::{Entry, Stored};
 
 /// The pause after a round, per watcher. Changes during it share the next round.
 const PAUSE_PER_WATCHER: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// A container gets variables only for the Services that its kubelet knows when it starts, so a Pod
-/// must not overtake the Services that were created just before it.
-const LONGEST_SERVICE_PAUSE: Duration = Duration::from_millis(100);
 /// The size of a round and of the log, per watcher, so that a feed costs no more than its watchers.
 const BYTES_PER_WATCHER: usize = 64 << 10;
 const MAX_BYTES: usize = 8 << 20;
+/// The same for encoded messages. A lone watcher has nobody to share them with.
+const MESSAGE_BYTES_PER_WATCHER: usize = 8 << 10;
+const MAX_MESSAGE_BYTES: usize = 2 << 20;
 /// The changes looked at, and the bytes of JSON taken, under one hold of a lock.
 const STEP: (usize, usize) = (512, 128 << 10);
 /// Rounds whose preceding gap is remembered.
@@ -40,6 +41,7 @@ type Events = Result<(Vec<Transition>, u64), u64>;
 pub(crate) struct Feed {
     source: Arc<Source>,
     task: JoinHandle<()>,
+    messages: Messages,
 }
 
 struct Source {
@@ -64,6 +66,8 @@ struct Log {
 }
 
 impl Feed {
+    pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
     pub(super) fn start(
         resource: Arc<Resource>,
         selected: Selected,
@@ -74,7 +78,8 @@ impl Feed {
         let revision = resource.newest_revision();
         let (log, published) = (RwLock::new(Log::starting_at(revision)), latest::Sender::new(revision));
         let source = Arc::new(Source { resource, selected, projection, longest_pause, log, published });
-        Self { task: tasks::spawn("watch-feed", Arc::clone(&source).run(changed, revision)), source }
+        let task = tasks::spawn("watch-feed", Arc::clone(&source).run(changed, revision));
+        Self { source, task, messages: Messages::default() }
     }
 
     pub(crate) fn projection(&self) -> &Projection {
@@ -95,6 +100,30 @@ impl Feed {
         }
         drop(log);
         self.source.scan(revision)
+    }
+
+    /// [`Self::since`], and after those the events that wait for the next round.
+    pub(crate) fn ahead_since(&self, revision: u64) -> Events {
+        let (events, seen) = self.since(revision)?;
+        if events.is_empty() { self.source.scan(seen) } else { Ok((events, seen)) }
+    }
+
+    /// Some of the feed's events as one message. All callers must encode them alike.
+    pub(crate) fn message<'a>(
+        &self,
+        events: impl ExactSizeIterator<Item = (ChangeKind, &'a Arc<Stored>)> + Clone,
+        encode: impl FnOnce() -> Bytes,
+    ) -> Arc<Message> {
+        let others = self.source.published.receiver_count().saturating_sub(1);
+        self.messages.get_or_encode(
+            events,
+            (others * MESSAGE_BYTES_PER_WATCHER).min(MAX_MESSAGE_BYTES),
+            encode,
+        )
+    }
+
+    pub(super) fn wake_watchers(&self) {
+        self.source.published.send_modify(|_| {});
     }
 
     /// Whether more than [`Self::since`] gave up to this revision is published.
@@ -193,11 +222,6 @@ impl Source {
         });
         Ok((events.collect(), seen))
     }
-}
-
-/// The longest pause of a stored resource's feeds.
-pub(super) fn longest_pause(group: &str, resource: &str) -> Duration {
-    if group.is_empty() && resource == "services" { LONGEST_SERVICE_PAUSE } else { LONGEST_PAUSE }
 }
 
 fn pause(watchers: usize, longest: Duration) -> Option<Duration> {

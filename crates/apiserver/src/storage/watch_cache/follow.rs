@@ -102,7 +102,7 @@ async fn reload(cache: &WatchCache) -> Result<(), StoreError> {
 }
 
 /// Replaces the cache's content with the state at `revision`, or leaves it untouched.
-async fn load(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
+pub(super) async fn load(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
     let mut listed = list(cache, revision).await?;
     // Locked until the revision has moved, so that no resource is created with the old one.
     let resources = cache.resources.write();
@@ -110,7 +110,9 @@ async fn load(cache: &WatchCache, revision: u64) -> Result<(), StoreError> {
         resource.replace(listed.remove(prefix).unwrap_or_default(), revision);
     }
     cache.size.store(resources.values().map(|resource| resource.size()).sum(), Ordering::Relaxed);
-    cache.revision.send_replace(revision);
+    if cache.revision.send_replace(revision) > revision {
+        cache.count_rewind();
+    }
     resources.values().for_each(|resource| resource.notify(revision));
     Ok(())
 }

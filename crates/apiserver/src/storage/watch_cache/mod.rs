@@ -12,6 +12,7 @@ mod feed;
 mod follow;
 mod indexed_watchers;
 mod load;
+mod messages;
 mod objects;
 mod projection;
 mod resource;
@@ -21,6 +22,7 @@ mod tests;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use client::field_set::FieldSet;
 use parking_lot::RwLock;
@@ -28,14 +30,14 @@ use store::{Store, StoreError};
 use tokio::sync::watch as latest;
 
 use self::cursor::Cursors;
-use self::projection::{Budget, Shared};
+use self::projection::{Budget, FieldLists, Shared};
 use crate::storage::stored::Entry;
 
 pub use change::{ChangeKind, Selected, Transition};
 pub(crate) use cursor::Cursor;
 pub(crate) use feed::Feed;
 pub use follow::start;
-pub(crate) use projection::Projection;
+pub(crate) use projection::{FieldListLease, Projection};
 pub use resource::Resource;
 
 /// All keys of API objects begin with this.
@@ -60,8 +62,10 @@ pub struct WatchCache {
     /// By the resource's prefix.
     projections: Shared<(String, FieldSet), Projection>,
     projection_budget: Arc<Budget>,
-    /// By the resource's prefix and the selection.
-    feeds: Shared<(String, String, FieldSet), Feed>,
+    /// By the resource's prefix, the selection, the fields and the longest pause.
+    feeds: Shared<(String, String, FieldSet, Duration), Feed>,
+    field_lists: FieldLists,
+    rewinds: AtomicU64,
 }
 
 impl WatchCache {
@@ -78,6 +82,8 @@ impl WatchCache {
             projections: Shared::new(),
             projection_budget: Arc::new(Budget::new(budget / 2)),
             feeds: Shared::new(),
+            field_lists: FieldLists::new(),
+            rewinds: AtomicU64::new(0),
         }
     }
 
@@ -107,17 +113,37 @@ impl WatchCache {
     /// The feed that all watchers of these objects and fields share.
     pub(crate) fn feed(
         &self,
-        group: &str,
-        resource: &str,
+        (group, resource): (&str, &str),
         selected: &Selected,
         fields: &FieldSet,
+        longest_pause: Duration,
     ) -> Arc<Feed> {
         let (objects, projection) =
             (self.resource(group, resource), self.projection(group, resource, fields));
         let selection = format!("{:?}", (&selected.namespace, &selected.labels, &selected.fields));
-        let key = (prefix(group, resource), selection, fields.clone());
-        let longest_pause = feed::longest_pause(group, resource);
+        let key = (prefix(group, resource), selection, fields.clone(), longest_pause);
         self.feeds.get_or_create(key, || Feed::start(objects, selected.clone(), projection, longest_pause))
+    }
+
+    /// Admits a watch to the feeds of a field list, unless its user has too many others.
+    pub(crate) fn lease_field_list(&self, user: &str, fields: &FieldSet) -> Option<FieldListLease> {
+        self.field_lists.lease(user, fields)
+    }
+
+    /// How often the cache was reloaded at a lower revision. A watch must end when this changes, because
+    /// the revisions that it has passed will be used again.
+    pub(crate) fn rewinds(&self) -> u64 {
+        self.rewinds.load(Ordering::Acquire)
+    }
+
+    /// Later readers get new projections and feeds, because these identify objects by revision.
+    fn count_rewind(&self) {
+        drop(self.projections.take_all());
+        let feeds = self.feeds.take_all();
+        self.rewinds.fetch_add(1, Ordering::AcqRel);
+        for feed in feeds {
+            feed.wake_watchers();
+        }
     }
 
     /// Accounts for a change that took its resource's size from `before` to `after`.

@@ -14,6 +14,8 @@ use crate::storage::stored::{Entry, Stored};
 
 /// A projected object that nobody asks for is forgotten after two of these periods.
 const GENERATION: Duration = Duration::from_secs(50);
+/// Several times what the daemons of a node need together.
+const FIELD_LISTS_PER_USER: usize = 32;
 
 /// The bytes that all projections together may cache. Beyond it they compute each object anew.
 #[derive(Default)]
@@ -117,6 +119,29 @@ impl Drop for Projection {
     }
 }
 
+/// The distinct field lists of each user's watches. Each costs a projection of every change.
+pub(super) struct FieldLists(Shared<String, Shared<FieldSet, ()>>);
+
+/// Counts a field list against its user's limit until it is dropped.
+pub(crate) struct FieldListLease {
+    _user: Arc<Shared<FieldSet, ()>>,
+    _list: Arc<()>,
+}
+
+impl FieldLists {
+    pub(super) fn new() -> Self {
+        Self(Shared::new())
+    }
+
+    /// `None` if the list would be one too many.
+    pub(super) fn lease(&self, user: &str, fields: &FieldSet) -> Option<FieldListLease> {
+        let lists = self.0.get_or_create(user.to_owned(), Shared::new);
+        let list = lists.get_or_create(fields.clone(), || ());
+        let fits = Arc::strong_count(&list) > 1 || lists.live().len() <= FIELD_LISTS_PER_USER;
+        fits.then_some(FieldListLease { _user: lists, _list: list })
+    }
+}
+
 /// Values that are shared by key for as long as anyone uses them.
 pub(super) struct Shared<K, V>(Mutex<HashMap<K, Weak<V>>>);
 
@@ -141,10 +166,33 @@ impl<K: Eq + Hash, V> Shared<K, V> {
         created
     }
 
+    /// Shares the present values no further, and returns those that are in use.
+    pub(super) fn take_all(&self) -> Vec<Arc<V>> {
+        let all = std::mem::take(&mut *self.0.lock());
+        all.values().filter_map(Weak::upgrade).collect()
+    }
+
     /// The values that are in use.
     pub(super) fn live(&self) -> Vec<Arc<V>> {
         let mut all = self.0.lock();
         all.retain(|_, value| value.strong_count() > 0);
         all.values().filter_map(Weak::upgrade).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_has_a_limited_number_of_distinct_field_lists() {
+        let lists = FieldLists::new();
+        let lease =
+            |user: &str, number: usize| lists.lease(user, &FieldSet::parse(&format!("f{number}")).unwrap());
+        let mut held: Vec<_> = (0..FIELD_LISTS_PER_USER).map(|number| lease("a", number).unwrap()).collect();
+        assert!(lease("a", 100).is_none());
+        assert!(lease("a", 0).is_some() && lease("b", 100).is_some());
+        held.pop();
+        assert!(lease("a", 100).is_some());
     }
 }

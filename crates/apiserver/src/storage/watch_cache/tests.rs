@@ -54,6 +54,25 @@ async fn a_cache_behind_compaction_reloads_and_expires_its_watches() {
 }
 
 #[tokio::test]
+async fn a_reload_at_a_lower_revision_wakes_and_replaces_the_feeds() {
+    let (_dir, store) = open().await;
+    let lower = write(&store, put("nodes", "a")).await;
+    let higher = write(&store, put("nodes", "b")).await;
+    let cache = WatchCache::new(store, 1 << 20);
+    let fields = FieldSet::parse("spec").expect("valid");
+    let feed = || cache.feed(("", "nodes"), &Selected::default(), &fields, Feed::LONGEST_PAUSE);
+    follow::load(&cache, higher).await.expect("loads");
+    let old = feed();
+    let woken = old.subscribe();
+    assert!(cache.rewinds() == 0 && Arc::ptr_eq(&old, &feed()));
+
+    follow::load(&cache, lower).await.expect("loads");
+    assert!(cache.rewinds() == 1 && woken.has_changed().expect("open"));
+    let new = feed();
+    assert!(!Arc::ptr_eq(&old, &new) && !std::ptr::eq(old.projection(), new.projection()));
+}
+
+#[tokio::test]
 async fn unknown_formats_are_refused_by_name_until_they_are_removed() {
     let (_dir, store) = open().await;
     for (key, value, expected) in [

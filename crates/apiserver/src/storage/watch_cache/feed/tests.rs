@@ -16,7 +16,7 @@ fn put(resource: &Resource, revision: u64, (label, spec): (&str, &str)) {
 
 fn start(resource: &Arc<Resource>, selected: Selected) -> Feed {
     let projection = Projection::new(FieldSet::parse("spec").unwrap(), Arc::new(Budget::new(4096)));
-    Feed::start(Arc::clone(resource), selected, Arc::new(projection), LONGEST_PAUSE)
+    Feed::start(Arc::clone(resource), selected, Arc::new(projection), Feed::LONGEST_PAUSE)
 }
 
 fn events(feed: &Feed, revision: u64) -> Vec<(ChangeKind, u64)> {
@@ -92,12 +92,23 @@ async fn watchers_expire_with_the_resource() {
     assert_eq!(feed.since(1).err(), Some(1));
 }
 
+#[tokio::test]
+async fn a_watcher_that_reads_ahead_gets_no_event_twice() {
+    let resource = Arc::new(Resource::new(0));
+    let feed = start(&resource, Selected::default());
+    put(&resource, 1, ("", "a"));
+    put(&resource, 2, ("", "b"));
+    assert!(events(&feed, 0).is_empty(), "nothing is published yet");
+    let (ahead, seen) = feed.ahead_since(0).unwrap();
+    assert_eq!((ahead.len(), seen), (2, 2));
+    assert_eq!(feed.since(2).unwrap().1, 2);
+    put(&resource, 3, ("", "c"));
+    caught_up(&feed, 3).await;
+    assert_eq!(events(&feed, 2), [(Modified, 3)]);
+}
+
 #[test]
-fn the_pause_grows_with_the_watchers_but_stays_short_for_services() {
-    let milliseconds = |resource: &str| {
-        let longest = longest_pause("", resource);
-        [99, 300, 5000].map(|watchers| pause(watchers, longest).unwrap_or_default().as_millis())
-    };
-    assert_eq!(milliseconds("nodes"), [0, 300, 1000]);
-    assert_eq!(milliseconds("services"), [0, 100, 100]);
+fn the_pause_grows_with_the_watchers_up_to_its_limit() {
+    let pauses = [99, 300, 5000].map(|watchers| pause(watchers, Feed::LONGEST_PAUSE).unwrap_or_default());
+    assert_eq!(pauses.map(|pause| pause.as_millis()), [0, 300, 1000]);
 }
