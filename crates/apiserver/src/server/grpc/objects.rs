@@ -300,13 +300,14 @@ impl Objects for ObjectsHandler {
             fields.filter(|_| view.is_plain()).is_some_and(|fields| watch.project(&entered.user, &fields));
         let lifetime =
             (request.timeout_seconds > 0).then(|| Duration::from_secs(request.timeout_seconds.into()));
-        let mut response: Response<Self::WatchStream> = Response::new(stream::empty().boxed());
-        response.extensions_mut().insert(WatchBody::new(WatchMessages {
+        let body = WatchBody::new(WatchMessages {
             watch: PacedWatch::new(watch, request.allow_bookmarks, lifetime, self.shutdown.clone()),
             view: view.omitting_managed_fields(omits && !is_projected),
             api_service: Arc::clone(&self.api_service),
             accepts_gzip: accepts_gzip && is_projected,
-        }));
+        });
+        let mut response = Response::new(body.clone().batches());
+        response.extensions_mut().insert(body);
         if let Some(lifetime) = lifetime {
             response.extensions_mut().insert(WatchTimeout(lifetime));
         }

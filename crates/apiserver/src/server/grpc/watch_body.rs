@@ -46,9 +46,21 @@ impl WatchBody {
     pub(super) fn new(messages: WatchMessages) -> Self {
         Self(Arc::new(Mutex::new(Some(Box::new(messages)))))
     }
+
+    /// The same watch as a stream of the generated service, for a caller that does not [`install`] it.
+    pub(super) fn batches(self) -> BoxStream<'static, Result<pb::WatchBatch, tonic::Status>> {
+        stream::once(async move { self.0.lock().take() })
+            .filter_map(std::future::ready)
+            .flat_map(|messages| until_error(Box::new(WatchMessages { accepts_gzip: false, ..*messages })))
+            .map(|message| {
+                pb::WatchBatch::decode(message.slice(PREFIX..))
+                    .map_err(|error| tonic::Status::internal(error.to_string()))
+            })
+            .boxed()
+    }
 }
 
-/// Replaces the empty body of a response that has a `WatchBody`.
+/// Replaces the body of a response that has a `WatchBody`.
 pub(crate) fn install(mut response: Response<Body>) -> Response<Body> {
     let Some(WatchBody(slot)) = response.extensions_mut().remove::<WatchBody>() else { return response };
     let Some(messages) = slot.lock().take() else { return response };
