@@ -193,13 +193,15 @@ def check_upgrade(programs: Path, released: Path) -> None:
 
         clients[1]("create configmap settings")
         clients[1]("label configmap settings step=0")
-        expected = [None, None]
+        # Release 0.1 does not record users.
+        records_users = "--history-user-retention" in execute(released / "kube-apiserver", "--help").stdout
+        expected = ["admin" if records_users else None] * 2
         assert clients[1].users("configmap/settings") == expected
         for upgraded in clients:
             replace(upgraded, programs)
             for number, kubectl in clients.items():
                 kubectl(f"label configmap settings --overwrite step={upgraded}-{number}", "alice")
-                expected.append("alice" if number <= upgraded else None)
+                expected.append("alice" if records_users or number <= upgraded else None)
         assert clients[1].users("configmap/settings") == expected
         assert len({kubectl("history configmap/settings --diff") for kubectl in clients.values()}) == 1
         replace(3, released)
@@ -209,7 +211,7 @@ def check_upgrade(programs: Path, released: Path) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add_programs(parser)
-    parser.add_argument("--released", type=absolute, help="programs of release 0.1 to upgrade from")
+    parser.add_argument("--released", type=absolute, help="programs of an earlier release to upgrade from")
     options = parser.parse_args()
     isolate()
     with Results() as results:

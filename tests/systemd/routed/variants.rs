@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use serde_json::json;
+use testkit::systemd::Machine;
 
 use super::connectivity::{self, wait_for_condition};
 use super::{DUAL_STACK, Routed, WEB_SERVER, dns, pod, policy};
@@ -72,23 +73,34 @@ pub(super) fn without_built_ins(cluster: &Routed) -> anyhow::Result<()> {
     })
 }
 
-/// From release 0.1, whose direct routes do not cross the router.
+/// From an earlier release. That of 0.1 has no overlay, and its direct routes do not cross the router.
 pub(super) fn upgrade(cluster: &Routed) -> anyhow::Result<()> {
     on_all_hosts(cluster, "cp /opt/previous/kube* /usr/local/bin")?;
     step("init and join", cluster.install("/usr/local/bin", ""))?;
     connectivity::deploy(cluster, 1)?;
+    let has_overlay = |host: &Machine| host.run("ip link").map(|links| links.contains("corten"));
+    let had_overlay = has_overlay(&cluster.hosts[0])?;
+    if had_overlay {
+        step("isolation before the upgrade", policy::isolates(cluster))?;
+    }
     let containers = || cluster.field("pods", ".items[*].status.containerStatuses[*].containerID");
     let before = containers()?;
     for host in &cluster.hosts {
         step("upgrade", host.run("kubeadm upgrade apply").map(drop))?;
-        host.run("systemctl is-enabled kube-dns && ! ip link | grep corten")?;
+        host.run("systemctl is-enabled kube-dns")?;
+        ensure!(has_overlay(host)? == had_overlay, "the upgrade changed the backend");
         on_all_hosts(cluster, "busybox nslookup far.default.svc.cluster.local 10.96.0.10")?;
+        if had_overlay {
+            step("new Pods during the upgrade", policy::holds_from_the_first_packet(cluster, 4))?;
+        }
     }
     ensure!(containers()? == before, "containers were restarted");
     on_all_hosts(cluster, "kubeadm reconfigure --pod-network-backend=vxlan")?;
     cluster.hosts[0].run("kubeadm reconfigure --enable=servicelb")?;
     step("VXLAN", connectivity::check(cluster))?;
-    step("isolation", policy::isolates(cluster))?;
+    if !had_overlay {
+        step("isolation", policy::isolates(cluster))?;
+    }
     step("DNS configuration", dns::follows_its_config_map(cluster))?;
     step("DNS failover", dns::outlives_either_server(cluster))
 }
