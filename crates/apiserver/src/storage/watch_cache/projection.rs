@@ -136,9 +136,19 @@ impl FieldLists {
     /// `None` if the list would be one too many.
     pub(super) fn lease(&self, user: &str, fields: &FieldSet) -> Option<FieldListLease> {
         let lists = self.0.get_or_create(user.to_owned(), Shared::new);
-        let list = lists.get_or_create(fields.clone(), || ());
-        let fits = Arc::strong_count(&list) > 1 || lists.live().len() <= FIELD_LISTS_PER_USER;
-        fits.then_some(FieldListLease { _user: lists, _list: list })
+        // One hold of the lock, so that no concurrent request finds a list that is about to be refused.
+        let mut held = lists.0.lock();
+        let list = match held.get(fields).and_then(Weak::upgrade) {
+            Some(list) => list,
+            None => {
+                held.retain(|_, list| list.strong_count() > 0);
+                let list = (held.len() < FIELD_LISTS_PER_USER).then(|| Arc::new(()))?;
+                held.insert(fields.clone(), Arc::downgrade(&list));
+                list
+            }
+        };
+        drop(held);
+        Some(FieldListLease { _user: lists, _list: list })
     }
 }
 
@@ -191,6 +201,11 @@ mod tests {
             |user: &str, number: usize| lists.lease(user, &FieldSet::parse(&format!("f{number}")).unwrap());
         let mut held: Vec<_> = (0..FIELD_LISTS_PER_USER).map(|number| lease("a", number).unwrap()).collect();
         assert!(lease("a", 100).is_none());
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| assert!((0..5000).all(|_| lease("a", 100).is_none()), "concurrent requests"));
+            }
+        });
         assert!(lease("a", 0).is_some() && lease("b", 100).is_some());
         held.pop();
         assert!(lease("a", 100).is_some());
