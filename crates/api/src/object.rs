@@ -347,6 +347,13 @@ mod tests {
     }
 
     #[test]
+    fn floats_keep_their_last_digit() {
+        let json = r#"{"spec":[29.093421881135406,95.34344020892789]}"#;
+        let object = Object::from_slice(json.as_bytes()).unwrap();
+        assert_eq!(serde_json::to_string(object.as_map()).unwrap(), json);
+    }
+
+    #[test]
     fn typed_round_trip() {
         let pod: crate::types::core::v1::Pod =
             serde_json::from_value(json!({"metadata": {"name": "p"}, "spec": {"containers": []}}))
