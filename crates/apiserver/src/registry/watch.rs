@@ -23,8 +23,8 @@ use crate::storage::watch_cache::{ChangeKind, Cursor, Feed, FieldListLease, Reso
 const BATCH: usize = 512;
 /// A batch ends with the object that reaches this many bytes of JSON.
 const BATCH_BYTES: usize = 128 << 10;
-/// For watchers of Services whose node is not known, and which may still have to keep up with its Pods.
-const LONGEST_SERVICE_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause of a feed that must not fall behind the start of a Pod.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The options of a watch request.
 #[derive(Clone, Debug, Default)]
@@ -112,6 +112,15 @@ fn node_of(user: &User) -> Option<&str> {
     user.node().or_else(|| user.name.strip_prefix("system:kube-proxy:")).filter(|node| !node.is_empty())
 }
 
+fn longest_pause(group: &str, resource: &str, reads_ahead: bool) -> Duration {
+    match (group, resource) {
+        // A new Pod may get a deleted Pod's IP, and must not pass the NetworkPolicies that allowed that one.
+        ("", "pods") => SHORT_PAUSE,
+        ("", "services") if !reads_ahead => SHORT_PAUSE,
+        _ => Feed::LONGEST_PAUSE,
+    }
+}
+
 /// A watch that is under way.
 pub struct Watch {
     converter: Arc<Converter>,
@@ -167,17 +176,12 @@ impl Watch {
     pub(crate) fn project(&mut self, user: &User, fields: &FieldSet) -> bool {
         let Some(lease) = self.cache.lease_field_list(&user.name, fields) else { return false };
         let (group, resource) = &self.kind.storage;
-        let mut longest_pause = Feed::LONGEST_PAUSE;
-        if group.is_empty() && resource == "services" {
-            match node_of(user) {
-                Some(node) => {
-                    let pods = self.cache.resource("", "pods");
-                    self.own_pods = Some(pods.changed_for(&Selected::on_node("", node)));
-                    self.reads_ahead = true;
-                }
-                None => longest_pause = LONGEST_SERVICE_PAUSE,
-            }
+        if let ("", "services", Some(node)) = (group.as_str(), resource.as_str(), node_of(user)) {
+            let pods = self.cache.resource("", "pods");
+            self.own_pods = Some(pods.changed_for(&Selected::on_node("", node)));
+            self.reads_ahead = true;
         }
+        let longest_pause = longest_pause(group, resource, self.reads_ahead);
         let feed =
             self.cache.feed((group.as_str(), resource.as_str()), &self.selected, fields, longest_pause);
         self.changed = feed.subscribe();
@@ -316,5 +320,17 @@ impl Watch {
             }
         }
         self.at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn feeds_that_a_starting_pod_could_overtake_pause_briefly() {
+        let millis = |resource, reads_ahead| longest_pause("", resource, reads_ahead).as_millis();
+        assert_eq!([millis("pods", false), millis("services", false)], [100, 100]);
+        assert_eq!([millis("nodes", false), millis("services", true)], [1000, 1000]);
     }
 }
