@@ -295,3 +295,26 @@ async fn a_crd_named_like_a_built_in_resource_leaves_its_objects_alone() {
     let class = rest.get("/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical").await;
     assert_eq!(class.expect("answers").code, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_float_is_stored_as_an_integer_and_is_no_change() {
+    let (_plane, rest) = plane().await;
+    let path = format!("{WIDGETS}/a");
+    let apply = async |manager: &str, size: &str| {
+        let body = format!(r#"{{"apiVersion":"x.io/v1","kind":"Widget","spec":{{"size":{size}}}}}"#);
+        let headers = [("content-type", "application/apply-patch+yaml")];
+        rest.send(Method::PATCH, &format!("{path}?fieldManager={manager}"), &headers, body).await.unwrap()
+    };
+    let mut sent = widget("a", 1);
+    sent["spec"]["size"] = json!(1000.0);
+    let created = rest.post(WIDGETS, &sent).await.unwrap().json();
+    assert_eq!(created["spec"]["size"].to_string(), "1000");
+    assert_eq!(rest.merge(&path, &json!({"spec": {"size": 1000.0}})).await.unwrap().json(), created);
+    let shared = apply("other", "1e3").await.json();
+    assert_eq!(
+        (&shared["spec"], &shared["metadata"]["generation"]),
+        (&created["spec"], &json!(1)),
+        "{shared}"
+    );
+    assert_eq!(apply("other", "1000.0").await.json(), shared);
+}

@@ -287,6 +287,10 @@ pub(super) fn read_config(address: &Address, bytes: &[u8]) -> Result<Object, Sta
             "the namespace of the provided object does not match the namespace sent on the request",
         ));
     }
+    if kind.strategy.document().is_some() {
+        // Or `1.0` would count as a change of the stored `1`.
+        resources::custom::normalize_numbers(config.as_map_mut());
+    }
     let mut checked = config.clone();
     let unfit = match kind.conform(&mut checked) {
         Err(error) => Some(error.to_string()),

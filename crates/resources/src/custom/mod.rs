@@ -6,6 +6,7 @@
 mod columns;
 mod correlate;
 mod default;
+mod numbers;
 mod ownership;
 mod paths;
 mod prune;
@@ -13,6 +14,7 @@ mod rules;
 mod strategy;
 mod validate;
 
+pub use numbers::normalize_numbers;
 pub(crate) use paths::{FieldPath, can_be_selected, field_path};
 pub(crate) use rules::{Measured, measure as measure_rules};
 

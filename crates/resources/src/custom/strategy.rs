@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::columns::Printed;
+use super::numbers::normalize_numbers;
 use super::prune::{self, Pruned};
 use super::rules::Checks;
 use super::{default, rules, validate};
@@ -87,6 +88,7 @@ impl Strategy for Custom {
         _shape: StructId,
         object: &mut Map<String, Value>,
     ) -> Result<Conformed, TypeMismatch> {
+        normalize_numbers(object);
         let mut found = Pruned::default();
         if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
             found.unknown = prune::metadata(metadata, "metadata")?;
@@ -104,6 +106,8 @@ impl Strategy for Custom {
 
     fn default(&self, object: &mut Object) {
         default::fill(object.as_map_mut(), &self.schema.structural);
+        // For the defaults, and for objects that earlier releases stored.
+        normalize_numbers(object.as_map_mut());
     }
 
     fn prepare_create(&self, object: &mut Object) {
