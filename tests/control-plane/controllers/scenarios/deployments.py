@@ -117,16 +117,15 @@ def paused_deployment(case):
 
 @scenario()
 def progress_deadline(case):
-    def wait_for_deadline():
-        case.wait("the deadline passes", lambda: condition(case.find(KIND, "web"), "Progressing") == "False")
+    def wait_for_progressing(what, status):
+        case.wait(what, lambda: condition(case.find(KIND, "web"), "Progressing") == status)
         case.settle()
 
     case.start_workload(KIND, "web", 4, progressDeadlineSeconds=15)
     case.set_image(KIND, "web", "bad:2")
-    wait_for_deadline()
+    wait_for_progressing("the deadline passes", "False")
     case.scale(KIND, "web", 6)
-    case.wait("the Deployment has scaled", lambda: len(case.pods()) == 8)
-    wait_for_deadline()
+    wait_for_progressing("the new Pods count as progress", "True")
     change_image(case, "app:3")
 
 
