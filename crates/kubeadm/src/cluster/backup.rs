@@ -183,8 +183,7 @@ impl Keys {
     pub(crate) fn save_passphrase(&self, host: &Host, now: Timestamp) -> anyhow::Result<()> {
         let path = passphrase_file(host);
         if let Some(old) = fs::read(&path).ok().filter(|old| *old != self.passphrase) {
-            let aside = path.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
-            files::write(&aside, old, 0o600)?;
+            files::write(&files::archive_path(&path, now)?, old, 0o600)?;
         }
         files::write(&path, &self.passphrase, 0o600)?;
         let own =
@@ -273,6 +272,23 @@ mod tests {
         assert_eq!(decode::<Value>(text.as_bytes(), "the schedule").unwrap()["keep"], 3);
         let error = decode::<Value>(br#"{"version": 2}"#, "the schedule").unwrap_err();
         assert_eq!(error.to_string(), "the schedule has format version 2, which needs a newer release");
+    }
+
+    #[test]
+    fn passphrases_replaced_in_one_second_are_all_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let mut keys = Keys::generate(&host);
+        for passphrase in ["first", "second", "third"] {
+            keys.set_passphrase(passphrase.into());
+            keys.save_passphrase(&host, fixtures::NOW).unwrap();
+        }
+        let mut paths: Vec<_> =
+            fs::read_dir(&host.configuration).unwrap().map(|entry| entry.unwrap().path()).collect();
+        paths.retain(|path| path.file_stem() == passphrase_file(&host).file_stem());
+        paths.sort();
+        let contents: Vec<_> = paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+        assert_eq!(contents, ["third", "first", "second"]);
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Atomic, durable file writes: after a power cut a file has its old content or its new one.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 pub(crate) use atomic_file::sync_parent;
+use jiff::{SignedDuration, Timestamp};
 
 /// Replaces a file, or creates it with its directory, with exactly the given mode.
 ///
@@ -14,4 +15,16 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> anyhow::Resul
     (path.parent().map_or(Ok(()), fs::create_dir_all))
         .and_then(|()| atomic_file::replace_shared(path, content.as_ref(), mode))
         .with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// An unused `PATH.before-TIME` for what `path` holds now. If the name is taken, it uses a later second,
+/// so that the names still sort by age.
+pub(crate) fn archive_path(path: &Path, mut time: Timestamp) -> anyhow::Result<PathBuf> {
+    loop {
+        let archive = path.with_extension(format!("before-{}", time.strftime("%Y%m%dT%H%M%SZ")));
+        if archive.symlink_metadata().is_err() {
+            return Ok(archive);
+        }
+        time = time.checked_add(SignedDuration::from_secs(1))?;
+    }
 }

@@ -185,7 +185,7 @@ fn swap_store(host: &Host, store: &Path, now: Timestamp, say: &dyn Fn(&str)) -> 
         .and_then(|()| files::sync_parent(&incoming))
         .with_context(|| format!("cannot move {}", store.display()))?;
     if host.data.exists() {
-        let old = host.data.with_extension(format!("before-{}", now.strftime("%Y%m%dT%H%M%SZ")));
+        let old = files::archive_path(&host.data, now)?;
         fs::rename(&host.data, &old).with_context(|| format!("cannot move {}", host.data.display()))?;
         say(&format!("[restore] The previous data is in {}", old.display()));
     }
@@ -305,4 +305,27 @@ fn init_options(lost: &ControlPlane, options: &RestoreOptions) -> anyhow::Result
         ignored: options.ignored.clone(),
         joins: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn stores_replaced_in_one_second_are_all_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let staged = host.data.with_file_name("staged");
+        for content in ["first", "second", "third"] {
+            files::write(&staged.join("db"), content, 0o600).unwrap();
+            swap_store(&host, &staged, fixtures::NOW, &|_| {}).unwrap();
+        }
+        let stores = fs::read_dir(host.data.parent().unwrap()).unwrap();
+        let mut paths: Vec<_> = stores.map(|entry| entry.unwrap().path()).collect();
+        paths.sort();
+        let contents: Vec<_> =
+            paths.iter().filter_map(|path| fs::read_to_string(path.join("db")).ok()).collect();
+        assert_eq!(contents, ["third", "first", "second"]);
+    }
 }
