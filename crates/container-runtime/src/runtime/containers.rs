@@ -92,7 +92,7 @@ impl Runtime {
             }
             Err(TaskError::Unanswered(error)) => Err(StartError::not_run(error)),
             Err(TaskError::Runtime(error)) => {
-                self.remove_container(&id).await.map_err(StartError::not_run)?;
+                self.remove_unstarted_container(&id).await.map_err(StartError::not_run)?;
                 Err(StartError::not_run(error))
             }
             Err(TaskError::Container(error)) => {
@@ -329,8 +329,7 @@ impl Runtime {
             if is_own { TaskError::Container(error) } else { TaskError::Runtime(error) }
         })?;
         // Before the start: whoever finds the task ended knows whether its program can have run.
-        let started = vec![(labels::STARTED.to_owned(), "true".to_owned())];
-        self.label(id, started).await.map_err(TaskError::Runtime)?;
+        self.set_started(id, true).await.map_err(TaskError::Runtime)?;
         let start = services::StartRequest { container_id: id.to_owned(), ..Default::default() };
         let starting = async { self.containerd.tasks().start(self.containerd.request(start)).await };
         let started = self.operations.timed("start_container", starting).await;
@@ -342,6 +341,12 @@ impl Runtime {
                 if has_started == Ok(true) { Ok(()) } else { Err(TaskError::Unanswered(error_of(status))) }
             }
         }
+    }
+
+    /// Records whether the container's program can have run. containerd drops a label without a value.
+    pub(super) async fn set_started(&self, id: &str, is_started: bool) -> Result<(), RuntimeError> {
+        let value = if is_started { "true" } else { "" };
+        self.label(id, vec![(labels::STARTED.to_owned(), value.to_owned())]).await
     }
 
     /// Whether a task runs or has run. Waits until containerd answers.
@@ -488,11 +493,19 @@ impl Runtime {
     /// When containerd fails, or a late start request has taken effect since. The container then stays,
     /// so that its program does not run twice.
     pub async fn remove_unstarted_container(&self, id: &str) -> Result<(), RuntimeError> {
+        if self.record(id).await?.is_some_and(|container| labels::is_started(&container)) {
+            if self.process(id).await?.is_none_or(|process| process.status() != TaskStatus::Created) {
+                return Err(RuntimeError::Unfit(format!("container {id} has started after all")));
+            }
+            // Deleting the task kills it. If the removal is interrupted, that must not count as an exit.
+            self.set_started(id, false).await?;
+        }
         let request = self.containerd.request(services::DeleteTaskRequest { container_id: id.to_owned() });
         let deleted = self.containerd.tasks().delete(request).await;
         if let Err(error) = gone_is_fine(deleted.map_err(failed(format!("delete task of {id}"))))
             && self.process(id).await?.is_some_and(|process| process.status() == TaskStatus::Running)
         {
+            self.set_started(id, true).await?;
             return Err(error);
         }
         self.remove_container(id).await

@@ -351,6 +351,11 @@ impl Runtime {
             Status::Created => Ok(Some(State::Created)),
             // If the shim gives no state, a started container counts as running.
             Status::Unknown if !labels::is_started(container) => Ok(Some(State::Created)),
+            // A late start request overtook the container's removal.
+            Status::Running if !labels::is_started(container) => {
+                self.set_started(&container.id, true).await?;
+                Ok(Some(State::Running { pid: process.pid }))
+            }
             _ => Ok(Some(State::Running { pid: process.pid })),
         }
     }

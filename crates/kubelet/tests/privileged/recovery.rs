@@ -1,11 +1,13 @@
 //! The container runtime by itself, while its node changes or loses state.
 
+use std::future::poll_fn;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use api::types::core::v1::Pod;
-use container_runtime::containerd::Containerd;
+use container_runtime::containerd::{Containerd, DEFAULT_SNAPSHOTTER};
 use container_runtime::images::credentials::Credentials;
 use container_runtime::images::registry::Registries;
 use container_runtime::images::store::ImageStore;
@@ -13,8 +15,14 @@ use container_runtime::oci::ContainerEdits;
 use container_runtime::pod::Role;
 use container_runtime::runtime::Runtime;
 use container_runtime::runtime::containers::NewContainer;
-use container_runtime::runtime::record::ContainerStart;
+use container_runtime::runtime::record::{ContainerStart, State};
 use container_runtime::time::monotonic;
+use containerd_client::services::v1::CreateTaskRequest;
+use containerd_client::services::v1::snapshots::MountsRequest;
+use containerd_client::services::v1::snapshots::snapshots_client::SnapshotsClient;
+use containerd_client::services::v1::tasks_client::TasksClient;
+use containerd_client::tonic::Request;
+use containerd_client::with_namespace;
 use kubelet::pods::images::gc::{ImageGc, Limits};
 use kubelet::pods::worker::task::Dependencies;
 use nix::unistd::Pid;
@@ -223,5 +231,52 @@ fn image_gc_spares_requested_images_and_image_volumes() {
         tools.runtime.remove_sandbox(&id, &sandbox).await.expect("removed");
         collector(Duration::ZERO).remove_unused().await;
         assert!(store.list().await.expect("list").is_empty());
+    });
+}
+
+/// Leaves a container as a kubelet does that dies just before its start request.
+async fn create_unstarted_container(machine: &Machine, tools: &Dependencies) -> String {
+    let id = start(tools, &host_network_pod(&["sleep", "1000"]), "").await.expect("a start");
+    machine.ctr(&["tasks", "rm", "-f", &id]);
+    let channel = containerd_client::connect(machine.path("c.sock")).await.expect("containerd");
+    let namespace = machine.namespace();
+    let request = MountsRequest { snapshotter: DEFAULT_SNAPSHOTTER.to_owned(), key: id.clone() };
+    let mounts = SnapshotsClient::new(channel.clone()).mounts(with_namespace!(request, namespace)).await;
+    let rootfs = mounts.expect("mounts").into_inner().mounts;
+    let request = CreateTaskRequest { container_id: id.clone(), rootfs, ..CreateTaskRequest::default() };
+    TasksClient::new(channel).create(with_namespace!(request, namespace)).await.expect("a task");
+    id
+}
+
+#[test]
+fn an_interrupted_removal_does_not_fail_a_container_that_never_started() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        let id = create_unstarted_container(machine, &tools).await;
+        for polls in 1.. {
+            let observed = tools.runtime.observe("uid-p").await.expect("observe");
+            let Some(record) = observed.containers.first() else { break };
+            assert_eq!(record.state, State::Created, "after {polls} polls");
+            let mut removal = Box::pin(tools.runtime.remove_unstarted_container(&id));
+            let mut left = polls;
+            poll_fn(|context| {
+                left -= 1;
+                let is_done = removal.as_mut().poll(context).is_ready();
+                if is_done || left == 0 { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
+        }
+    });
+}
+
+#[test]
+fn a_container_that_started_late_keeps_its_exit_code() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        let id = start(&tools, &host_network_pod(&["sh", "-c", "exit 3"]), "").await.expect("a start");
+        until("the exit", async || machine.ctr(&["tasks", "ls"]).contains("STOPPED").then_some(())).await;
+        tools.runtime.remove_unstarted_container(&id).await.expect_err("it has run");
+        let observed = tools.runtime.observe("uid-p").await.expect("observe");
+        assert_eq!(observed.containers[0].exit().map(|exit| exit.code), Some(3));
     });
 }
