@@ -16,7 +16,7 @@ use crate::host::{self, Host};
 const INTERVAL: Duration = Duration::from_secs(10);
 const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(30);
 const RBAC_INTERVAL: Duration = Duration::from_mins(2);
-/// Certificates are replaced here only when the daily renewal would come too late.
+/// A check replaces a certificate only when the regular renewal has missed it and it expires this soon.
 const URGENT: Duration = Duration::from_hours(48);
 
 /// Checks the host until the process ends.
