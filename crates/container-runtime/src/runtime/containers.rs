@@ -92,7 +92,9 @@ impl Runtime {
             }
             Err(TaskError::Unanswered(error)) => Err(StartError::not_run(error)),
             Err(TaskError::Runtime(error)) => {
-                self.remove_unstarted_container(&id).await.map_err(StartError::not_run)?;
+                // No start request was sent, but the label may have been written.
+                self.set_started(&id, false).await.map_err(StartError::not_run)?;
+                self.remove_container(&id).await.map_err(StartError::not_run)?;
                 Err(StartError::not_run(error))
             }
             Err(TaskError::Container(error)) => {

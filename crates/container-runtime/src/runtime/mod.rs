@@ -46,8 +46,9 @@ use std::sync::Arc;
 use api::types::core::v1::Pod;
 use containerd_client::services::v1 as services;
 use containerd_client::services::v1::{Container, snapshots};
+use containerd_client::types::v1::Status;
 use etc_files::Dns;
-use handlers::Handlers;
+use handlers::{Handler, Handlers};
 use index::Index;
 use lifecycle::{LifecycleEvent, Transition};
 use metrics::OperationMetrics;
@@ -339,7 +340,6 @@ impl Runtime {
             }
             return Ok(self.settle_lost(&container.id).await?.map(State::Exited));
         };
-        use containerd_client::types::v1::Status;
         match process.status() {
             // Its making was broken off, and ended it: the program never ran.
             Status::Stopped if !labels::is_started(container) => Ok(Some(State::Created)),
@@ -366,12 +366,23 @@ impl Runtime {
         id: &str,
     ) -> Result<Option<containerd_client::types::v1::Process>, RuntimeError> {
         let request = services::GetRequest { container_id: id.to_owned(), ..Default::default() };
-        match self.containerd.tasks().get(self.containerd.request(request)).await.map_err(failed("get task"))
+        let answer = self.containerd.tasks().get(self.containerd.request(request)).await;
+        let mut process = match answer.map_err(failed("get task")) {
+            Ok(answer) => answer.into_inner().process,
+            Err(error) if error.is_not_found() => None,
+            Err(error) => return Err(error),
+        };
+        // If containerd dies during a start, the shim kills `runc start` and keeps the task as created,
+        // even if the program already runs.
+        if let Some(process) = &mut process
+            && process.status() == Status::Created
+            && processes::has_executed(id, process.pid)
+            && let Some(runtime) = self.record(id).await?.and_then(|container| container.runtime)
+            && !(Handler { runtime: runtime.name, options: runtime.options }).is_sandboxed()
         {
-            Ok(answer) => Ok(answer.into_inner().process),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
+            process.set_status(Status::Running);
         }
+        Ok(process)
     }
 
     /// The space that a container's own files use.

@@ -9,6 +9,8 @@ use nix::unistd::Pid;
 
 use crate::containerd::RuntimeError;
 
+/// The flag of a process that has not called `execve` since its fork.
+const PF_FORKNOEXEC: u32 = 0x40;
 const KILL_ATTEMPTS: u32 = 50;
 const KILL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -26,12 +28,19 @@ pub(super) struct Process {
     pub(super) parent: i32,
     /// The kernel's name for the program: at most 15 bytes.
     pub(super) name: String,
+    flags: u32,
 }
 
 /// All processes, zombies included.
 pub(super) fn list() -> Vec<Process> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| Process::read(entry.file_name().to_str()?.parse().ok()?)).collect()
+}
+
+/// Whether a container's first process has gone from runc's init to the container's program.
+pub(super) fn has_executed(container: &str, pid: u32) -> bool {
+    Process::read(pid.cast_signed())
+        .is_some_and(|process| process.flags & PF_FORKNOEXEC == 0 && process.runs_in(container))
 }
 
 /// Kills the processes in the cgroup of a container without a task, and waits for their exit.
@@ -56,7 +65,8 @@ impl Process {
         let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
         let field = |index: usize| fields.split(' ').nth(index);
         let id = ProcessId { pid, start_time: field(19)?.parse().ok()? };
-        Some(Self { id, parent: field(1)?.parse().ok()?, name: name.to_owned() })
+        let (parent, flags) = (field(1)?.parse().ok()?, field(6)?.parse().ok()?);
+        Some(Self { id, parent, name: name.to_owned(), flags })
     }
 
     fn path(&self, name: &str) -> PathBuf {

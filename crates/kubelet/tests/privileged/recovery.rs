@@ -280,3 +280,20 @@ fn a_container_that_started_late_keeps_its_exit_code() {
         assert_eq!(observed.containers[0].exit().map(|exit| exit.code), Some(3));
     });
 }
+
+#[test]
+fn a_program_that_runs_without_its_shim_knowing_is_not_started_again() {
+    run(async |machine: &mut Machine| {
+        let tools = machine.tools(&Arc::default()).await;
+        let id = create_unstarted_container(machine, &tools).await;
+        // As when containerd dies and the shim kills `runc start`, which has already released the program.
+        let root = format!("--root=/run/containerd/runc/{}", machine.namespace());
+        assert!(Command::new("runc").args([&root, "start", &id]).status().expect("runc").success());
+        assert!(machine.ctr(&["tasks", "ls"]).contains("CREATED"));
+        let state = async || tools.runtime.observe("uid-p").await.expect("observe").containers.remove(0);
+        until("the container to count as running", async || state().await.is_running().then_some(())).await;
+        tools.runtime.remove_unstarted_container(&id).await.expect_err("it runs");
+        tools.runtime.force_stop(&id).await.expect("stopped");
+        assert_eq!(state().await.exit().map(|exit| exit.code), Some(137));
+    });
+}

@@ -14,7 +14,7 @@ impl PodContext {
     pub(super) async fn tear_down(&self, pod: &Pod, observed: &Observed) -> Result<(), SyncError> {
         let (runtime, uid) = (&self.tools.runtime, &self.id.uid);
         for record in observed.containers.iter().filter(|record| record.state == State::Created) {
-            runtime.remove_container(&record.id).await?;
+            runtime.remove_unstarted_container(&record.id).await?;
         }
         if self.is_evicted(pod) {
             for record in observed.containers.iter().filter(|record| record.exit().is_some()) {
