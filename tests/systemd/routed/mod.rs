@@ -42,7 +42,13 @@ impl Routed {
             testbed.bind(Path::new(&directory), "/opt/previous");
         }
         let hosts = (1..=count).map(|number| testbed.start(number)).collect::<Result<Vec<_>, _>>()?;
-        hosts.iter().try_for_each(Machine::wait_until_booted)?;
+        for host in &hosts {
+            host.wait_until_booted()?;
+            // Even without duplicate address detection, an address is unusable for up to a second.
+            wait("an IPv6 address", || {
+                Ok(!host.run("ip -6 address show scope global -tentative")?.is_empty())
+            })?;
+        }
         let outside_server = outside_shell(&testbed.fabric, WEB_SERVER).current_dir(files.path()).spawn()?;
         Ok(Self { hosts, outside_server, testbed, files })
     }
