@@ -65,6 +65,8 @@ fn leaves_old_scripts_and_timers_as_they_were(host: &Machine) -> anyhow::Result<
     let output =
         host.run(&format!("kubeadm backup --dir /srv/script --keep 1 2>&1 && {FIND_KEY} /srv/script"))?;
     ensure!(output.contains("warning: the backup is unencrypted"), "{output}");
+    let listing = host.run("for n in 1 2 3; do kubeadm backup --dir /srv/quick >&2; done; ls /srv/quick")?;
+    ensure!(listing.lines().count() == 3, "backups of one second replaced each other: {listing}");
     let program = std::path::Path::new("/usr/bin/kubeadm");
     for unit in kubeadm::commands::backup::schedule(program, std::path::Path::new("/srv/old"), "yearly", 2) {
         host.write(&format!("/etc/systemd/system/{}", unit.name), &unit.text)?;

@@ -95,13 +95,27 @@ pub async fn run(
     runner.run(options, schedule.as_ref()).await
 }
 
+/// The name for `time`, or for a later second if another backup has that one.
+async fn unused_name(destination: Option<&Destination>, mut time: Timestamp) -> anyhow::Result<String> {
+    // Credentials may allow writing without listing.
+    let taken = match destination {
+        Some(destination) => destination.backups().await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    while taken.contains(&file_name(time)) {
+        time = time.checked_add(SignedDuration::from_secs(1))?;
+    }
+    Ok(file_name(time))
+}
+
 impl Runner<'_> {
     async fn run(&self, options: &BackupOptions, schedule: Option<&Schedule>) -> anyhow::Result<()> {
         let options = schedule.map_or_else(|| options.clone(), options_of);
-        let (directory, name) = self.output(&options)?;
+        let (directory, given_name) = self.output(&options)?;
+        let started = self.clock.now();
         let node = node::installed_name(self.host).or_else(|_| host::node_name(None)).unwrap_or_default();
         let key = schedule.map_or_else(|| status::MANUAL.to_owned(), |schedule| status::key(schedule, &node));
-        let mut run = Run::start(Run::load(&self.client, &key).await, schedule, &node, self.clock.now());
+        let mut run = Run::start(Run::load(&self.client, &key).await, schedule, &node, started);
         // A failure to record the progress recurs at the end, where it is reported.
         let _ = run.store(&self.client, &key).await;
 
@@ -111,20 +125,25 @@ impl Runner<'_> {
             let destination = (directory != Location::Stream)
                 .then(|| Destination::open(directory.clone(), &options.s3, stored))
                 .transpose()?;
+            let name = match given_name {
+                Some(name) => name,
+                None => unused_name(destination.as_ref(), started).await?,
+            };
             let bytes = self.save_store(&options, keys.as_ref(), destination.as_ref(), &name).await?;
-            let Some(destination) = destination else { return anyhow::Ok(bytes) };
+            let Some(destination) = destination else { return anyhow::Ok((name, bytes)) };
             (self.console.say)(&format!("{} ({bytes} bytes)", directory.join(&name)));
             // Retries for a volume that keeps failing would displace all older backups.
             run.next_attempt = self.next_time(schedule).await.or(run.next_attempt);
             let _ = run.store(&self.client, &key).await;
-            self.save_volumes_and_rotate(&options, keys.as_ref(), &destination, &name).await.map(|()| bytes)
+            self.save_volumes_and_rotate(&options, keys.as_ref(), &destination, &name).await?;
+            Ok((name, bytes))
         }
         .await;
 
         let now = self.clock.now();
         match &outcome {
-            Ok(bytes) => {
-                let success = Success { time: now, backup: directory.join(&name).to_string(), bytes: *bytes };
+            Ok((name, bytes)) => {
+                let success = Success { time: now, backup: directory.join(name).to_string(), bytes: *bytes };
                 (run.finished, run.error, run.last_success) = (Some(now), None, Some(success));
                 run.due = self.next_time(schedule).await;
                 run.next_attempt = run.due.or(schedule.map(|_| now + FALLBACK_INTERVAL));
@@ -144,8 +163,8 @@ impl Runner<'_> {
         calendar::next_elapse(&current.as_ref().unwrap_or(at_start).calendar).ok()
     }
 
-    /// The directory and the name of the backup.
-    fn output(&self, options: &BackupOptions) -> anyhow::Result<(Location, String)> {
+    /// The directory of the backup, and its name if the user gave one.
+    fn output(&self, options: &BackupOptions) -> anyhow::Result<(Location, Option<String>)> {
         let default = settings::directory(self.host);
         let given = options.file.as_ref().or(options.directory.as_ref()).unwrap_or(&default);
         let location = Location::parse(given)?;
@@ -160,7 +179,10 @@ impl Runner<'_> {
             matches!(location, Location::S3 { .. }) || options.s3 == S3Options::default(),
             "the --s3 flags need a destination like s3://BUCKET/PREFIX"
         );
-        if is_directory { Ok((location, file_name(self.clock.now()))) } else { location.split() }
+        if is_directory {
+            return Ok((location, None));
+        }
+        location.split().map(|(directory, name)| (directory, Some(name)))
     }
 
     /// The cluster's keys, which only a control plane uses.
