@@ -114,6 +114,7 @@ def churn(cluster):
         return True
 
     wait("the node is clean", is_clean)
+    assert worker.run("pgrep --count --exact --full 'sleep infinity'") == "1", "a killed kubelet left its inhibitor"
     assert any(kind == "cgroup" and name.endswith(".slice") for kind, name in before), "not the systemd driver"
     runs = worker.run(f"cd {JOURNALS}; grep -H . *").split()
     assert len(runs) == len(set(runs)), f"a container ran twice: {runs}"

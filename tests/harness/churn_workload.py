@@ -83,8 +83,9 @@ def inventory(shell: Callable[[str], str], layout: Layout) -> set[tuple[str, str
     directories = f"{layout.root}/pods {layout.state}/sandboxes {layout.state}/io {layout.state}/views"
     directories += f" {layout.containerd_state}/io.containerd.runtime.v2.task/k8s.io {layout.logs} /var/log/containers"
     commands = {
+        # Each kubelet has a `sleep infinity`, which holds its shutdown inhibitor.
         "process": "for p in /proc/[0-9]*; do echo ${p#/proc/} $(tr '\\0' ' ' < $p/cmdline); done"
-        " | grep -E '^[0-9]+ [^ ]*(containerd-shim|kubelet-logger|runc|pause|sleep)'",
+        " | grep -E '^[0-9]+ [^ ]*(containerd-shim|kubelet-logger|runc|pause|sleep [0-9])'",
         "mount": f"cut -d' ' -f5 /proc/self/mountinfo | grep -F -e {layout.root}/ -e {layout.state}/"
         f" -e {layout.containerd_state}/ -e /run/netns/",
         "IP address or CNI result": f"find {layout.cni_cache} -type f ! -name '*lock' ! -name 'last_reserved_ip*'",
