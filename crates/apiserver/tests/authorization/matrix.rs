@@ -6,6 +6,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::{Client, Target, of_grpc};
 use http::Method;
@@ -69,7 +70,7 @@ async fn rest_and_grpc_refuse_what_upstream_refuses() -> anyhow::Result<()> {
             .map(|(rest, grpc)| futures::future::join(case.over_rest(rest), case.over_grpc(grpc)));
         let answers = futures::future::join_all(asking).await;
         for ((user, mark), (rest, grpc)) in USERS.iter().zip(marks.chars()).zip(answers) {
-            let upstream = mark == '+';
+            let (rest, upstream) = (rest.expect("an answer"), mark == '+');
             let expected = known_difference(user, case).unwrap_or(upstream);
             differences += usize::from(expected != upstream);
             if [rest, grpc].iter().any(|code| is_allowed(*code) != expected) {
@@ -194,7 +195,11 @@ async fn ask_upstream(program: &Path, cases: &[Case]) -> anyhow::Result<String> 
         USERS.join(", ")
     );
     for case in cases {
-        let codes = futures::future::join_all(clients.iter().map(|(rest, _)| case.over_rest(rest))).await;
+        // Upstream sends GOAWAY after each anonymous request, which can fail the next one.
+        let ask = |rest| {
+            testkit::poll("an answer", Duration::from_secs(30), async move || case.over_rest(rest).await)
+        };
+        let codes = futures::future::try_join_all(clients.iter().map(|(rest, _)| ask(rest))).await?;
         record.extend(codes.into_iter().map(|code| if is_allowed(code) { '+' } else { '-' }));
         record.push_str(&format!(" {case}\n"));
     }
@@ -243,7 +248,7 @@ impl Case {
         body.to_string()
     }
 
-    async fn over_rest(&self, rest: &Rest) -> u16 {
+    async fn over_rest(&self, rest: &Rest) -> anyhow::Result<u16> {
         let json = "application/json";
         let (method, media, query) = match self.verb.as_str() {
             "get" | "list" => (Method::GET, json, ""),
@@ -274,9 +279,9 @@ impl Case {
         let url = url.trim_end_matches('?');
         let headers = [("content-type", media)];
         if self.verb == "watch" {
-            return rest.open(method, url, &headers, "").await.expect("an answer").status().as_u16();
+            return Ok(rest.open(method, url, &headers, "").await?.status().as_u16());
         }
-        rest.send(method, url, &headers, self.body()).await.expect("an answer").code
+        Ok(rest.send(method, url, &headers, self.body()).await?.code)
     }
 
     async fn over_grpc(&self, client: &Client) -> u16 {
