@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Kubectl, eventually};
+use crate::host::shell;
 
 const IMAGE: &str = "docker.io/library/loaded:1";
 
@@ -23,6 +24,13 @@ pub(crate) fn a_loaded_image_runs_under_the_host_name_of_its_node(cluster: &Clus
 }
 
 pub(crate) fn a_volume_is_writable_private_and_deleted_without_an_image(cluster: &Cluster) {
+    // A nearly full disk keeps no trash, so the volumes get a file system of their own.
+    let volumes = cluster.state().join("volumes");
+    shell(
+        r#"mkdir -p "$1" && mount -t tmpfs -o size=64m,mode=755 volumes "$1""#,
+        &[&volumes.to_string_lossy()],
+    )
+    .expect("a tmpfs");
     let kubectl = cluster.kubectl();
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
@@ -51,7 +59,11 @@ fn the_trash_keeps_a_volume_until_it_is_emptied(kubectl: &Kubectl, mut claim: Va
         eventually("the volume is in the trash, and its helper Pod is deleted", || {
             let trash = kubectl.run(&["trash", "list"]);
             let left = kubectl.run(&["get", "pv,pods", "-n", "kube-system", "-o", "name"]);
-            if trash.contains("Kept") && left.is_empty() { Ok(()) } else { Err(trash + &left) }
+            if trash.contains("Kept") && left.is_empty() {
+                return Ok(());
+            }
+            let warnings = kubectl.run(&["events", "--all-namespaces", "--types=Warning"]);
+            Err(trash + &left + &warnings)
         });
         assert!(!directory.exists());
     };
