@@ -85,7 +85,8 @@ def inventory(shell: Callable[[str], str], layout: Layout) -> set[tuple[str, str
     commands = {
         # Each kubelet has a `sleep infinity`, which holds its shutdown inhibitor.
         "process": "for p in /proc/[0-9]*; do echo ${p#/proc/} $(tr '\\0' ' ' < $p/cmdline); done"
-        " | grep -E '^[0-9]+ [^ ]*(containerd-shim|kubelet-logger|runc|pause|sleep [0-9])'",
+        " | grep -E '^[0-9]+ [^ ]*(containerd-shim|kubelet-logger|runc|pause|sleep)'"
+        " | grep -vxE '[0-9]+ sleep infinity'",
         "mount": f"cut -d' ' -f5 /proc/self/mountinfo | grep -F -e {layout.root}/ -e {layout.state}/"
         f" -e {layout.containerd_state}/ -e /run/netns/",
         "IP address or CNI result": f"find {layout.cni_cache} -type f ! -name '*lock' ! -name 'last_reserved_ip*'",
