@@ -22,6 +22,8 @@ use crate::os::calendar;
 
 /// How long the API server may take to return the settings, or to record a run.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the search for an unused name may take. The upload reports a bucket that cannot be reached.
+const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to the next run if the calendar expression gives none.
 const FALLBACK_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 
@@ -99,7 +101,10 @@ pub async fn run(
 async fn unused_name(destination: Option<&Destination>, mut time: Timestamp) -> anyhow::Result<String> {
     // Credentials may allow writing without listing.
     let taken = match destination {
-        Some(destination) => destination.backups().await.unwrap_or_default(),
+        Some(destination) => {
+            let listing = tokio::time::timeout(NAME_TIMEOUT, destination.backups()).await;
+            listing.ok().and_then(Result::ok).unwrap_or_default()
+        }
         None => Vec::new(),
     };
     while taken.contains(&file_name(time)) {
