@@ -118,11 +118,14 @@ impl WatchCache {
         fields: &FieldSet,
         longest_pause: Duration,
     ) -> Arc<Feed> {
-        let (objects, projection) =
-            (self.resource(group, resource), self.projection(group, resource, fields));
+        let objects = self.resource(group, resource);
         let selection = format!("{:?}", (&selected.namespace, &selected.labels, &selected.fields));
         let key = (prefix(group, resource), selection, fields.clone(), longest_pause);
-        self.feeds.get_or_create(key, || Feed::start(objects, selected.clone(), projection, longest_pause))
+        self.feeds.get_or_create(key, || {
+            // Under the lock of the feeds: a rewind that drops this projection then drops the feed too.
+            let projection = self.projection(group, resource, fields);
+            Feed::start(objects, selected.clone(), projection, longest_pause)
+        })
     }
 
     /// Admits a watch to the feeds of a field list, unless its user has too many others.
