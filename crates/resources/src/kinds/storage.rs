@@ -1,7 +1,7 @@
 //! Rules for what describes volume drivers: CSI drivers, nodes and capacities,
 //! attachments, classes of attributes, following `pkg/apis/storage`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
@@ -143,9 +143,11 @@ pub(super) fn node_update(_part: Part<'_>, new: &Object, old: &Object) -> ErrorL
         }
         driver
     };
+    // A repeated name is an error of its own, so each driver is compared once.
+    let mut by_name: HashMap<&str, &Value> =
+        new.field("spec").list("drivers").iter().map(|driver| (driver.text("name"), driver)).collect();
     for before in old.field("spec").list("drivers") {
-        let kept = new.field("spec").list("drivers").iter();
-        for after in kept.filter(|after| after.text("name") == before.text("name")) {
+        if let Some(after) = by_name.remove(before.text("name")) {
             metadata::immutable(&without_count(after), &without_count(before), &path, &mut errors);
         }
     }

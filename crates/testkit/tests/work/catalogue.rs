@@ -13,7 +13,7 @@ use crate::counter::{Work, count, exclusive};
 use crate::generated::{Collection, Filling, collections};
 
 const SMALL: usize = 100;
-const SAMPLE: [(&str, &str, Filling); 8] = [
+const SAMPLE: [(&str, &str, Filling); 10] = [
     ("Pod", "/metadata/finalizers", Filling::Distinct),
     ("Pod", "/metadata/labels", Filling::Distinct),
     ("Pod", "/metadata/ownerReferences", Filling::Distinct),
@@ -22,6 +22,12 @@ const SAMPLE: [(&str, &str, Filling); 8] = [
     ("Pod", "/spec/tolerations", Filling::Distinct),
     ("Pod", "/spec/volumes/0/configMap/items", Filling::Distinct),
     ("Custom", "/spec/set", Filling::Distinct),
+    ("CSINode", "/spec/drivers", Filling::Distinct),
+    (
+        "CustomResourceDefinition",
+        "/spec/versions/0/schema/openAPIV3Schema/x-kubernetes-validations",
+        Filling::Identical,
+    ),
 ];
 
 /// A stage's name, whether it ran to its end, and its work.

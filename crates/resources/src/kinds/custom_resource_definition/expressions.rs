@@ -73,7 +73,7 @@ fn too_much(what: &str, cost: u64, limit: u64) -> String {
 }
 
 /// What can be said of a rule without compiling it.
-pub(super) fn texts(rule: &Value, schema: &Value, at: &Path<'_>, errors: &mut ErrorList) {
+pub(super) fn texts(rule: &Value, schema: &Structural, at: &Path<'_>, errors: &mut ErrorList) {
     let (source, message) = (rule.text("rule").trim(), rule.text("message"));
     let is_broken = |text: &str| text.contains(['\n', '\r']);
     let wrong = "must not contain line breaks";
@@ -100,22 +100,25 @@ pub(super) fn texts(rule: &Value, schema: &Value, at: &Path<'_>, errors: &mut Er
     if is_broken(below) {
         errors.invalid(&at, below, wrong);
     }
-    if !below.is_empty() && custom::field_path(below, &Structural::read(schema), true).is_err() {
+    if !below.is_empty() && custom::field_path(below, schema, true).is_err() {
         errors.invalid(&at, below, "must be a valid path");
     }
 }
 
 /// Compiles the rules of a schema, and estimates them.
-pub(super) fn check(schema: &Value, place: &Place<'_>, to: (&Path<'_>, &mut ErrorList), total: &mut Total) {
+pub(super) fn check(
+    schema: &Structural,
+    place: &Place<'_>,
+    to: (&Path<'_>, &mut ErrorList),
+    total: &mut Total,
+) {
     let (list, errors) = to;
-    let Some(measured) = custom::measure_rules(&Structural::read(schema), place.is_root) else {
+    let Some(measured) = custom::measure_rules(schema, place.is_root) else {
         let why = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to convert structural schema to CEL declarations";
         return errors.add(FieldError::internal(list, why));
     };
     let times = place.times.unwrap_or(measured.most_in_a_request);
-    for (index, (given, found)) in
-        schema.list("x-kubernetes-validations").iter().zip(&measured.rules).enumerate()
-    {
+    for (index, (given, found)) in schema.expressions.iter().zip(&measured.rules).enumerate() {
         let at = list.index(index);
         one(given, found, (times, place.uncorrelatable), (&at, errors), total);
     }

@@ -254,8 +254,9 @@ impl Walk {
             return;
         }
         let list = path.child("x-kubernetes-validations");
+        let structural = Structural::read(schema);
         for (index, rule) in rules.iter().enumerate() {
-            expressions::texts(rule, schema, &list.index(index), &mut self.schema);
+            expressions::texts(rule, &structural, &list.index(index), &mut self.schema);
         }
         // What is said of a wrong schema's rules would not help.
         if at.rules_apply && self.schema.len() == before {
@@ -264,7 +265,7 @@ impl Walk {
                 times: at.times,
                 uncorrelatable: at.uncorrelatable.as_deref(),
             };
-            expressions::check(schema, &place, (&list, &mut self.rules), &mut self.total);
+            expressions::check(&structural, &place, (&list, &mut self.rules), &mut self.total);
         }
     }
 
