@@ -10,6 +10,10 @@ use resources::{Catalogue, Descriptor};
 use serde_json::{Value, json};
 use testkit::extremes::Case;
 
+/// No limit of a field lies among the integers that follow. If one did, as a weight's 100 or a mode's 511
+/// would, only the longer collection would pay for its errors.
+const FIRST_INTEGER: usize = 10_001;
+
 /// A list or map of a kind.
 pub(crate) struct Collection {
     pub(crate) kind: Arc<Descriptor>,
@@ -151,7 +155,7 @@ fn text(number: usize) -> String {
 fn item(schema: &Schema, shape: &Shape, number: usize) -> Value {
     match shape {
         Shape::String => text(number).into(),
-        Shape::Int32 | Shape::Int64 | Shape::Float | Shape::IntOrString => (number + 1).into(),
+        Shape::Int32 | Shape::Int64 | Shape::Float | Shape::IntOrString => (FIRST_INTEGER + number).into(),
         Shape::Quantity => (number + 1).to_string().into(),
         Shape::Bool => true.into(),
         Shape::Bytes => "AAAA".into(),
