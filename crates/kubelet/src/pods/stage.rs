@@ -83,7 +83,7 @@ pub enum Action {
     Prepare,
     /// Carry out a plan for the containers.
     Run(Plan),
-    /// Stop the containers, main ones first, within the grace period.
+    /// Stop the containers, main ones first, within the grace period. Remove those that have not started.
     Stop {
         /// Seconds that they get.
         grace_seconds: i64,
@@ -110,8 +110,10 @@ pub fn advance(stage: Stage, inputs: &Inputs<'_>, now: Timestamp) -> (Stage, Vec
         },
         stage => stage,
     };
+    // A created container may still run: its start request can outlive the kubelet that sent it.
+    let has_exited = |record: &ContainerRecord| record.exit().is_some();
     match stage {
-        Stage::Terminating(ending) if inputs.observed.running().next().is_none() => {
+        Stage::Terminating(ending) if inputs.observed.containers.iter().all(has_exited) => {
             let actions = terminated(inputs);
             (Stage::Terminated(ending), actions)
         }

@@ -2,7 +2,7 @@
 
 use api::types::core::v1::{Pod, PodStatus};
 use container_runtime::pod;
-use container_runtime::runtime::record::{Observed, State};
+use container_runtime::runtime::record::Observed;
 
 use super::context::PodContext;
 use super::error::SyncError;
@@ -13,9 +13,6 @@ impl PodContext {
     /// except those of an evicted Pod, whose disk space the node needs.
     pub(super) async fn tear_down(&self, pod: &Pod, observed: &Observed) -> Result<(), SyncError> {
         let (runtime, uid) = (&self.tools.runtime, &self.id.uid);
-        for record in observed.containers.iter().filter(|record| record.state == State::Created) {
-            runtime.remove_unstarted_container(&record.id).await?;
-        }
         if self.is_evicted(pod) {
             for record in observed.containers.iter().filter(|record| record.exit().is_some()) {
                 runtime.prune_container(&record.id).await?;

@@ -10,7 +10,7 @@ use api::types::node::v1::RuntimeClass;
 use container_runtime::containerd::RuntimeError;
 use container_runtime::pod::allocation::{Grant, grant_of};
 use container_runtime::pod::{self, Role};
-use container_runtime::runtime::record::{ContainerRecord, ContainerStart, Observed};
+use container_runtime::runtime::record::{ContainerRecord, ContainerStart, Observed, State};
 use container_runtime::time::{go_duration, monotonic, now};
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
@@ -291,6 +291,10 @@ impl Worker {
                 for record in observed.running() {
                     let message = format!("Stopping container {}", record.name);
                     self.stop(record, message, grace_seconds, predecessors(pod, observed, record));
+                }
+                if let Some(record) = observed.containers.iter().find(|one| one.state == State::Created) {
+                    context.tools.runtime.remove_unstarted_container(&record.id).await?;
+                    return Ok(Next::Now);
                 }
             }
             Action::TearDown => {

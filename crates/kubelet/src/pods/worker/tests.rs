@@ -294,6 +294,9 @@ fn stages() {
 
     let (stage, actions) = step(Stage::Syncing, &deleted, &running, |_| {});
     assert_eq!((stage, actions), (Stage::Terminating(PLAIN), vec![Action::Stop { grace_seconds: 2 }]));
+    let starting = with_sandbox(vec![record(&pod, "c", 0, State::Created)]);
+    let (stage, actions) = step(Stage::Syncing, &deleted, &starting, |_| {});
+    assert_eq!((stage, actions), (Stage::Terminating(PLAIN), vec![Action::Stop { grace_seconds: 2 }]));
     let (stage, actions) = step(Stage::Terminating(PLAIN), &deleted, &over, |_| {});
     assert_eq!((stage, actions), (Stage::Terminated(PLAIN), vec![Action::TearDown]));
     let ended = |change: fn(&mut Inputs<'_>)| step(Stage::Terminated(PLAIN), &deleted, &over, change).1;
