@@ -161,6 +161,11 @@ impl Trash {
             };
             trash.remember(root);
             let slot = Slot::new(root, &volume);
+            if slot.is_erased() && slot::exists(&path)? {
+                // While the Node reports the volume as erased, its next trash entry would be deleted.
+                slot.remove()?;
+                trash.is_changed.store(true, Ordering::Relaxed);
+            }
             if slot.has_data() && !slot::exists(&path)? { slot.take(&path) } else { Ok(()) }
         })
         .await
