@@ -15,6 +15,15 @@ use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 use api::names;
 
+/// `podCIDR` wins a conflict with `podCIDRs`, since older clients know only that field.
+fn prefer_pod_cidr(node: &mut Object) {
+    let spec = node.field("spec");
+    let primary = Value::from(spec.text("podCIDR"));
+    if spec.list("podCIDRs").first().is_some_and(|first| *first != primary) {
+        node.set_at(&["spec", "podCIDRs"], vec![primary]);
+    }
+}
+
 /// The behaviour of nodes.
 pub(super) struct Node;
 
@@ -38,11 +47,16 @@ impl Strategy for Node {
     fn prepare_create(&self, object: &mut Object) {
         // Nodes are configured by files: the field has done nothing for long.
         object.remove_at(&["spec", "configSource"]);
+        prefer_pod_cidr(object);
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
         new.remove_at(&["spec", "configSource"]);
+        // A Node that is stored with a conflict keeps the CIDRs that its Pods use.
+        if new.text(&["spec", "podCIDR"]) != old.text(&["spec", "podCIDR"]) {
+            prefer_pod_cidr(new);
+        }
     }
 
     fn warnings(&self, new: &Object, _old: Option<&Object>) -> Vec<String> {

@@ -1,5 +1,6 @@
 //! Namespaces, nodes, services and their endpoints, configuration, RBAC, events.
 
+use api::json::Fields as _;
 use resources::Part;
 use resources::kinds::service;
 use serde_json::{Value, json};
@@ -487,4 +488,21 @@ fn addresses_and_their_ranges() {
         update("networking.k8s.io/servicecidrs", Part::Main, &good, other),
         ["spec.cidrs[0]: Invalid value: \"10.1.0.0/16\": field is immutable"]
     );
+}
+
+#[test]
+fn pod_cidr_wins_a_conflict_with_pod_cidrs() {
+    let conflict = json!({"spec": {"podCIDR": "10.0.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd00::/64"]}});
+    let mut node = made("nodes", &conflict, json!({}));
+    assert_eq!(node.field("spec")["podCIDRs"], json!(["10.0.0.0/24"]));
+    assert_eq!(
+        updated("nodes", Part::Main, &node, json!({"spec": {"podCIDR": "10.2.0.0/24"}})).1,
+        ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid"]
+    );
+
+    node.set("spec", conflict["spec"].clone());
+    for change in [json!({"unschedulable": true}), json!({"podCIDR": "10.1.0.0/24"})] {
+        let (new, errors) = updated("nodes", Part::Main, &node, json!({"spec": change}));
+        assert_eq!((&new.field("spec")["podCIDRs"], errors), (&conflict["spec"]["podCIDRs"], vec![]));
+    }
 }

@@ -1,5 +1,6 @@
 //! Pods.
 
+use api::json::Fields as _;
 use resources::Part;
 use resources::kinds::pod;
 use serde_json::{Value, json};
@@ -237,6 +238,26 @@ fn the_status_has_rules_of_its_own() {
         updated("pods", Part::Status, &ended, again).1,
         ["status.containerStatuses[0].state: Forbidden: may not be transitioned to non-terminated state"]
     );
+}
+
+#[test]
+fn pod_ip_equals_the_first_of_pod_ips() {
+    let mut pod = made("pods", &valid(), json!({}));
+    let dual_stack = json!([{"ip": "10.1.1.2"}, {"ip": "fd00::2"}]);
+    for (patch, expected) in [
+        (json!({"podIP": "10.1.1.1"}), json!([{"ip": "10.1.1.1"}])),
+        (json!({"podIP": null, "podIPs": dual_stack}), dual_stack.clone()),
+        (json!({"phase": "Running"}), dual_stack.clone()),
+        (json!({"podIP": "10.1.1.3"}), json!([{"ip": "10.1.1.3"}])),
+        (json!({"podIP": null, "podIPs": null}), Value::Null),
+    ] {
+        let (new, errors) = updated("pods", Part::Status, &pod, json!({"status": patch}));
+        let status = new.field("status");
+        assert_eq!((&status["podIP"], &status["podIPs"], errors), (&expected[0]["ip"], &expected, vec![]));
+        pod = new;
+    }
+    let (_, errors) = updated("pods", Part::Status, &pod, json!({"status": {"podIP": "junk"}}));
+    assert!(errors.concat().starts_with("status.podIPs[0]: Invalid value: \"junk\""), "{errors:?}");
 }
 
 #[test]

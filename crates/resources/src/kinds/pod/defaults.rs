@@ -19,6 +19,9 @@ const LONGEST_REPOSITORY: usize = 255;
 
 /// Defaults of a pod.
 pub(crate) fn pod(object: &mut Object) {
+    if let Some(status) = object_in(object.as_map_mut(), "status") {
+        pod_ips(status);
+    }
     let Some(spec) = object_at(object.as_map_mut(), "spec") else { return };
     self::spec(spec);
     for list in ["containers", "initContainers"] {
@@ -42,6 +45,17 @@ pub(crate) fn pod(object: &mut Object) {
     default_to(spec, "enableServiceLinks", true);
     if spec.int("terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
         spec.insert("terminationGracePeriodSeconds".into(), 1.into());
+    }
+}
+
+/// `podIP` equals the first of `podIPs`. It wins a conflict, since older clients know only that field.
+fn pod_ips(status: &mut Json) {
+    let primary = status.text("podIP");
+    let first = status.list("podIPs").first().map_or("", |entry| entry.text("ip"));
+    if primary != first {
+        let (field, value) =
+            if primary.is_empty() { ("podIP", first.into()) } else { ("podIPs", json!([{"ip": primary}])) };
+        status.insert(field.into(), value);
     }
 }
 
