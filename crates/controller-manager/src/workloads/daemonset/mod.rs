@@ -15,9 +15,10 @@ use std::time::Duration;
 use api::ObjectKey;
 use api::types::apps::v1::{ControllerRevision, DaemonSet};
 use api::types::core::v1::Node;
-use client::Informer;
+use client::{Change, Informer};
 use daemon::Clock;
 use parking_lot::Mutex;
+use reconcile::wiring::controller_of;
 use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
@@ -69,7 +70,7 @@ pub fn start(context: &Context) -> Controller {
         .own(&sets)
         .owned(&pods, "DaemonSet")
         .mapped(&pods, move |change| adopters(&by_pod, change, plan::selector))
-        .owned(&revisions, "DaemonSet")
+        .mapped(&revisions, revision_owners)
         .mapped(&revisions, move |change| adopters(&by_revision, change, plan::selector))
         .mapped(&nodes, move |change| {
             let matters =
@@ -77,6 +78,18 @@ pub fn start(context: &Context) -> Controller {
             let all = if matters { by_node.list() } else { Vec::new() };
             all.iter().map(|set| ObjectKey::of(&**set)).collect()
         })
+}
+
+/// The DaemonSets of an updated or deleted ControllerRevision. As upstream, a new one causes no sync: the
+/// conformance suite creates a duplicate, and expects to find both.
+fn revision_owners(change: &Change<'_, ControllerRevision>) -> Vec<ObjectKey> {
+    let Some(old) = change.old else { return Vec::new() };
+    std::iter::once(old)
+        .chain(change.new)
+        .filter_map(|revision| controller_of(&revision.metadata))
+        .filter(|owner| owner.kind == "DaemonSet")
+        .map(|owner| ObjectKey::new(change.key.namespace.clone(), owner.name.clone()))
+        .collect()
 }
 
 impl DaemonSets {

@@ -61,3 +61,23 @@ fn replica() -> Replica {
     ];
     Replica { loops, feeds }
 }
+
+#[test]
+fn a_duplicate_revision_stays_until_the_next_sync() {
+    let mut world = World::at(now());
+    world.put(&set(json!({})));
+    let mut simulation = Simulation::new(0, world, replica, Box::new(kubelet));
+    simulation.settle(Duration::from_secs(1));
+    let mut duplicate = simulation.world.list::<ControllerRevision>().remove(0);
+    duplicate.metadata.name = Some("web-copy".to_owned());
+    (duplicate.metadata.uid, duplicate.metadata.resource_version) = (None, None);
+    simulation.world.put(&duplicate);
+    simulation.settle(Duration::from_secs(1));
+    assert_eq!(simulation.world.list::<ControllerRevision>().len(), 2);
+
+    simulation.world.edit::<DaemonSet>(&api::ObjectKey::new("ns", "web"), |set| {
+        set.set_at(&["spec", "minReadySeconds"], 1);
+    });
+    simulation.settle(Duration::from_secs(1));
+    assert_eq!(simulation.world.list::<ControllerRevision>().len(), 1);
+}
