@@ -19,7 +19,8 @@ grep -sH . /etc/hosts /etc/hostname /etc/resolv.conf /proc/self/oom_score_adj /p
   /proc/sys/net/ipv4/ip_unprivileged_port_start /proc/sys/net/ipv4/ping_group_range /proc/sys/kernel/shm_rmid_forced \
   cpu/cpu.shares cpu/cpu.cfs_*_us memory/memory.*limit_in_bytes pids/pids.max devices/devices.list \
   cpu.max cpu.weight memory.max memory.swap.max memory.oom.group pids.max | sed 's/^/file./; s/:/=/'
-sed 's/^/cgroup=/' /proc/self/cgroup
+# A cgroup v1 hierarchy that any process mounts meanwhile, as systemd in a container does, appears with the path /.
+sed '/^[1-9].*:\/$/d; s/^/cgroup=/' /proc/self/cgroup
 for signal in 2 3 10 15 37; do
   # shellcheck disable=SC2064 # The number is expanded now.
   trap "echo signal=$signal; echo stopped; exit" "$signal"
