@@ -104,6 +104,9 @@ def main():
     parser.add_argument("--logs", type=absolute, default=TARGET / "test-cmd")
     parser.add_argument("--inner", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
+    for path in (arguments.source, arguments.programs, arguments.client):
+        if path and path.is_relative_to("/tmp"):
+            parser.error(f"move {path} out of /tmp, since each function gets an empty /tmp")
     if arguments.inner:
         return run_function(arguments)
 
