@@ -22,6 +22,8 @@ use tokio::sync::mpsc;
 pub struct Fake {
     /// Statuses by the pod's name.
     pub statuses: Mutex<BTreeMap<String, Value>>,
+    /// Every status that was written, for states that are too short for polling.
+    pub status_history: Mutex<Vec<Value>>,
     /// Names of pods that were deleted.
     pub deleted: Mutex<Vec<String>>,
     /// Events: reason and message.
@@ -137,6 +139,7 @@ impl Cluster for Fake {
             return async { Err(ClusterError::Conflict("uid".to_owned())) }.boxed();
         }
         self.statuses.lock().insert(id.name.clone(), status.clone());
+        self.status_history.lock().push(status.clone());
         some(())
     }
     fn delete_pod<'a>(&'a self, id: &'a PodId) -> Answer<'a, ()> {

@@ -49,8 +49,9 @@ async fn probes_and_hooks(machine: &Machine) {
     fails["spec"]["terminationGracePeriodSeconds"] = 1.into();
     kubelet.send(PodChange::Set(pod(fails))).await;
     let waiting = until("the hook's failure", async || {
-        let waiting = cluster.status("fails")?["containerStatuses"][0]["state"]["waiting"].clone();
-        (waiting["reason"] == "PostStartHookError").then_some(waiting)
+        let history = cluster.status_history.lock().clone();
+        let mut states = history.iter().map(|status| &status["containerStatuses"][0]["state"]["waiting"]);
+        states.find(|waiting| waiting["reason"] == "PostStartHookError").cloned()
     })
     .await;
     assert!(waiting["message"].as_str().is_some_and(|text| text.contains("exited with 3")), "{waiting}");
