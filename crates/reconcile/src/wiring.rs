@@ -144,16 +144,7 @@ impl Controller {
     /// Wakes the controllers, of one kind, of the objects that change.
     #[must_use]
     pub fn owned<K: Cached>(self, cache: &Arc<Informer<K>>, kind: &'static str) -> Self {
-        self.mapped(cache, move |change| {
-            let owners = [change.old, change.new].into_iter().flatten();
-            let mut keys: Vec<ObjectKey> = owners
-                .filter_map(|object| controller_of(object.metadata()))
-                .filter(|owner| owner.kind == kind)
-                .map(|owner| ObjectKey::new(change.key.namespace.clone(), owner.name.clone()))
-                .collect();
-            keys.dedup();
-            keys
-        })
+        self.mapped(cache, move |change| owner_keys(change, kind))
     }
 
     /// Wakes the keys that a function names at each change.
@@ -190,6 +181,19 @@ impl Controller {
         is_subscribed.store(true, Ordering::Release);
         control
     }
+}
+
+/// The keys of an object's controllers of one kind, before and after a change.
+#[must_use]
+pub fn owner_keys<K: Cached>(change: &Change<'_, K>, kind: &str) -> Vec<ObjectKey> {
+    let owners = [change.old, change.new].into_iter().flatten();
+    let mut keys: Vec<ObjectKey> = owners
+        .filter_map(|object| controller_of(object.metadata()))
+        .filter(|owner| owner.kind == kind)
+        .map(|owner| ObjectKey::new(change.key.namespace.clone(), owner.name.clone()))
+        .collect();
+    keys.dedup();
+    keys
 }
 
 /// The owner that controls an object.

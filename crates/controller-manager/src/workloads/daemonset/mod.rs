@@ -18,7 +18,7 @@ use api::types::core::v1::Node;
 use client::{Change, Informer};
 use daemon::Clock;
 use parking_lot::Mutex;
-use reconcile::wiring::controller_of;
+use reconcile::wiring::owner_keys;
 use reconcile::{ActionGraph, Controller, Plan, Reconciler, SyncContext};
 
 use crate::context::Context;
@@ -83,13 +83,7 @@ pub fn start(context: &Context) -> Controller {
 /// The DaemonSets of an updated or deleted ControllerRevision. As upstream, a new one causes no sync: the
 /// conformance suite creates a duplicate, and expects to find both.
 fn revision_owners(change: &Change<'_, ControllerRevision>) -> Vec<ObjectKey> {
-    let Some(old) = change.old else { return Vec::new() };
-    std::iter::once(old)
-        .chain(change.new)
-        .filter_map(|revision| controller_of(&revision.metadata))
-        .filter(|owner| owner.kind == "DaemonSet")
-        .map(|owner| ObjectKey::new(change.key.namespace.clone(), owner.name.clone()))
-        .collect()
+    if change.old.is_some() { owner_keys(change, "DaemonSet") } else { Vec::new() }
 }
 
 impl DaemonSets {
