@@ -176,15 +176,17 @@ async fn locate_data(cluster: &impl Cluster, step: &mut Step) {
         uid: kinds::uid(&step.former),
         volume: &name,
     };
-    let problem =
-        match volume_trash::locate(&claim, volume.as_ref(), entry.as_ref()).map(|located| located.node) {
-            Ok(Some(node)) => find(cluster, &core_target("nodes", "", &node)).await.ok().and_then(|found| {
+    let located = volume_trash::locate(&claim, volume.as_ref(), entry.as_ref());
+    let problem = match located.map(|located| located.entry) {
+        Ok(Some(entry)) => {
+            find(cluster, &core_target("nodes", "", &entry.node)).await.ok().and_then(|found| {
                 let found: Option<Node> = found.and_then(|value| serde_json::from_value(value).ok());
-                volume_trash::node_objection(&name, &node, found.as_ref())
-            }),
-            Ok(None) => None,
-            Err(why) => Some(why),
-        };
+                entry.node_objection(found.as_ref())
+            })
+        }
+        Ok(None) => None,
+        Err(why) => Some(why),
+    };
     if let Some(why) = problem {
         give_up_data(step, &why);
     }

@@ -55,9 +55,9 @@ impl VolumeRestore {
                  to create namespaces, claims and Pods in the whole cluster"
             )));
         }
-        if let Some(node_name) = &located.node {
-            let node: Option<Node> = self.read("nodes", "", node_name)?;
-            if let Some(why) = volume_trash::node_objection(name, node_name, node.as_ref()) {
+        if let Some(entry) = &located.entry {
+            let node: Option<Node> = self.read("nodes", "", &entry.node)?;
+            if let Some(why) = entry.node_objection(node.as_ref()) {
                 return Err(refuse(&why));
             }
         }

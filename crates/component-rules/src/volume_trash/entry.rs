@@ -18,7 +18,7 @@ pub const FINALIZER: &str = "corten.dev/trash";
 pub const FEATURE: &str = "CortenVolumeTrash";
 /// The annotation of a helper Pod that holds its [`Task`].
 pub const TASK: &str = "corten.dev/trash-task";
-/// The annotation in which a Node lists the volumes whose data it no longer has, separated by commas.
+/// The annotation in which a Node lists the data that it no longer has: [`Task::deletion_id`]s and commas.
 pub const ERASED: &str = "corten.dev/trash-erased";
 
 const VERSION: u64 = 1;
@@ -28,13 +28,6 @@ const KEY: &str = "entry.json";
 #[must_use]
 pub fn entry_name(volume: &str) -> String {
     format!("trash-{volume}")
-}
-
-/// Whether a Node reports that the data of a volume is gone.
-#[must_use]
-pub fn is_erased(node: &Node, volume: &str) -> bool {
-    let names = node.metadata.annotations.as_ref().and_then(|all| all.get(ERASED));
-    names.is_some_and(|names| names.split(',').any(|name| name == volume))
 }
 
 /// Where an entry's directory is.
@@ -138,6 +131,29 @@ impl Entry {
         (!root.is_empty() && is_directory_of(name, self.name())).then_some((root, name))
     }
 
+    /// Whether a Node reports that the entry's data is gone.
+    #[must_use]
+    pub fn is_erased(&self, node: &Node) -> bool {
+        let own = self.task(Operation::Trash).deletion_id();
+        let erased = node.metadata.annotations.as_ref().and_then(|all| all.get(ERASED));
+        erased.is_some_and(|ids| ids.split(',').any(|id| id == own))
+    }
+
+    /// Why the entry's Node cannot restore the data.
+    #[must_use]
+    pub fn node_objection(&self, node: Option<&Node>) -> Option<String> {
+        let (volume, name) = (self.name(), &self.node);
+        match node {
+            None => {
+                Some(format!("the volume {volume} is in the trash of the Node {name}, which was deleted"))
+            }
+            Some(node) if self.is_erased(node) => {
+                Some(format!("the Node {name} no longer has the data of the volume {volume}"))
+            }
+            Some(_) => None,
+        }
+    }
+
     /// The work for the entry's node.
     #[must_use]
     pub fn task(&self, operation: Operation) -> Task {
@@ -196,6 +212,12 @@ impl Task {
         } else {
             Err(format!("{:?} is not the directory of a local-path volume", task.directory))
         }
+    }
+
+    /// `VOLUME@TIME`. The name alone is ambiguous, since a restored volume can be deleted again.
+    #[must_use]
+    pub fn deletion_id(&self) -> String {
+        format!("{}@{}", self.volume, self.deleted_at)
     }
 
     /// The JSON.

@@ -19,9 +19,9 @@ mod tests;
 
 pub use entry::{
     CLAIM_NAMESPACE_LABEL, ERASED, Entry, FEATURE, FINALIZER, LABEL, NAMESPACE, Operation, State, TASK, Task,
-    entry_name, is_erased,
+    entry_name,
 };
 pub use restore::{
     FormerClaim, Located, Progress, REFUSAL, RESTORE_FAILED, RESTORE_FROM, RESTORE_GRANT, Source, is_granted,
-    locate, node_objection, progress, refusal, request_empty, request_restore,
+    locate, progress, refusal, request_empty, request_restore,
 };

@@ -1,9 +1,9 @@
 //! A claim that asks for the data of a deleted claim of the same name.
 
-use api::types::core::v1::{ConfigMap, Node, PersistentVolume};
+use api::types::core::v1::{ConfigMap, PersistentVolume};
 use serde_json::Value;
 
-use super::entry::{Entry, is_erased};
+use super::entry::Entry;
 
 /// The annotation of a new claim that names the UID of the deleted one.
 pub const RESTORE_FROM: &str = "corten.dev/restore-from";
@@ -131,8 +131,8 @@ pub struct Located {
     pub source: Source,
     /// The PersistentVolume; in the trash, its last state.
     pub volume: PersistentVolume,
-    /// The Node whose trash has it; see [`node_objection`].
-    pub node: Option<String>,
+    /// Its entry, if it is in the trash; see [`Entry::node_objection`].
+    pub entry: Option<Entry>,
 }
 
 /// Finds a deleted claim's data, given the PersistentVolume and the trash entry that its `volumeName`
@@ -147,10 +147,10 @@ pub fn locate(
 ) -> Result<Located, String> {
     let name = claim.volume;
     let located = match (volume, entry) {
-        (Some(volume), _) => Located { source: Source::Retained, volume: volume.clone(), node: None },
+        (Some(volume), _) => Located { source: Source::Retained, volume: volume.clone(), entry: None },
         (None, Some(map)) if map.metadata.deletion_timestamp.is_none() => {
             let entry = Entry::read(map)?;
-            Located { source: Source::Trash, volume: entry.volume, node: Some(entry.node) }
+            Located { source: Source::Trash, volume: entry.volume.clone(), entry: Some(entry) }
         }
         (None, _) => return Err(format!("the volume {name} was deleted, and is not in the trash")),
     };
@@ -180,16 +180,4 @@ pub fn locate(
         policy => return Err(format!("the volume {name} has the reclaim policy {policy}")),
     };
     Ok(Located { source, ..located })
-}
-
-/// Why the Node of a volume in the trash cannot restore it. `node` is the Node called `name`.
-#[must_use]
-pub fn node_objection(volume: &str, name: &str, node: Option<&Node>) -> Option<String> {
-    match node {
-        None => Some(format!("the volume {volume} is in the trash of the Node {name}, which was deleted")),
-        Some(node) if is_erased(node, volume) => {
-            Some(format!("the Node {name} no longer has the data of the volume {volume}"))
-        }
-        Some(_) => None,
-    }
 }

@@ -152,7 +152,7 @@ fn source(observed: &Observed) -> Result<Source, String> {
         );
     }
     let node = observed.node.as_deref();
-    let objection = located.node.and_then(|name| volume_trash::node_objection(former.volume, &name, node));
+    let objection = located.entry.and_then(|entry| entry.node_objection(node));
     objection.map_or(Ok(located.source), Err)
 }
 

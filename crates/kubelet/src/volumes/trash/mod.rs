@@ -69,7 +69,7 @@ pub(crate) struct Trash {
     is_changed: AtomicBool,
     /// The devices on which files are being erased to make room.
     freeing: Mutex<BTreeSet<u64>>,
-    /// The volumes whose data is gone, by device, oldest first.
+    /// The deletions whose data is gone, by device, oldest first.
     erased: watch::Sender<BTreeMap<u64, Vec<String>>>,
 }
 
@@ -161,11 +161,6 @@ impl Trash {
             };
             trash.remember(root);
             let slot = Slot::new(root, &volume);
-            if slot.is_erased() && slot::exists(&path)? {
-                // While the Node reports the volume as erased, its next trash entry would be deleted.
-                slot.remove()?;
-                trash.is_changed.store(true, Ordering::Relaxed);
-            }
             if slot.has_data() && !slot::exists(&path)? { slot.take(&path) } else { Ok(()) }
         })
         .await
@@ -254,8 +249,10 @@ impl Trash {
         };
         for (slot, task) in &slots {
             let overdue = Duration::try_from(now.duration_since(task.expires_at)).unwrap_or_default();
+            // Erasing the slots before this one takes long enough for a newer deletion to replace it.
+            let is_expired = overdue > EXPIRY_GRACE && slot.task().as_ref() == Some(task);
             // `free` resumes what a restart has interrupted.
-            log(task, if overdue > EXPIRY_GRACE { slot.remove() } else { slot.free() });
+            log(task, if is_expired { slot.remove() } else { slot.free() });
         }
         for (slot, task) in slots.iter().filter(|(slot, _)| slot.has_data()) {
             if !is_short() {
@@ -272,7 +269,7 @@ impl Trash {
         }
         self.freeing.lock().remove(&disk);
         let erased = slots.into_iter().filter(|(slot, _)| slot.is_erased());
-        let erased: Vec<String> = erased.map(|(_, task)| task.volume).collect();
+        let erased: Vec<String> = erased.map(|(_, task)| task.deletion_id()).collect();
         self.erased.send_modify(|all| {
             all.insert(disk, erased);
         });

@@ -31,12 +31,15 @@ impl Slot {
     pub(super) fn list(root: &Path) -> Vec<(Self, Task)> {
         let read = |entry: fs::DirEntry| {
             let slot = Self { path: entry.path() };
-            let task = Task::read(&fs::read_to_string(slot.record()).ok()?);
-            let task =
-                task.inspect_err(|why| tracing::warn!(path = %slot.path.display(), why, "skipping trash"));
-            Some((slot, task.ok()?))
+            slot.task().map(|task| (slot, task))
         };
         fs::read_dir(root.join(DIRECTORY)).into_iter().flatten().flatten().filter_map(read).collect()
+    }
+
+    /// Reads the record.
+    pub(super) fn task(&self) -> Option<Task> {
+        let task = Task::read(&fs::read_to_string(self.record()).ok()?);
+        task.inspect_err(|why| tracing::warn!(path = %self.path.display(), why, "skipping trash")).ok()
     }
 
     pub(super) fn has_data(&self) -> bool {

@@ -60,28 +60,10 @@ async fn the_oldest_of_a_disk_give_way_also_after_a_restart() {
     assert_eq!(*trash.roots.lock(), BTreeSet::from(roots.clone()));
     let kept = || roots.iter().flat_map(|root| Slot::list(root)).filter(|(slot, _)| slot.has_data()).count();
     trash.scan(0, &roots, Timestamp::UNIX_EPOCH, &|| kept() > 1);
-    assert_eq!(trash.erased.borrow()[&0], ["pvc-2", "pvc-3"]);
+    assert_eq!(trash.erased.borrow()[&0], ["pvc-2@1970-01-01T00:00:01Z", "pvc-3@1970-01-01T00:00:02Z"]);
     assert!(trash.perform(roots[1].clone(), task("pvc-2", "Restore", 0)).await.is_err());
     trash.scan(0, &roots, Timestamp::from_second(4000).unwrap(), &|| false);
     assert_eq!(kept(), 0, "it expires without a controller");
-}
-
-#[tokio::test]
-async fn a_volume_that_is_restored_from_a_backup_is_no_longer_reported_as_erased() {
-    let directory = tempfile::tempdir().unwrap();
-    let (roots, trash) =
-        ([directory.path().join("volumes")], Trash::new(directory.path(), Arc::new(Standalone)));
-    let file = delete(&trash, &roots[0], "pvc-1", 0).await;
-    let mount_and_scan = async || {
-        trash.recover("pvc-1".to_owned(), file.parent().unwrap()).await.unwrap();
-        trash.scan(0, &roots, Timestamp::UNIX_EPOCH, &|| false);
-        trash.erased.borrow()[&0].clone()
-    };
-    trash.scan(0, &roots, Timestamp::UNIX_EPOCH, &|| true);
-    assert_eq!(mount_and_scan().await, ["pvc-1"]);
-    fs::create_dir(file.parent().unwrap()).unwrap();
-    fs::write(&file, "restored").unwrap();
-    assert!(mount_and_scan().await.is_empty() && file.exists());
 }
 
 #[test]

@@ -15,7 +15,7 @@ use api::metav1::ObjectMeta;
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim};
 use client::events::reference;
 use client::verbs::target;
-use component_rules::volume_trash::{Entry, FEATURE, FINALIZER, NAMESPACE, Operation, State, is_erased};
+use component_rules::volume_trash::{Entry, FEATURE, FINALIZER, NAMESPACE, Operation, State};
 use jiff::Timestamp;
 use reconcile::{Action, Plan, Precondition};
 use serde_json::json;
@@ -77,7 +77,7 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
         State::Kept if map.metadata.deletion_timestamp.is_some() => {
             observed.run(Operation::Erase, now, || observed.remove())
         }
-        State::Kept if is_erased(node, entry.name()) => {
+        State::Kept if entry.is_erased(node) => {
             let text = format!("Node {} no longer has the data of volume {}", entry.node, entry.name());
             Plan::of(vec![Action::delete(&**map), Action::warning(entry.claim(), "TrashEvicted", text)])
         }

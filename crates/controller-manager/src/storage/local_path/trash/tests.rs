@@ -30,7 +30,9 @@ fn observed(state: State, facts: &str) -> Observed {
     let mut map = entry.to_config_map();
     map.metadata.deletion_timestamp = has("deleted").then(|| Time(now()));
     let features = if has("downgraded") { json!([]) } else { json!([FEATURE]) };
-    let erased = if has("erased") { "pvc-0,pvc-1" } else { "pvc-10" };
+    let erased_at = if has("erased-earlier") { now() - Duration::from_millis(1) } else { now() };
+    let name = if has("erased") || has("erased-earlier") { "pvc-1" } else { "pvc-10" };
+    let erased = format!("pvc-0@{erased_at},{name}@{erased_at}");
     let node = node(
         "n1",
         json!({"metadata": {"annotations": {ERASED: erased}}, "status": {"declaredFeatures": features}}),
@@ -85,6 +87,8 @@ fn an_entry_is_restored_or_erased_but_never_both() {
         (Kept, "expired", "delete configmaps"),
         (Kept, "expired claimed", "Restoring"),
         (Kept, "erased claimed", "delete configmaps, TrashEvicted"),
+        (Kept, "erased-earlier", ""),
+        (Kept, "erased-earlier claimed", "Restoring"),
         (Kept, "deleted claimed", "run Erase"),
         (Kept, "deleted Succeeded", "release"),
         (Kept, "claimed no-node", ""),
