@@ -54,7 +54,7 @@ impl Strategy for Node {
         metadata::keep_other_parts(part, new, old);
         new.remove_at(&["spec", "configSource"]);
         // A Node that is stored with a conflict keeps the CIDRs that its Pods use.
-        if new.text(&["spec", "podCIDR"]) != old.text(&["spec", "podCIDR"]) {
+        if ["podCIDR", "podCIDRs"].iter().any(|name| new.at(&["spec", name]) != old.at(&["spec", name])) {
             prefer_pod_cidr(new);
         }
     }

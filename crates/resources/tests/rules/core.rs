@@ -499,6 +499,8 @@ fn pod_cidr_wins_a_conflict_with_pod_cidrs() {
         updated("nodes", Part::Main, &node, json!({"spec": {"podCIDR": "10.2.0.0/24"}})).1,
         ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid"]
     );
+    let (new, errors) = updated("nodes", Part::Main, &node, json!({"spec": {"podCIDRs": ["10.2.0.0/24"]}}));
+    assert_eq!((new.field("spec"), errors), (node.field("spec"), vec![]));
 
     node.set("spec", conflict["spec"].clone());
     for change in [json!({"unschedulable": true}), json!({"podCIDR": "10.1.0.0/24"})] {

@@ -1,7 +1,7 @@
 //! What a pod gets that its author left out (`pkg/apis/core/v1/defaults.go`).
 //!
-//! Everything is set only where it is absent, so that defaulting twice changes
-//! nothing.
+//! A default fills only an absent field, except that `status.podIP` replaces `podIPs` that contradict it.
+//! Defaulting twice changes nothing.
 
 use std::collections::HashSet;
 
