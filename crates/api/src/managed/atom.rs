@@ -72,6 +72,12 @@ impl Atom<'_> {
             Self::Keyed(..) | Self::Set => value.is_array(),
         }
     }
+
+    /// Whether the value [splits](Self::splits), and is not empty.
+    pub(super) fn has_parts(&self, value: &Value) -> bool {
+        let len = value.as_object().map(Map::len).or_else(|| value.as_array().map(Vec::len));
+        self.splits(value) && len != Some(0)
+    }
 }
 
 /// The place of a field; an unknown one can hold anything.
@@ -101,12 +107,14 @@ pub(super) fn list_element(
     let mut named = Map::new();
     for key in keys {
         let value = map.get(key).filter(|value| !value.is_null()).cloned().or_else(|| default(key));
-        let value = value.ok_or_else(|| {
-            Nameless(format!(
-                "associative list with keys has an element that omits key field {key:?} (and doesn't have default value)"
-            ))
-        })?;
-        named.insert(key.clone(), value);
+        // A key may be optional, as `shareID` is in a ResourceClaim's status.
+        named.extend(value.map(|value| (key.clone(), value)));
+    }
+    if named.is_empty() && !keys.is_empty() {
+        let keys = keys.iter().map(|key| format!("{key:?}")).collect::<Vec<_>>().join(" ");
+        return Err(Nameless(format!(
+            "associative list with keys has an element that omits all key fields [{keys}] (and doesn't have default values for any key fields)"
+        )));
     }
     Ok(format!("k:{}", Value::Object(sorted(named))))
 }

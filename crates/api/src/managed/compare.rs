@@ -96,13 +96,7 @@ fn change<'v>(
     }
     let atom = place.atom(schema);
     let fits = |value: Option<&Value>| value.is_none_or(|value| value.is_null() || atom.splits(value));
-    let is_empty = |value: Option<&Value>| match value {
-        Some(Value::Object(map)) => map.is_empty(),
-        Some(Value::Array(items)) => items.is_empty(),
-        Some(Value::Null) | None => true,
-        Some(_) => false,
-    };
-    if matches!(atom, Atom::Leaf) || !fits(old) || !fits(new) || (is_empty(old) && is_empty(new)) {
+    if ![old, new].into_iter().flatten().any(|value| atom.has_parts(value)) {
         return Ok(Change::leaf(old, new));
     }
     let nothing = Map::new();
@@ -116,6 +110,7 @@ fn change<'v>(
         Atom::Set => lists(schema, None, old, new)?,
     };
     found.added.is_member = old.is_none();
+    found.modified.is_member = !fits(old) || !fits(new);
     found.removed.is_member = new.is_none();
     Ok(found)
 }

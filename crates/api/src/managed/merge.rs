@@ -16,6 +16,10 @@ pub(super) fn merge(
     config: &Value,
 ) -> Result<Value, Nameless> {
     let atom = place.atom(schema);
+    if config.is_null() && atom.has_parts(live) {
+        // Other managers may own the parts. Pruning removes the applier's own.
+        return Ok(live.clone());
+    }
     if !atom.splits(live) || !atom.splits(config) {
         return Ok(config.clone());
     }

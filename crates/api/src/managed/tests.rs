@@ -278,7 +278,7 @@ fn ambiguous_lists_are_refused() {
     assert!(refused.to_string().contains("duplicate entries for key"), "{refused}");
     let config = json!({"spec": {"containers": [{"image": "i"}]}});
     let refused = apply(&kind, &object(json!({})), config, "one", false).expect_err("no key");
-    assert!(refused.to_string().contains("omits key field \"name\""), "{refused}");
+    assert!(refused.to_string().contains("omits all key fields [\"name\"]"), "{refused}");
     // A key with a default may be left out.
     let config = json!({"spec": {"containers": [{"name": "c", "ports": [{"port": 1}]}]}});
     let live = apply(&kind, &object(json!({})), config, "one", false).expect("applied");
@@ -381,4 +381,52 @@ fn an_overlay_replaces_nothing_as_a_whole() {
     let paths = [".spec.containers[0].args", ".spec.selector"].map(str::to_owned);
     assert_eq!(over(atomic), Err(OverlayError::Atomic(paths.into())));
     assert!(matches!(over(json!({"spec": {"containers": [{}]}})), Err(OverlayError::Ambiguous(_))));
+}
+
+#[test]
+fn applying_null_keeps_the_parts_of_other_managers() {
+    let kind = Kind::new();
+    let config = |name: &str| {
+        json!({"metadata": {"labels": {name: "1"}},
+            "spec": {"zones": [name], "containers": [{"name": name}], "raw": {name: 1}}})
+    };
+    let theirs = apply(&kind, &object(json!({})), config("a"), "a", false).unwrap();
+    let both = apply(&kind, &theirs, config("b"), "b", false).unwrap();
+    for spec in [json!(null), json!({"zones": null, "containers": null, "raw": null})] {
+        for (live, force) in [(&theirs, false), (&both, false), (&both, true)] {
+            let new =
+                apply(&kind, live, json!({"metadata": {"labels": null}, "spec": spec}), "b", force).unwrap();
+            assert_eq!(new.at(&["spec"]), theirs.at(&["spec"]), "{spec}");
+            assert_eq!(new.at(&["metadata", "labels"]), Some(&json!({"a": "1"})));
+            assert_eq!(owned(&new, "a"), owned(&theirs, "a"));
+        }
+    }
+}
+
+#[test]
+fn an_element_may_omit_some_of_its_keys() {
+    let kind = Kind::new();
+    let config = |ports: Value| json!({"spec": {"containers": [{"name": "c", "ports": ports}]}});
+    let (partial, full) = (json!({"protocol": "UDP"}), json!({"port": 1, "protocol": "UDP"}));
+    let live = apply(&kind, &object(json!({})), config(json!([partial])), "a", false).unwrap();
+    let live = apply(&kind, &live, config(json!([full])), "b", false).unwrap();
+    assert_eq!(live.at(&["spec"]), config(json!([partial, full])).get("spec"));
+    let ports = &owned(&live, "a")["f:spec"]["f:containers"][r#"k:{"name":"c"}"#]["f:ports"];
+    assert_eq!(*ports, json!({r#"k:{"protocol":"UDP"}"#: {".": {}, "f:protocol": {}}}));
+}
+
+#[test]
+fn ownership_of_the_parts_follows_a_change_of_type() {
+    let kind = Kind::new();
+    let update = |live: &Object, raw: Value, manager: &str| {
+        let mut new = live.clone();
+        new.set_at(&["spec", "raw"], raw);
+        kind.ownership(1).update(live, &mut new, &by(manager, Operation::Update), false);
+        new
+    };
+    let map = apply(&kind, &object(json!({})), json!({"spec": {"raw": {"x": 1}}}), "a", false).unwrap();
+    let scalar = update(&map, json!(1), "b");
+    assert_eq!(owned(&scalar, "a"), Value::Null);
+    let map = update(&scalar, json!({"y": 1}), "c");
+    assert_eq!(owned(&map, "c"), json!({"f:spec": {"f:raw": {".": {}, "f:y": {}}}}));
 }
