@@ -39,6 +39,7 @@ def make_media(work, arguments, image):
     shutil.copy(ROOT / "deploy/make-image", work / "media")
     run("dpkg-deb", "--extract", deb, work / "package")
     if arguments.upgrade_from:
+        shutil.copytree("/usr/lib/cni", work / "media/cni")
         for program in (work / "package/usr/lib/corten").iterdir():
             run("strip", "-o", work / "media/previous" / program.name, arguments.upgrade_from / program.name)
     return guest.make_media(work / "media")

@@ -8,12 +8,14 @@ def previous_release(cluster):
     host = cluster.first
     host.boot()
     host.mount_media()
-    # That release needs by hand: the module, a StorageClass, and a volume that PostgreSQL can write to.
+    # That release needs by hand: CNI plugins, the module, a StorageClass, and a volume that PostgreSQL can write to.
+    host.run("cp -rT /mnt/cni /usr/lib/cni")
     host.run("cp /mnt/previous/* /usr/local/bin; modprobe br_netfilter; kubeadm init --cert-dir=/etc/keys")
     cluster.copy_kubeconfig()
     provisioner = {"provisioner": "corten.dev/local-path", "volumeBindingMode": "WaitForFirstConsumer"}
     cluster.apply("storage.k8s.io/v1", "StorageClass", "own", **provisioner)
     cluster.kubectl("annotate storageclass own storageclass.kubernetes.io/is-default-class=true")
+    wait("the default ServiceAccount exists", lambda: cluster.get("serviceaccount default"))
     cluster.deploy()
     wait("the volume exists", lambda: host.run("chmod -v 777 /var/lib/corten/local-path/*"))
     cluster.wait_for_rollout()
