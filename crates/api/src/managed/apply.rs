@@ -8,7 +8,7 @@ use super::atom::Place;
 use super::compare::fields_of;
 use super::entry::{self, Entry, Identity, Operation};
 use super::error::{ApplyError, Conflict};
-use super::merge::merge;
+use super::merge::{merge, restore_nulls};
 use super::ownership::{Ownership, SYSTEM_FIELDS};
 use super::remove::{remove, with_named_fields};
 use super::{FieldSet, Typed, last_applied};
@@ -61,7 +61,9 @@ impl Ownership<'_> {
         let mut mine = Entry { identity: identity.clone(), time: Some(self.now), fields: wanted };
         let mut object = into_object(merged);
         if let Some(last) = &last {
-            object = self.prune(object, last, &mine, &entries)?;
+            let mut pruned = self.prune(object, last, &mine, &entries)?.into_value();
+            restore_nulls(schema, place, &mut pruned, &desired);
+            object = into_object(pruned);
         }
         let mut conflicts = self.settle(&bare, &object, &mut entries)?;
         let is_kubectl = identity.manager == last_applied::MANAGER;

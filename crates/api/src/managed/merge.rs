@@ -36,6 +36,40 @@ pub(super) fn merge(
     }
 }
 
+/// Puts the nulls of `config` where pruning has left no parts. An empty struct would still count as set,
+/// as `emptyDir: {}` does beside another volume source.
+pub(super) fn restore_nulls(schema: &Schema, place: Place<'_>, pruned: &mut Value, config: &Value) {
+    let atom = place.atom(schema);
+    match (&atom, pruned, config) {
+        (_, pruned, Value::Null) if !atom.has_parts(pruned) => *pruned = Value::Null,
+        (_, Value::Object(pruned), Value::Object(config)) => {
+            for (key, wanted) in config {
+                let place = match &atom {
+                    Atom::Struct(of) => place_of(of, key),
+                    Atom::Map(of) => *of,
+                    _ => return,
+                };
+                if let Some(value) = pruned.get_mut(key) {
+                    restore_nulls(schema, place, value, wanted);
+                } else if wanted.is_null() {
+                    pruned.insert(key.clone(), Value::Null);
+                }
+            }
+        }
+        (Atom::Keyed(of, keys), Value::Array(pruned), Value::Array(config)) => {
+            let element = |item: &Value| list_element(schema, Some((*of, keys)), item).ok();
+            let wanted: HashMap<String, &Value> =
+                config.iter().filter_map(|item| Some((element(item)?, item))).collect();
+            for item in pruned {
+                if let Some(wanted) = element(item).and_then(|element| wanted.get(&element)) {
+                    restore_nulls(schema, *of, item, wanted);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
 fn maps<'s>(
     schema: &'s Schema,
     live: &Map<String, Value>,

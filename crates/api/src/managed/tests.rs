@@ -430,3 +430,16 @@ fn ownership_of_the_parts_follows_a_change_of_type() {
     let map = update(&scalar, json!({"y": 1}), "c");
     assert_eq!(owned(&map, "c"), json!({"f:spec": {"f:raw": {".": {}, "f:y": {}}}}));
 }
+
+#[test]
+fn applying_null_to_ones_own_parts_leaves_null() {
+    let kind = Kind::new();
+    let full =
+        json!({"zones": ["a"], "containers": [{"name": "c", "ports": [{"port": 1}]}], "raw": {"a": 1}});
+    let nulls = json!({"zones": null, "containers": [{"name": "c", "ports": null}], "raw": null});
+    let live = apply(&kind, &object(json!({})), json!({"spec": full}), "a", false).unwrap();
+    for spec in [nulls, Value::Null] {
+        let new = apply(&kind, &live, json!({"spec": spec}), "a", false).unwrap();
+        assert_eq!(new.as_map().get("spec"), Some(&spec));
+    }
+}
