@@ -145,6 +145,9 @@ class SupervisedControlPlane(ControlPlane):
         frozen_until = time.monotonic() + (55 if self.node_failures else 0)
         self.wait_for_controllers()
         time.sleep(max(0, frozen_until - time.monotonic()))
+        logged = len(leader.output())
         leader.process.send_signal(signal.SIGCONT)
         time.sleep(5)
+        if "leadership lost" not in leader.output()[logged:]:
+            self.crashes.append(f"{leader.name} still leads after it was replaced")
         leader.kill()

@@ -3,6 +3,8 @@
 import dataclasses
 from collections.abc import Callable
 
+from harness.supervised import FROZEN_LEADER
+
 SCENARIOS = []
 
 
@@ -46,6 +48,9 @@ def scenario(again_restarting=None, skip=None, only_garbage_collected=False, **f
         SCENARIOS.append(plain)
         if again_restarting:
             restart = {"midpoint_restart": again_restarting, "restarts": True, "sample": False}
+            if again_restarting == FROZEN_LEADER:
+                # Leader election has no fencing: the old leader can still create Pods as it resumes.
+                restart["annotations"] = annotations | {"skip": ",".join(filter(None, [skip, "surge-ceiling"]))}
             SCENARIOS.append(dataclasses.replace(plain, name=f"{name}_restart", **restart))
         return function
 

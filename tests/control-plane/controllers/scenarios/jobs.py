@@ -4,7 +4,6 @@ import threading
 import time
 
 from harness.control_plane import API_SERVER, MANAGER
-from harness.supervised import FROZEN_LEADER
 
 from ..mock_server import flaky_webhook
 from ..objects import condition, tally
@@ -117,7 +116,7 @@ def job_100(case):
         wait_for_end(case)
 
 
-@scenario(again_restarting=FROZEN_LEADER)
+@scenario(again_restarting=MANAGER)
 def indexed_job_60(case):
     with one_pod_per_index(case):
         case.create_job("job", {"fake": {"run": 0.3, "exit-7": "1,0"}}, **size(60, 20), **INDEXED)

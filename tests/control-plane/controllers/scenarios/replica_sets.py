@@ -2,7 +2,7 @@
 
 import time
 
-from harness.supervised import FROZEN_LEADER
+from harness.control_plane import MANAGER
 
 from ..mock_server import flaky_webhook
 from ..registry import scenario
@@ -78,7 +78,7 @@ def release_adopt_and_replace(case):
     case.settle()
 
 
-@scenario(again_restarting=FROZEN_LEADER)
+@scenario(again_restarting=MANAGER)
 def replica_set_150(case):
     with case.active_ceiling(150):
         case.create_workload(KIND, "web", 150)
