@@ -47,6 +47,10 @@ class Api:
 
     def send(self, method: str, path: str, body: Object | None = None, media: str = JSON) -> Response:
         """Makes one attempt."""
+        return self.exchange(method, path, None if body is None else json.dumps(body), {"Content-Type": media})[0]
+
+    def exchange(self, method: str, path: str, text: str | None, headers: dict[str, str]) -> tuple[Response, list[str]]:
+        """Like `send`, for any body and headers. Also returns the response's warnings."""
         connection = getattr(self.local, "connection", None)
         if connection and time.monotonic() - self.local.used > LONGEST_IDLE_SECONDS:
             connection.close()
@@ -54,12 +58,12 @@ class Api:
         if not connection or is_closed(connection):
             connection = self.local.connection = self.connect(self.timeout)
         try:
-            data = None if body is None else json.dumps(body)
-            connection.request(method, path, data, self.headers | {"Content-Type": media})
-            return read(connection.getresponse())
+            connection.request(method, path, text, self.headers | headers)
+            response = connection.getresponse()
+            return read(response), response.headers.get_all("Warning", [])
         except CONNECTION_ERRORS as error:
             connection.close()
-            return 0, {"message": repr(error)}
+            return (0, {"message": repr(error)}), []
 
     def request(
         self, method: str, path: str, body: Object | None = None, media: str = JSON, retry: bool = True

@@ -119,16 +119,18 @@ class ControlPlane(contextlib.AbstractContextManager["ControlPlane"]):
         Path("servers").write_text("".join(f"https://{endpoint(n)}\n" for n in self.servers if not self.is_stock(n)))
         self.wait_until_ready(number)
 
-    def start_stock_server(self, *flags: str, programs: Path | None = None) -> None:
+    def start_stock_server(self, *flags: str, programs: Path | None = None, number: int = STOCK) -> None:
+        """A second stock server shares etcd with the first, and has its own objects if given an --etcd-prefix."""
+        if not self.stock:
+            self.start("etcd", tool("etcd") / "etcd", "--data-dir=etcd")
         self.stock = programs or tool("kubernetes")
-        self.start("etcd", tool("etcd") / "etcd", "--data-dir=etcd")
         own = f"""{COMMON_FLAGS} --etcd-servers=http://127.0.0.1:2379 --allow-privileged
-            --advertise-address=10.99.0.{STOCK} --secure-port={6440 + STOCK}
+            --advertise-address=10.99.0.{number} --secure-port={6440 + number}
             --service-account-issuer=test --service-cluster-ip-range=10.96.0.0/16 --authorization-mode=RBAC
             --watch-cache=false --enable-priority-and-fairness=false"""
         command = (*self.server_launcher, self.stock / API_SERVER, *own.split(), *flags)
-        self.servers[STOCK] = self.start(f"{API_SERVER}-{STOCK}", *command)
-        self.wait_until_ready(STOCK)
+        self.servers[number] = self.start(f"{API_SERVER}-{number}", *command)
+        self.wait_until_ready(number)
 
     def start_component(self, program: str, number: int = 1, *flags: str, user: str = "", name: str = "") -> Daemon:
         """Starts a client of that API server, such as the scheduler. It is stock's if the server is."""
