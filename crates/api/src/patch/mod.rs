@@ -1,16 +1,17 @@
 //! Patches: JSON patch (RFC 6902), merge patch (RFC 7396), strategic merge
 //! patch (Kubernetes), each a pure change of one JSON value.
 
-mod indices;
+mod operation;
 mod strategic;
 
+use json_patch::PatchOperation;
 use json_patch::jsonptr::Pointer;
-use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
 
 use crate::nesting::{self, MAX_DECODED_DEPTH};
 
-pub use strategic::strategic_merge;
+use operation::RawOperation;
+pub use strategic::{apply_strategic_merge_patch, strategic_merge};
 
 /// How deep a patch may nest.
 const MAX_DEPTH: usize = 10_000;
@@ -56,36 +57,25 @@ pub enum PatchError {
 /// # Errors
 /// A malformed patch, a path that is not there, a test that fails.
 pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
-    let patch: json_patch::Patch =
+    let patch: Option<Vec<Option<RawOperation>>> =
         serde_json::from_slice(patch).map_err(|error| PatchError::Malformed(error.to_string()))?;
-    if patch.0.len() > MAX_JSON_PATCH_OPERATIONS {
-        return Err(PatchError::TooManyOperations(patch.0.len()));
+    let patch = patch.unwrap_or_default();
+    if patch.len() > MAX_JSON_PATCH_OPERATIONS {
+        return Err(PatchError::TooManyOperations(patch.len()));
     }
     // Worked on beside the target: taking operations back is not always possible.
     let mut new = target.clone();
     let (mut copied, mut shifted, mut depth_checks) = (0, 0, 0);
     let mut depth_bound = nesting::depth(&new);
-    for (index, operation) in patch.0.iter().enumerate() {
-        let added;
-        let from_front = indices::from_front(&new, operation);
-        let operation = from_front.as_ref().unwrap_or(operation);
-        let operation = match operation {
-            PatchOperation::Copy(copy) => {
-                // Copies of copies would grow without bound.
-                copied += new.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
-                if copied > MAX_COPIED {
-                    return Err(PatchError::CopiesTooMuch(copied));
-                }
-                operation
+    for (index, operation) in patch.into_iter().enumerate() {
+        let Some(operation) = &operation.unwrap_or_default().resolve(&new)? else { continue };
+        if let PatchOperation::Copy(copy) = operation {
+            // Copies of copies would grow without bound.
+            copied += new.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
+            if copied > MAX_COPIED {
+                return Err(PatchError::CopiesTooMuch(copied));
             }
-            PatchOperation::Test(test) if test.value.is_null() && lacks(&new, &test.path) => continue,
-            PatchOperation::Replace(one) if lacks(&new, &one.path) => {
-                added =
-                    PatchOperation::Add(AddOperation { path: one.path.clone(), value: one.value.clone() });
-                &added
-            }
-            other => other,
-        };
+        }
         shifted += shifted_items(&new, operation);
         if shifted > MAX_SHIFTED {
             return Err(PatchError::Malformed(format!(
@@ -154,21 +144,11 @@ fn checked_depth(value: &Value) -> Result<usize, PatchError> {
     Ok(depth)
 }
 
-/// Whether a path names a member that the object there does not have.
-fn lacks(target: &Value, path: &Pointer) -> bool {
-    let Some((parent, member)) = path.split_back() else { return false };
-    let parent = target.pointer(parent.as_str()).and_then(Value::as_object);
-    parent.is_some_and(|object| !object.contains_key(member.decoded().as_ref()))
-}
-
-/// Applies a merge patch: null removes, objects merge, all else replaces.
+/// Applies a merge patch: null removes, objects merge, all else replaces. Unlike RFC 7396, upstream's
+/// library also removes null members from the objects in a list, unless the list replaces an object.
 pub fn merge_patch(target: &mut Value, patch: Value) {
-    match patch {
-        Value::Object(patch) => {
-            if !target.is_object() {
-                *target = Value::Object(serde_json::Map::new());
-            }
-            let Value::Object(target) = target else { return };
+    match (target, patch) {
+        (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {
                 if value.is_null() {
                     target.remove(&key);
@@ -177,7 +157,24 @@ pub fn merge_patch(target: &mut Value, patch: Value) {
                 }
             }
         }
-        other => *target = other,
+        (target, mut patch) => {
+            if !target.is_object() {
+                remove_null_members(&mut patch);
+            }
+            *target = patch;
+        }
+    }
+}
+
+/// Removes null members of objects at any depth. Null items of lists stay.
+fn remove_null_members(value: &mut Value) {
+    match value {
+        Value::Object(map) => map.retain(|_, member| {
+            remove_null_members(member);
+            !member.is_null()
+        }),
+        Value::Array(items) => items.iter_mut().for_each(remove_null_members),
+        _ => {}
     }
 }
 
@@ -215,7 +212,7 @@ mod tests {
             json_patch(&mut target, format!("[{patch}]").as_bytes()).expect(patch);
             assert_eq!(target, expected, "{patch}");
         }
-        for path in ["/a/-3", "/a/-0", "/a/-1x"] {
+        for path in ["/a/-3", "/a/-1x"] {
             let patch = format!(r#"[{{"op":"remove","path":"{path}"}}]"#);
             assert!(json_patch(&mut json!({"a": [1, 2]}), patch.as_bytes()).is_err(), "{path}");
         }
@@ -240,12 +237,38 @@ mod tests {
     }
 
     #[test]
+    fn operations_are_read_as_leniently_as_upstream() {
+        for (operation, expected) in [
+            (r#"{"op":"add","path":"/b"}"#, json!({"a": [1, 2], "b": null})),
+            (r#"{"op":"copy","from":"/x","path":"/b"}"#, json!({"a": [1, 2], "b": null})),
+            (r#"{"op":"remove","path":"/a/01"}"#, json!({"a": [1]})),
+            (r#"{"op":"remove","path":"spec/a"}"#, json!({})),
+            (r#"{"op":"move","from":"/a","path":"/~1~x~0"}"#, json!({"/~x~": [1, 2]})),
+            (r#"{"op":"replace","path":"","value":{}}"#, json!({})),
+        ] {
+            let mut target = json!({"a": [1, 2]});
+            json_patch(&mut target, format!("[{operation}]").as_bytes()).expect(operation);
+            assert_eq!(target, expected, "{operation}");
+        }
+        for operation in [
+            "null",
+            r#"{"op":"merge","path":"/a"}"#,
+            r#"{"op":"remove"}"#,
+            r#"{"op":"add","path":"","value":{}}"#,
+        ] {
+            let outcome = json_patch(&mut json!({"a": 1}), format!("[{operation}]").as_bytes());
+            assert!(matches!(outcome, Err(PatchError::DoesNotApply(_))), "{operation}");
+        }
+    }
+
+    #[test]
     fn copies_are_bounded() {
-        let mut target = json!({"a": "x".repeat(1_000)});
-        let again = r#"{"op":"copy","from":"","path":"/b"}"#;
+        let before = json!({"a": ["x".repeat(1_000)]});
+        let mut target = before.clone();
+        let again = r#"{"op":"copy","from":"/a","path":"/a/-"}"#;
         let patch = format!("[{}]", vec![again; 100].join(","));
         assert!(matches!(json_patch(&mut target, patch.as_bytes()), Err(PatchError::CopiesTooMuch(_))));
-        assert_eq!(target, json!({"a": "x".repeat(1_000)}));
+        assert_eq!(target, before);
     }
 
     #[test]
@@ -279,7 +302,8 @@ mod tests {
         let nested = (0..100).fold(json!({}), |inner, _| json!({"a": inner}));
         let add = |path: String| json!({"op": "add", "path": path, "value": nested});
         let innermost = |hundreds: usize| "/a".repeat(100 * hundreds);
-        let copies = (0..8).map(|round| json!({"op": "copy", "from": "", "path": innermost(1 << round)}));
+        let copies =
+            (0..8).map(|round| json!({"op": "copy", "from": "/a", "path": "/a".repeat((99 << round) + 1)}));
         let adds = (1..100).map(|round| add(innermost(round)));
         let moves = (1..100).flat_map(|round| {
             [add("/b".to_owned()), json!({"op": "move", "from": "/b", "path": innermost(round)})]
@@ -291,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_patch_follows_rfc_7396() {
+    fn merge_patch_removes_nulls_as_upstream() {
         let table = [
             (json!({"a":"b"}), json!({"a":"c"}), json!({"a":"c"})),
             (json!({"a":"b"}), json!({"a":null}), json!({})),
@@ -299,6 +323,12 @@ mod tests {
             (json!({"a":{"b":"c"}}), json!({"a":{"b":"d","c":null}}), json!({"a":{"b":"d"}})),
             (json!({}), json!({"a":{"bb":{"ccc":null}}}), json!({"a":{"bb":{}}})),
             (json!(["a"]), json!({"a":1}), json!({"a":1})),
+            (
+                json!({"a":[1]}),
+                json!({"a":[null, {"b":null,"c":[{"d":null}]}]}),
+                json!({"a":[null, {"c":[{}]}]}),
+            ),
+            (json!({"a":{}}), json!({"a":[{"b":null}]}), json!({"a":[{"b":null}]})),
         ];
         for (mut target, patch, expected) in table {
             merge_patch(&mut target, patch);

@@ -107,6 +107,9 @@ fn with_directives(collection: &Collection, mut patch: Value) -> Value {
         parent[name]["$retainKeys"] = entries.keys().cloned().collect();
         return patch;
     }
+    if items[0].is_object() && !collection.has_merge_key() {
+        return patch;
+    }
     for item in parent[name].as_array_mut().into_iter().flatten().filter(|item| item.is_object()) {
         item["$patch"] = "delete".into();
     }

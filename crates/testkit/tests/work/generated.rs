@@ -93,6 +93,12 @@ impl Walk {
 }
 
 impl Collection {
+    /// Whether a strategic merge patch can name its items.
+    pub(crate) fn has_merge_key(&self) -> bool {
+        let field = self.kind.shape.0.get(self.parent).fields.get(self.split().1);
+        field.is_some_and(|field| field.patch.merge_key.is_some())
+    }
+
     /// The pointer of its parent, and its name there.
     pub(crate) fn split(&self) -> (&str, &str) {
         self.pointer.rsplit_once('/').expect("a JSON pointer")
