@@ -196,7 +196,8 @@ impl FieldError {
 
     /// A value longer than `max` bytes.
     pub fn too_long(path: &Path<'_>, max: usize) -> Self {
-        Self::build(ErrorKind::TooLong, path, None, format!("may not be more than {max} bytes"))
+        let bytes = if max == 1 { "byte" } else { "bytes" };
+        Self::build(ErrorKind::TooLong, path, None, format!("may not be more than {max} {bytes}"))
     }
 
     /// A collection of `actual` elements where `max` are allowed.

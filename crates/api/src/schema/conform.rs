@@ -3,21 +3,33 @@
 //! their type, quantities and times made canonical, and the empty values that Go
 //! writes filled in. What conforms encodes to what upstream answers.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
 use serde_json::{Map, Value};
 
 use super::{Field, Schema, Shape, StructId};
 use crate::field::shortened;
 use crate::object::json_type;
-use crate::{Quantity, time};
+use crate::{FieldError, Quantity, time};
 
 /// How deep objects may nest; deeper input is refused, not recursed into.
 const MAX_DEPTH: usize = 10_000;
+
+/// Go's decoder ignores the spare bits of the last character.
+const LENIENT_BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 /// A value of the wrong type; the message is that of Go's JSON decoder, which
 /// upstream shows to clients.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TypeMismatch(String);
+
+impl From<FieldError> for TypeMismatch {
+    fn from(error: FieldError) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// What was found on the way.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -35,9 +47,18 @@ pub fn conform(
     id: StructId,
     object: &mut Map<String, Value>,
 ) -> Result<Conformed, TypeMismatch> {
-    let mut walk = Walk { schema, path: Vec::new(), found: Conformed::default(), owner: id };
+    let mut walk =
+        Walk { schema, path: Vec::new(), found: Conformed::default(), owner: id, drops_invalid: false };
     walk.fields(id, object)?;
     Ok(walk.found)
+}
+
+/// [`conform`] for an object that was stored under laxer rules: a value of the wrong type is removed.
+pub fn conform_dropping_invalid(schema: &Schema, id: StructId, object: &mut Map<String, Value>) {
+    let mut walk =
+        Walk { schema, path: Vec::new(), found: Conformed::default(), owner: id, drops_invalid: true };
+    let outcome = walk.fields(id, object);
+    debug_assert!(outcome.is_ok(), "{outcome:?}");
 }
 
 struct Walk<'s> {
@@ -45,6 +66,7 @@ struct Walk<'s> {
     path: Vec<Step<'s>>,
     found: Conformed,
     owner: StructId,
+    drops_invalid: bool,
 }
 
 enum Step<'s> {
@@ -65,10 +87,7 @@ impl<'s> Walk<'s> {
                 unknown.push(name.clone());
                 continue;
             };
-            self.path.push(Step::Field(name));
-            self.value(&field.shape, field, value)?;
-            self.path.pop();
-            if is_omitted(field, value) {
+            if !self.child(Step::Field(name), &field.shape, field, value)? || is_omitted(field, value) {
                 empty.push(name.as_str());
             }
         }
@@ -90,34 +109,88 @@ impl<'s> Walk<'s> {
         Ok(())
     }
 
-    fn value(&mut self, shape: &'s Shape, field: &'s Field, value: &mut Value) -> Result<(), TypeMismatch> {
+    /// Conforms a field or an element, and says whether it stays.
+    fn child(
+        &mut self,
+        step: Step<'s>,
+        shape: &Shape,
+        field: &'s Field,
+        value: &mut Value,
+    ) -> Result<bool, TypeMismatch> {
+        self.path.push(step);
+        let outcome = self.value(shape, field, value);
+        self.path.pop();
+        match outcome {
+            Err(_) if self.drops_invalid => Ok(false),
+            outcome => outcome.map(|()| true),
+        }
+    }
+
+    fn items(&mut self, of: &Shape, field: &'s Field, items: &mut Vec<Value>) -> Result<(), TypeMismatch> {
+        let mut invalid = Vec::new();
+        for (index, item) in items.iter_mut().enumerate() {
+            if !self.child(Step::Index(index), of, field, item)? {
+                invalid.push(index);
+            } else if item.is_null() {
+                *item = self.zero(of);
+            }
+        }
+        if !invalid.is_empty() {
+            let mut indices = 0..;
+            items.retain(|_| indices.next().is_some_and(|index| invalid.binary_search(&index).is_err()));
+        }
+        Ok(())
+    }
+
+    fn entries(
+        &mut self,
+        of: &Shape,
+        field: &'s Field,
+        map: &mut Map<String, Value>,
+    ) -> Result<(), TypeMismatch> {
+        let mut invalid = Vec::new();
+        for (key, item) in map.iter_mut() {
+            if !self.child(Step::Key(key.clone()), of, field, item)? {
+                invalid.push(key.clone());
+            } else if item.is_null() {
+                *item = self.zero(of);
+            }
+        }
+        for key in invalid {
+            map.remove(&key);
+        }
+        Ok(())
+    }
+
+    /// The unions by which a CRD's `JSONSchemaProps` holds further schemas. Upstream decodes them
+    /// with their own `UnmarshalJSON`, which is never strict: unknown fields below them go unreported.
+    fn schema_union(&mut self, field: &'s Field, value: &mut Value) -> Result<(), TypeMismatch> {
+        let reported = self.found.unknown.len();
+        match (field.go_type.as_str(), &mut *value) {
+            (_, Value::Object(schema)) => self.fields(self.owner, schema)?,
+            ("JSONSchemaPropsOrBool", Value::Bool(_)) => {}
+            ("JSONSchemaPropsOrBool", _) => {
+                return Err(TypeMismatch("boolean or JSON schema expected".to_owned()));
+            }
+            ("JSONSchemaPropsOrArray", Value::Array(schemas)) if !schemas.is_empty() => {
+                self.items(&Shape::Struct(self.owner), field, schemas)?;
+            }
+            ("JSONSchemaDependencies", Value::Array(names)) => self.items(&Shape::String, field, names)?,
+            _ => *value = Value::Null,
+        }
+        self.found.unknown.truncate(reported);
+        Ok(())
+    }
+
+    fn value(&mut self, shape: &Shape, field: &'s Field, value: &mut Value) -> Result<(), TypeMismatch> {
         if value.is_null() || self.path.len() > MAX_DEPTH {
             return Ok(());
         }
         match (shape, &mut *value) {
             (Shape::Struct(id), Value::Object(object)) => self.fields(*id, object),
-            (Shape::List(of), Value::Array(items)) => {
-                for (index, item) in items.iter_mut().enumerate() {
-                    self.path.push(Step::Index(index));
-                    self.value(of, field, item)?;
-                    if item.is_null() {
-                        *item = self.zero(of);
-                    }
-                    self.path.pop();
-                }
-                Ok(())
-            }
-            (Shape::Map(of), Value::Object(entries)) => {
-                for (key, item) in entries.iter_mut() {
-                    self.path.push(Step::Key(key.clone()));
-                    self.value(of, field, item)?;
-                    if item.is_null() {
-                        *item = self.zero(of);
-                    }
-                    self.path.pop();
-                }
-                Ok(())
-            }
+            (Shape::List(of), Value::Array(items)) => self.items(of, field, items),
+            (Shape::Map(of), Value::Object(entries)) => self.entries(of, field, entries),
+            (Shape::Any, _) if field.go_type.starts_with("JSONSchema") => self.schema_union(field, value),
             (Shape::Any | Shape::Fields, _)
             | (Shape::String, Value::String(_))
             | (Shape::Bool, Value::Bool(_)) => Ok(()),
@@ -130,15 +203,7 @@ impl<'s> Walk<'s> {
                     false => Err(self.mismatch(&format!("number {number}"), shape, field)),
                 }
             }
-            (Shape::Bytes, Value::String(text)) => {
-                use base64::Engine as _;
-                // Go's decoder skips line breaks, which the `base64` command writes by default.
-                text.retain(|character| !matches!(character, '\r' | '\n'));
-                match base64::engine::general_purpose::STANDARD.decode(text.as_bytes()) {
-                    Ok(_) => Ok(()),
-                    Err(error) => Err(TypeMismatch(illegal_base64(text, &error))),
-                }
-            }
+            (Shape::Bytes, Value::String(text)) => canonical_base64(text),
             (Shape::Quantity, Value::String(text)) => {
                 let canonical =
                     Quantity::canonical(text.trim()).map_err(|error| TypeMismatch(error.to_string()))?;
@@ -220,7 +285,7 @@ impl<'s> Walk<'s> {
                     text.push_str(name);
                 }
                 Step::Index(index) => text.push_str(&format!("[{index}]")),
-                Step::Key(key) => text.push_str(&format!("[{}]", shortened(key))),
+                Step::Key(key) => text.push_str(&format!(".{}", shortened(key))),
             }
         }
         text
@@ -313,6 +378,16 @@ fn is_omitted(field: &Field, value: &Value) -> bool {
     }
 }
 
+fn canonical_base64(text: &mut String) -> Result<(), TypeMismatch> {
+    // Go's decoder skips line breaks, which the `base64` command writes by default.
+    text.retain(|character| !matches!(character, '\r' | '\n'));
+    if STANDARD.decode(text.as_bytes()).is_err() {
+        let bytes = LENIENT_BASE64.decode(text.as_bytes());
+        *text = STANDARD.encode(bytes.map_err(|error| TypeMismatch(illegal_base64(text, &error)))?);
+    }
+    Ok(())
+}
+
 fn illegal_base64(text: &str, error: &base64::DecodeError) -> String {
     let at = match error {
         base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => *at,
@@ -388,6 +463,22 @@ mod tests {
     #[test]
     fn empty_objects_get_what_go_writes() {
         assert_eq!(conformed(json!({})).expect("fits").0, json!({"spec": {"count": 0}, "must": null}));
+    }
+
+    #[test]
+    fn base64_loses_its_spare_bits() {
+        let mut text = "YR==\n".to_owned();
+        assert_eq!((canonical_base64(&mut text), text.as_str()), (Ok(()), "YQ=="));
+        assert!(canonical_base64(&mut "YQ".to_owned()).is_err());
+    }
+
+    #[test]
+    fn only_the_invalid_values_are_dropped() {
+        let (schema, root) = schema();
+        let mut value =
+            json!({"spec": {"on": "yes", "count": 1}, "items": [1, {"count": 2}], "must": ["a", 1]});
+        conform_dropping_invalid(&schema, root, value.as_object_mut().expect("an object"));
+        assert_eq!(value, json!({"spec": {"count": 1}, "items": [{"count": 2}], "must": ["a"]}));
     }
 
     #[test]

@@ -11,7 +11,7 @@ pub mod structural;
 
 use std::collections::{BTreeMap, HashMap};
 
-pub use conform::{Conformed, TypeMismatch, conform};
+pub use conform::{Conformed, TypeMismatch, conform, conform_dropping_invalid};
 
 /// A struct of a [`Schema`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

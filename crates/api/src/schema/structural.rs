@@ -126,7 +126,7 @@ impl Structural {
     /// have refused before.
     pub fn read(schema: &Value) -> Self {
         let additional = match schema.field("additionalProperties") {
-            Value::Bool(true) => Some(None),
+            Value::Bool(_) => Some(None),
             of @ Value::Object(_) => Some(Some(Box::new(Self::read(of)))),
             _ => None,
         };
@@ -152,7 +152,7 @@ impl Structural {
             is_int_or_string: schema.flag("x-kubernetes-int-or-string"),
             is_embedded: schema.flag("x-kubernetes-embedded-resource"),
             is_nullable: schema.flag("nullable"),
-            default: schema.get("default").cloned(),
+            default: schema.get("default").filter(|default| !default.is_null()).cloned(),
             list_type,
             map_type,
             expressions: schema.list("x-kubernetes-validations").to_vec(),
@@ -180,7 +180,9 @@ impl Rules {
     fn read(schema: &Value) -> Arc<Self> {
         let says_nothing =
             |name: &String| NO_RULES.contains(&name.as_str()) || name.starts_with("x-kubernetes-");
-        if schema.as_object().is_some_and(|schema| schema.keys().all(says_nothing)) {
+        // A CRD cannot have `properties` beside it, so it allows none.
+        let is_closed = *schema.field("additionalProperties") == false;
+        if !is_closed && schema.as_object().is_some_and(|schema| schema.keys().all(says_nothing)) {
             return Arc::clone(&NONE);
         }
         let number = |name: &str| schema.field(name).as_u64();
@@ -197,7 +199,7 @@ impl Rules {
             multiple_of: schema.field("multipleOf").as_f64(),
             length: (number("minLength"), number("maxLength")),
             items: (number("minItems"), number("maxItems")),
-            properties: (number("minProperties"), number("maxProperties")),
+            properties: (number("minProperties"), if is_closed { Some(0) } else { number("maxProperties") }),
             unique: schema.flag("uniqueItems"),
             pattern: Some(schema.text("pattern")).filter(|text| !text.is_empty()).and_then(|text| {
                 Some((text.to_owned(), regexp::compile_stored(text, regexp::SIZE_LIMIT).ok()?))
