@@ -8,6 +8,8 @@ use super::{Program, Type};
 /// How deep a declared variable's type may nest before it counts as any: variables
 /// are made of variables.
 const DEEPEST_TYPE: usize = 32;
+/// Upstream's cost of `check`, which allows two in one expression.
+pub(crate) const AUTHORIZER_CHECK_COST: u64 = 350_000;
 
 /// The type of a variable that every such expression has.
 #[must_use]

@@ -1,5 +1,7 @@
 //! Expressions as trees, with macros already told apart from calls.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::value::Value;
 
 /// An expression and where it stands in its source.
@@ -9,7 +11,10 @@ pub(super) struct Node {
     pub(super) at: usize,
     pub(super) expr: Expr,
     /// How many nodes the longest way down has.
-    pub(super) depth: usize,
+    pub(super) depth: u32,
+    /// Set by the type checker where a selection names an object's field by a reserved word, such as
+    /// `namespace`, which values have as `__namespace__`.
+    pub(super) selects_keyword: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -101,6 +106,11 @@ pub(super) struct Comprehension {
 }
 
 impl Node {
+    /// The name under which an object has the selected `field`, if that is not `field` itself.
+    pub(super) fn escaped_field(&self, field: &str) -> Option<String> {
+        self.selects_keyword.load(Ordering::Relaxed).then(|| format!("__{field}__"))
+    }
+
     /// The direct subexpressions.
     pub(super) fn children(&self) -> Vec<&Self> {
         match &self.expr {

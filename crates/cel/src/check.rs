@@ -2,10 +2,12 @@
 //! cel-go's.
 
 use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
 
 use super::Fault;
 use super::ast::{Comprehension, Expr, Gives, Node};
 use super::cost::Types;
+use super::parser::RESERVED;
 use super::signatures::{matching, overloads};
 use super::types::Type;
 use super::value::Value;
@@ -73,9 +75,9 @@ impl Checker<'_> {
         match &node.expr {
             Expr::Literal(value) => literal(value),
             Expr::Ident(name) => self.ident(node.at, name),
-            Expr::Select { of, field, is_optional } => self.select(node.at, of, field, *is_optional),
+            Expr::Select { of, field, is_optional } => self.select(node, of, field, *is_optional),
             Expr::Has { of, field } => {
-                self.select(node.at, of, field, false);
+                self.select(node, of, field, false);
                 Type::Bool
             }
             Expr::Index { of, index, is_optional } => self.index(node.at, of, index, *is_optional),
@@ -134,7 +136,8 @@ impl Checker<'_> {
         self.fault(at, format!("undeclared reference to '{name}' (in container '')"))
     }
 
-    fn select(&mut self, at: usize, of: &Node, field: &str, is_optional: bool) -> Type {
+    fn select(&mut self, node: &Node, of: &Node, field: &str, is_optional: bool) -> Type {
+        let at = node.at;
         if let Expr::Ident(root) = &of.expr
             && !self.is_bound(root)
             && let Some(found) = (self.known)(&format!("{root}.{field}"))
@@ -146,10 +149,18 @@ impl Checker<'_> {
             Type::Optional(of) => ((**of).clone(), true),
             other => (other.clone(), false),
         };
+        let escaped =
+            RESERVED.contains(&field).then(|| format!("__{field}__")).filter(|escaped| match &target {
+                Type::Object(fields) => fields.contains_key(escaped),
+                // Only the rules of a CRD see objects with escaped names.
+                Type::Dyn | Type::Param(_) => (self.known)("self").is_some(),
+                _ => false,
+            });
+        node.selects_keyword.store(escaped.is_some(), Ordering::Relaxed);
         let of_field = match &target {
             Type::Dyn | Type::Param(_) => Type::Dyn,
             Type::Map(of) => of.1.clone(),
-            Type::Object(fields) => match fields.get(field) {
+            Type::Object(fields) => match fields.get(escaped.as_deref().unwrap_or(field)) {
                 Some(found) => found.clone(),
                 None => return self.fault(at, format!("undefined field '{field}'")),
             },

@@ -46,8 +46,8 @@ impl Run<'_> {
         match &node.expr {
             Expr::Literal(value) => Ok(value.clone()),
             Expr::Ident(name) => self.ident(name, scope),
-            Expr::Select { of, field, is_optional } => self.select(of, field, *is_optional, scope),
-            Expr::Has { of, field } => self.has(of, field, scope),
+            Expr::Select { of, field, is_optional } => self.select(node, of, field, *is_optional, scope),
+            Expr::Has { of, field } => self.has(node, of, field, scope),
             Expr::Index { of, index, is_optional } => {
                 let (of, index) = (self.value(of, scope)?, self.value(index, scope)?);
                 at_index(&of, &index, *is_optional)
@@ -93,15 +93,15 @@ impl Run<'_> {
         self.variables.get(&format!("{root}.{field}"))
     }
 
-    fn select(&self, of: &Node, field: &str, is_optional: bool, scope: Scope<'_>) -> Outcome {
+    fn select(&self, node: &Node, of: &Node, field: &str, is_optional: bool, scope: Scope<'_>) -> Outcome {
         if let Some(found) = self.qualified(of, field, scope) {
             return found.map(|value| if is_optional { Value::optional(Some(value)) } else { value });
         }
         let of = self.value(of, scope)?;
-        at_index(&of, &Value::text(field), is_optional)
+        at_index(&of, &Value::Text(field_key(node, field, &of)), is_optional)
     }
 
-    fn has(&self, of: &Node, field: &str, scope: Scope<'_>) -> Outcome {
+    fn has(&self, node: &Node, of: &Node, field: &str, scope: Scope<'_>) -> Outcome {
         if let Some(found) = self.qualified(of, field, scope) {
             return found.map(|_| Value::Bool(true));
         }
@@ -112,7 +112,7 @@ impl Run<'_> {
             other => other,
         };
         match of {
-            Value::Map(map) => Ok(Value::Bool(map.contains_key(&Key::Text(field.into())))),
+            Value::Map(map) => Ok(Value::Bool(map.contains_key(&Key::Text(field_key(node, field, of))))),
             Value::List(_) | Value::Foreign(_) => no_overload(),
             _ => Ok(Value::Bool(false)),
         }
@@ -144,7 +144,7 @@ impl Run<'_> {
         }
         let args = args.iter().map(|node| self.value(node, scope)).collect::<Result<Vec<_>, _>>()?;
         if let (true, Some((Value::Foreign(of), rest))) = (is_method, args.split_first()) {
-            self.charge(100)?;
+            self.charge(if name == "check" { crate::admission::AUTHORIZER_CHECK_COST } else { 100 })?;
             return of.call(name, rest).map_or_else(no_overload, |found| found.map_err(Error::Failed));
         }
         library::call(self, name, &args).unwrap_or_else(no_overload)
@@ -347,5 +347,14 @@ fn at_index(of: &Value, index: &Value, is_optional: bool) -> Outcome {
         (found, true) => Ok(Value::optional(found.ok().cloned())),
         (Ok(found), false) => Ok(found.clone()),
         (Err(why), false) => failed(why),
+    }
+}
+
+/// The key of a selected field: its escaped name if `of` has that, and else the name as it was written.
+fn field_key(node: &Node, field: &str, of: &Value) -> Arc<str> {
+    match (node.escaped_field(field).map(Arc::<str>::from), of) {
+        (Some(escaped), Value::Map(map)) if map.contains_key(&Key::Text(Arc::clone(&escaped))) => escaped,
+        (Some(_), Value::Optional(Some(of))) => field_key(node, field, of),
+        _ => field.into(),
     }
 }

@@ -1,7 +1,7 @@
 //! The Common Expression Language, as Kubernetes uses it.
 //!
-//! Layers, lowest first: `lexer`, `types`, `url`, `admission`, `signatures`, `value`, `ast`, `run`,
-//! `library`, `parser`, `schema`, `cost`, `check`, `portability`, `eval`.
+//! Layers, lowest first: `lexer`, `types`, `url`, `admission`, `signatures`, `value`, `list_types`,
+//! `ast`, `run`, `library`, `parser`, `schema`, `cost`, `check`, `portability`, `eval`.
 //!
 //! An expression is parsed and type-checked once ([`Program::compile`]) and
 //! evaluated often ([`Program::evaluate`]). What it costs is counted in
@@ -26,6 +26,7 @@ mod cost;
 mod eval;
 mod lexer;
 mod library;
+mod list_types;
 mod parser;
 mod portability;
 mod run;
@@ -39,6 +40,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 pub use cost::{Bounds, Extent};
+pub use list_types::ListTypes;
 #[cfg(test)]
 use schema::escape;
 pub use schema::type_of_struct;
@@ -157,6 +159,11 @@ pub trait Variables {
     /// The value of a variable; a field of a variable may be asked for by its whole
     /// name, such as `variables.x`.
     fn get(&self, name: &str) -> Option<Result<Value, Error>>;
+
+    /// What made the values, if they are those of a custom resource.
+    fn list_types(&self) -> Option<&ListTypes> {
+        None
+    }
 }
 
 impl Variables for &[(&str, Value)] {

@@ -118,10 +118,10 @@ impl Parser {
             Expr::Bind { value, body, .. } => deepest(&[value, body]),
             Expr::OptMap { of, body, .. } => deepest(&[of, body]),
         };
-        if depth > MAX_DEPTH {
+        if depth as usize > MAX_DEPTH {
             return Err(too_deep(at));
         }
-        Ok(Node { at, expr, depth })
+        Ok(Node { at, expr, depth, selects_keyword: false.into() })
     }
 
     fn call(at: usize, name: &str, is_method: bool, args: Vec<Node>) -> Parsed {

@@ -14,6 +14,11 @@ pub(super) fn check(node: &Node, types: &Types) -> Result<(), Fault> {
     let refuse = |message: &str| Err(Fault::new(node.at, message.to_owned()));
     match &node.expr {
         Expr::Bind { .. } => return refuse("undeclared reference to 'cel' (in container '')"),
+        Expr::Select { field, .. } | Expr::Has { field, .. }
+            if matches!(field.as_str(), "true" | "false" | "null" | "in") =>
+        {
+            return refuse(&format!("Syntax error: mismatched input '{field}' expecting IDENTIFIER"));
+        }
         // The fields of an object and the arguments of `format` may differ in type.
         Expr::Made { of, .. } => return of.children().into_iter().try_for_each(|field| check(field, types)),
         Expr::Call { name, .. } if name == "format" => return Ok(()),
@@ -84,6 +89,7 @@ mod tests {
             ("[1, 'a']", "expected type 'int' but found 'string'"),
             ("{'a': [1], 'b': [true]}", "expected type 'list(int)' but found 'list(bool)'"),
             ("cel.bind(x, 1, x)", "undeclared reference to 'cel'"),
+            ("oldObject.true", "mismatched input 'true'"),
             ("duration('1d')", "invalid duration argument"),
             ("[1].all(x, 'a'.matches('(?x)a'))", "invalid matches argument"),
         ] {
@@ -97,6 +103,8 @@ mod tests {
     fn expressions_evaluate_as_in_cel_go() {
         for source in [
             "!has(oldObject.data) && !oldObject.?data.hasValue()",
+            "duration('1m2s3ms').getMilliseconds() == 62003",
+            "!optional.ofNonZeroValue(timestamp('0001-01-01T00:00:00Z')).hasValue()",
             "dyn(1).orValue(2) == 1 && optional.of(1).orValue(1 / 0) == 1",
             "[1, 2].last().value() == 2 && ![].first().hasValue()",
             "[optional.of(1), optional.none()].unwrapOpt() == [1]",

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use api::schema::{Schema, Shape, StructId};
+use api::schema::{ListType, Schema, Shape, StructId};
 use base64::Engine as _;
 use serde_json::{Map, Value as Json};
 
+use super::list_types::ListTypes;
 use super::parser::RESERVED;
 use super::types::Type;
 use super::value::{Key, Value};
@@ -125,8 +126,19 @@ impl Shapes<'_> {
     }
 }
 
-/// A value, as its schema says what it is. What the schema does not know is left out.
+/// A value, as its schema says what it is. Its lists compare in order; see [`ListTypes::value_of`].
 pub fn value_of(json: &Json, schema: &Structural, is_resource: bool) -> Value {
+    typed_value(json, schema, is_resource, &ListTypes::default())
+}
+
+impl ListTypes {
+    /// A value, as its schema says what it is.
+    pub fn value_of(&self, json: &Json, schema: &Structural, is_resource: bool) -> Value {
+        typed_value(json, schema, is_resource, self)
+    }
+}
+
+fn typed_value(json: &Json, schema: &Structural, is_resource: bool, lists: &ListTypes) -> Value {
     match json {
         Json::Number(number) if schema.kind == Some(JsonType::Number) => {
             Value::Double(number.as_f64().unwrap_or_default())
@@ -136,11 +148,18 @@ pub fn value_of(json: &Json, schema: &Structural, is_resource: bool) -> Value {
             whole.map_or_else(|| Value::from_json(json), Value::Int)
         }
         Json::String(text) if !schema.is_int_or_string => text_value(text, schema.format()),
-        Json::Array(items) => match &schema.items {
-            Some(of) => Value::list(items.iter().map(|item| value_of(item, of, of.is_embedded)).collect()),
-            None => Value::from_json(json),
-        },
-        Json::Object(map) => object_value(map, schema, is_resource),
+        Json::Array(items) => {
+            let Some(of) = &schema.items else { return Value::from_json(json) };
+            let items = items.iter().map(|item| typed_value(item, of, of.is_embedded, lists)).collect();
+            match &schema.list_type {
+                ListType::Set => lists.keyed_list(items, Arc::default()),
+                ListType::Map(keys) => {
+                    lists.keyed_list(items, keys.iter().map(|key| property_key(key)).collect())
+                }
+                ListType::Atomic | ListType::Unset => Value::list(items),
+            }
+        }
+        Json::Object(map) => object_value(map, schema, is_resource, lists),
         other => Value::from_json(other),
     }
 }
@@ -151,7 +170,7 @@ fn text_value(text: &str, format: &str) -> Value {
         "byte" => {
             base64::engine::general_purpose::STANDARD.decode(text).ok().map(|of| Value::Bytes(of.into()))
         }
-        "duration" => api::duration::parse_signed(text).map(Value::Duration),
+        "duration" => api::schema::format::parse_duration(text).map(Value::Duration),
         "date-time" => text.parse().ok().map(Value::Timestamp),
         "date" => format!("{text}T00:00:00Z").parse().ok().map(Value::Timestamp),
         _ => None,
@@ -159,7 +178,17 @@ fn text_value(text: &str, format: &str) -> Value {
     made.unwrap_or_else(|| Value::text(text))
 }
 
-fn object_value(map: &Map<String, Json>, schema: &Structural, is_resource: bool) -> Value {
+/// The key of a property in an object's value.
+fn property_key(name: &str) -> Key {
+    escape(name).map_or_else(|| hidden_key(name), |escaped| Key::Text(escaped.into()))
+}
+
+/// A key that no selection can name. Such a field still counts when objects are compared.
+fn hidden_key(name: &str) -> Key {
+    Key::Text(format!("?{name}").into())
+}
+
+fn object_value(map: &Map<String, Json>, schema: &Structural, is_resource: bool, lists: &ListTypes) -> Value {
     let key = |name: &str| Key::Text(name.into());
     let mut made = BTreeMap::new();
     for (name, json) in map {
@@ -170,11 +199,14 @@ fn object_value(map: &Map<String, Json>, schema: &Structural, is_resource: bool)
             let shown = shown.filter_map(|name| Some((key(name), Value::from_json(json.get(name)?))));
             made.insert(key(name), Value::Map(Arc::new(shown.collect())));
         } else if let Some(of) = schema.properties.get(name) {
-            if let Some(escaped) = escape(name) {
-                made.insert(key(&escaped), value_of(json, of, of.is_embedded));
+            // A null field is absent to `has`; a null value of a map is not.
+            if !json.is_null() {
+                made.insert(property_key(name), typed_value(json, of, of.is_embedded, lists));
             }
         } else if let Some(Some(of)) = &schema.additional {
-            made.insert(key(name), value_of(json, of, of.is_embedded));
+            made.insert(key(name), typed_value(json, of, of.is_embedded, lists));
+        } else {
+            made.insert(hidden_key(name), Value::from_json(json));
         }
     }
     Value::Map(Arc::new(made))

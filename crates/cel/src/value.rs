@@ -78,6 +78,9 @@ pub trait Foreign: Send + Sync + fmt::Debug {
     }
 }
 
+/// Go's zero time, in seconds since 1970.
+const YEAR_ONE: i64 = -62_135_596_800;
+
 /// A key of a map. Numbers that are equal are the same key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
@@ -281,7 +284,7 @@ impl Value {
             Self::Bytes(bytes) => bytes.is_empty(),
             Self::List(items) => items.is_empty(),
             Self::Map(map) => map.is_empty(),
-            Self::Timestamp(time) => *time == Timestamp::UNIX_EPOCH,
+            Self::Timestamp(time) => time.as_second() == YEAR_ONE && time.subsec_nanosecond() == 0,
             Self::Duration(duration) => duration.is_zero(),
             _ => false,
         }

@@ -134,7 +134,7 @@ impl<'e> Estimator<'e> {
                 let seen = self.see(operand);
                 let is_looked_up =
                     matches!(self.type_of(operand), Type::Map(_) | Type::Object(_) | Type::Param(_));
-                let path = with(&seen.path, field);
+                let path = with(&seen.path, node.escaped_field(field).as_deref().unwrap_or(field));
                 let size = self.size(&path, of);
                 Seen { cost: seen.cost.saturating_add(is_looked_up.into()), path, size, parts: None }
             }

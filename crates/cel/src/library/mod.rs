@@ -13,6 +13,7 @@ mod strings;
 pub(super) mod time;
 mod versions;
 
+use super::Error;
 use super::run::{Outcome, Run, failed, ordered};
 use super::value::{Key, Value};
 
@@ -53,8 +54,15 @@ fn operators(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
     };
     match name {
         "_==_" | "_!=_" => {
-            let equal = run.charge_for(one).map(|()| one == other);
+            let equal = equal(run, one, other);
             Some(equal.map(|equal| Value::Bool(equal == (name == "_==_"))))
+        }
+        "_+_" => {
+            let (Value::List(left), Value::List(right)) = (one, other) else { return None };
+            let lists = run.variables.list_types()?;
+            let keys = lists.keys(left)?;
+            let charged = run.charge_for(one).and_then(|()| run.charge_for(other));
+            Some(charged.map(|()| lists.union(left, right, keys)))
         }
         "_<_" => order(std::cmp::Ordering::is_lt),
         "_<=_" => order(std::cmp::Ordering::is_le),
@@ -67,6 +75,16 @@ fn operators(run: &Run<'_>, name: &str, args: &[Value]) -> Option<Outcome> {
             _ => None,
         },
         _ => None,
+    }
+}
+
+fn equal(run: &Run<'_>, one: &Value, other: &Value) -> Result<bool, Error> {
+    run.charge_for(one)?;
+    let has_parts = matches!(one, Value::List(_) | Value::Map(_) | Value::Optional(_));
+    match run.variables.list_types().filter(|lists| has_parts && !lists.is_empty()) {
+        _ if one == other => Ok(true),
+        Some(lists) => run.charge_for(other).map(|()| lists.equal(one, other)),
+        None => Ok(false),
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::run::{Outcome, Run};
 use crate::value::Value;
 use api::names;
-use api::schema::format::fits as has_format;
+use api::schema::format::{Url, fits as has_format};
 
 const KNOWN: [&str; 13] = [
     "dns1123Label",
@@ -48,7 +48,7 @@ fn errors(format: &str, text: &str) -> Value {
         "dns1035LabelPrefix" => names::dns1035_label(text, true),
         "qualifiedName" => names::qualified(text),
         "labelValue" => names::label_value(text),
-        "uri" => of_schema("uri", "invalid URI"),
+        "uri" => Url::parse_request_uri(text).err().into_iter().collect(),
         "uuid" => of_schema("uuid", "does not match the UUID format"),
         "byte" => of_schema("byte", "invalid base64"),
         "date" => of_schema("date", "invalid date"),

@@ -10,6 +10,7 @@ use crate::run::{Outcome, failed};
 use crate::url::Url;
 use crate::value::{Key, Value};
 use api::names;
+use api::schema::format;
 
 /// An address in its strict form: no leading zeros, no zone, not IPv4 in IPv6.
 fn parse_ip(text: &str) -> Option<IpAddr> {
@@ -50,7 +51,7 @@ pub(super) fn call(name: &str, args: &[Value]) -> Option<Outcome> {
 fn read(name: &str, text: &str) -> Option<Outcome> {
     Some(match name {
         "url" => Url::parse(text).map_or_else(failed, |url| Ok(Value::Url(Arc::new(url)))),
-        "isURL" => Ok(Value::Bool(Url::parse(text).is_ok())),
+        "isURL" => Ok(Value::Bool(format::Url::parse_request_uri(text).is_ok())),
         "ip" => parse_ip(text).map_or_else(|| bad_ip(text), |ip| Ok(Value::Ip(ip))),
         "isIP" => Ok(Value::Bool(parse_ip(text).is_some())),
         "ip.isCanonical" => match parse_ip(text) {
@@ -66,11 +67,11 @@ fn read(name: &str, text: &str) -> Option<Outcome> {
 fn of_url(name: &str, url: &Url) -> Option<Outcome> {
     let (host, port) = url.host_and_port();
     Some(Ok(match name {
-        "getScheme" => Value::text(&url.scheme),
-        "getHost" => Value::text(&url.host),
+        "getScheme" => Value::text(&url.parts.scheme),
+        "getHost" => Value::text(&url.parts.host),
         "getHostname" => Value::text(host),
         "getPort" => Value::text(port),
-        "getEscapedPath" => Value::text(&url.path),
+        "getEscapedPath" => Value::text(&url.escaped_path()),
         "getQuery" => query_of(url),
         _ => return None,
     }))
@@ -120,7 +121,7 @@ fn contains(name: &str, cidr: &IpNet, other: &Value) -> Option<Outcome> {
 
 fn query_of(url: &Url) -> Value {
     let mut found: BTreeMap<Key, Vec<Value>> = BTreeMap::new();
-    for (name, value) in form_urlencoded::parse(url.query.as_bytes()) {
+    for (name, value) in url.query() {
         found.entry(Key::Text(name.into())).or_default().push(Value::text(&value));
     }
     Value::Map(Arc::new(found.into_iter().map(|(key, values)| (key, Value::list(values))).collect()))

@@ -68,7 +68,7 @@ fn of_duration(name: &str, duration: SignedDuration) -> Option<Outcome> {
         "getHours" => duration.as_hours(),
         "getMinutes" => duration.as_mins(),
         "getSeconds" => duration.as_secs(),
-        "getMilliseconds" => i64::from(duration.subsec_millis()),
+        "getMilliseconds" => i64::try_from(duration.as_millis()).unwrap_or(i64::MAX),
         _ => return None,
     })))
 }
