@@ -24,6 +24,7 @@ pub mod protobuf;
 pub mod quantity;
 pub mod quota;
 pub mod regexp;
+pub mod release;
 pub mod schedule;
 pub mod schema;
 pub mod selector;

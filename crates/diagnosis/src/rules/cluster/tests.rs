@@ -274,6 +274,7 @@ async fn nodes_of_another_release_are_one_problem() {
     for (version, relation) in [
         ("v1.36.0-corten.0.3.0", ""),
         ("v1.36.0-corten.0.2.0", "older"),
+        ("v1.36.0-corten.0.3.0-dev", "older"),
         ("v1.36.0-corten.0.10.0", "newer"),
         ("v1.33.4", ""),
         ("v1.32.9", "older"),

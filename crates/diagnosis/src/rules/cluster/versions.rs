@@ -77,22 +77,11 @@ fn finding(program: &str, order: Ordering, server: &str) -> Finding {
 /// How `version` differs from the server's. Corten's releases must be equal; for other programs,
 /// upstream's skew policy applies.
 fn skew(version: &str, server: &str) -> Option<Ordering> {
-    if let (Some(own), Some(wanted)) = (release(version), release(server)) {
+    if let (Some(own), Some(wanted)) = (api::release::parse(version), api::release::parse(server)) {
         return Some(own.cmp(&wanted)).filter(|order| order.is_ne());
     }
     let (own, wanted) = (minor(version)?, minor(server)?);
     (own > wanted || wanted - own > MAX_KUBELET_LAG).then(|| own.cmp(&wanted))
-}
-
-/// The numbers of a release in `v1.36.0+corten-0.2.0` or `v1.36.0-corten.0.2.0`.
-fn release(version: &str) -> Option<Vec<u64>> {
-    let (_, release) = version.split_once("corten")?;
-    release
-        .trim_start_matches(['-', '.'])
-        .split(['.', '-', '+'])
-        .take(3)
-        .map(|part| part.parse().ok())
-        .collect()
 }
 
 fn minor(version: &str) -> Option<u64> {

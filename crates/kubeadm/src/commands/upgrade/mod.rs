@@ -85,12 +85,6 @@ pub async fn plan(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<Plan> {
     Ok(plan)
 }
 
-/// The numbers of a release, out of a version such as `v1.36.0+corten-0.1.0`.
-fn release_of(version: &str) -> Option<Vec<u64>> {
-    let own = version.rsplit_once("corten").map_or(version, |(_, own)| own);
-    own.trim_start_matches(['-', '.', '+']).split('.').map(|part| part.parse().ok()).collect()
-}
-
 impl Plan {
     async fn check(&self, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         if self.installation.control_plane.is_some() {
@@ -99,7 +93,7 @@ impl Plan {
         }
         let version = self.client.server_version().await.context("cannot get the API server's version")?;
         ensure!(
-            release_of(&version) >= release_of(OWN),
+            api::release::parse(&version) >= Some(OWN.parse()?),
             "the API server has {version}, which is older than {OWN}: upgrade the control planes first"
         );
         Ok(())
@@ -213,19 +207,5 @@ impl Plan {
             say(&format!("[upgrade] The node is cordoned; to schedule pods on it: kubectl uncordon {name}"));
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn releases_are_compared_by_their_numbers() {
-        let release = |text| release_of(text).expect("a release");
-        assert_eq!(release("v1.36.0+corten-0.10.2"), [0, 10, 2]);
-        assert_eq!(release("v1.36.0-corten.0.10.2"), [0, 10, 2]);
-        assert!(release("0.10.0") > release("v1.36.0+corten-0.9.9"));
-        assert_eq!(release_of("v1.36.0"), None);
     }
 }
