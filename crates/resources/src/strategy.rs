@@ -58,6 +58,16 @@ pub trait Strategy: Send + Sync + 'static {
         keep_other_parts(part, new, old);
     }
 
+    /// The fields that a write to `part` cannot change, and so cannot come to own (upstream's
+    /// `GetResetFields`). A path has dots between its fields.
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
+            Part::Main => &["status"],
+            Part::Status => &["spec"],
+            Part::Other(_) => &[],
+        }
+    }
+
     /// Rules for the object by itself.
     fn validate(&self, _object: &Object) -> ErrorList {
         ErrorList::new()
@@ -146,6 +156,11 @@ pub trait Strategy: Send + Sync + 'static {
         name.into()
     }
 
+    /// The description of the descriptor's column at `index`, if it has one.
+    fn column_description(&self, _index: usize) -> &str {
+        ""
+    }
+
     /// The fields that [`Self::cells`] reads. A Table decodes no others.
     fn cell_fields(&self) -> FieldMask {
         FieldMask::All
@@ -154,6 +169,15 @@ pub trait Strategy: Send + Sync + 'static {
     /// The cells of the object's row, one per column of the descriptor.
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
         vec![object.name().into(), crate::age::age(object, now).into()]
+    }
+
+    /// Prunes and defaults an object that was read from the store, by the schema of the version that it
+    /// is stored in. This precedes a conversion webhook and [`Self::from_stored`].
+    fn default_stored(&self, _object: &mut Object) {}
+
+    /// The kind of a list of objects, if it is not the kind followed by `List`.
+    fn list_kind(&self) -> Option<&str> {
+        None
     }
 
     /// Turns the stored form into this version's form, where several versions
