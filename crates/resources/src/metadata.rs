@@ -24,6 +24,10 @@ pub(crate) const MAX_REPEATS: usize = 8;
 /// The largest sum of annotation keys and values, in bytes.
 pub const MAX_ANNOTATIONS: usize = 256 * 1024;
 
+/// The metadata that upstream's `ResetObjectMetaForStatus` takes from the old object.
+pub(crate) const RESET_FOR_STATUS: &[&str] =
+    &["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp", "generation"];
+
 /// Rules for the metadata of an object that is created.
 #[must_use]
 pub fn validate(descriptor: &Descriptor, object: &Object) -> ErrorList {

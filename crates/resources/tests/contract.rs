@@ -2,6 +2,7 @@
 
 use api::Object;
 use api::schema::conform;
+use resources::strategy::ResetFields;
 use resources::{Catalogue, Part};
 use serde_json::json;
 
@@ -127,4 +128,63 @@ fn fields_of_upstream_can_be_selected() {
             }
         }
     }
+}
+
+/// Whether a write to `part` can change the field at a dotted path.
+fn is_writable(kind: &resources::Descriptor, part: Part<'_>, field: &str) -> bool {
+    let mut old = conformed(kind, bare(kind));
+    kind.strategy.default(&mut old);
+    kind.strategy.prepare_create(&mut old);
+    let path: Vec<&str> = field.split('.').collect();
+    let mut new = old.clone();
+    new.set_at(&path, json!({"probe": "changed"}));
+    kind.strategy.prepare_update(part, &mut new, &old);
+    new.at(&path) != old.at(&path)
+}
+
+#[test]
+fn reset_fields_cannot_be_changed() {
+    const METADATA: [&str; 4] =
+        ["metadata.labels", "metadata.annotations", "metadata.finalizers", "metadata.ownerReferences"];
+    let catalogue = Catalogue::built_in();
+    for kind in catalogue.iter().filter(|kind| kind.subresource("status").is_some()) {
+        let others = ["approval", "finalize"].into_iter().filter(|name| kind.subresource(name).is_some());
+        for part in [Part::Main, Part::Status].into_iter().chain(others.map(Part::Other)) {
+            let ResetFields::These(fields) = kind.strategy.reset_fields(part) else {
+                panic!("{kind:?} {part:?} does not list its reset fields");
+            };
+            // A signer adds conditions to a CertificateSigningRequest without owning them.
+            for field in fields.iter().filter(|field| **field != "status.conditions") {
+                let probes = if *field == "metadata" { METADATA.to_vec() } else { vec![*field] };
+                for probe in probes {
+                    assert!(!is_writable(kind, part, probe), "{kind:?} {part:?} {probe}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_status_write_changes_labels_where_upstream_lets_it() {
+    let catalogue = Catalogue::built_in();
+    let kinds = catalogue.iter().filter(|kind| kind.subresource("status").is_some());
+    let mut protected: Vec<&str> = kinds
+        .filter(|kind| kind.resource != "customresourcedefinitions")
+        .filter(|kind| !is_writable(kind, Part::Status, "metadata.labels"))
+        .map(|kind| kind.resource.as_str())
+        .collect();
+    protected.sort_unstable();
+    let expected = [
+        "apiservices",
+        "deployments",
+        "flowschemas",
+        "podgroups",
+        "prioritylevelconfigurations",
+        "resourceclaims",
+        "servicecidrs",
+        "storageversionmigrations",
+        "validatingadmissionpolicies",
+        "volumeattachments",
+    ];
+    assert_eq!(protected, expected);
 }

@@ -9,6 +9,7 @@ use super::cells::{self, Cells};
 use super::rules::{self, Changed, Rules};
 use super::warnings::{self, Advice};
 use super::{api_services, claims, defaults, persistent_volumes};
+use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata, tables};
 use api::names;
 
@@ -23,6 +24,10 @@ pub(super) struct Generic {
     name: fn(&str, bool) -> Vec<String>,
     /// The kind's shape, where it has a status.
     status: Option<StructId>,
+    /// Whether a write to the main resource cannot come to own the status.
+    resets_status: bool,
+    /// The metadata that a write to `/status` cannot change.
+    status_keeps: &'static [&'static str],
     /// What it needs besides, with the object as it was.
     prepare: Option<Prepare>,
     /// What a write of its status needs besides.
@@ -52,6 +57,8 @@ impl Generic {
             generation: false,
             name: names::dns_subdomain,
             status: None,
+            resets_status: false,
+            status_keeps: &[],
             prepare: None,
             prepare_status: None,
             validate: None,
@@ -89,6 +96,9 @@ impl Strategy for Generic {
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
+        if part == Part::Status {
+            metadata::keep_metadata(self.status_keeps, new, old);
+        }
         if let Some(prepare) = self.prepare.filter(|_| part == Part::Main) {
             prepare(new, Some(old));
         }
@@ -98,6 +108,15 @@ impl Strategy for Generic {
         if self.generation && part == Part::Main {
             metadata::raise_generation(new, old);
         }
+    }
+
+    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
+        ResetFields::These(match part {
+            Part::Main if self.resets_status => &["status"],
+            Part::Status if self.status_keeps.is_empty() => &["spec"],
+            Part::Status => &["metadata", "spec"],
+            Part::Main | Part::Other(_) => &[],
+        })
     }
 
     fn validate(&self, object: &Object) -> ErrorList {
@@ -158,6 +177,9 @@ impl Strategy for Generic {
 pub(super) fn built_in(group: &str, resource: &str, shape: StructId) -> Generic {
     let mut kind = Generic::new(cells(group, resource));
     kind.status = tables::schema().get(shape).fields.contains_key("status").then_some(shape);
+    // Upstream's storage of PodGroups has a `ResetFieldsStrategy` only for `/status`.
+    kind.resets_status = kind.status.is_some() && resource != "podgroups";
+    kind.status_keeps = metadata_kept_by_status(group, resource);
     kind.default = default(group, resource);
     kind.selectable = selectable(group, resource);
     // The kinds whose generation follows their spec.
@@ -204,6 +226,30 @@ pub(super) fn built_in(group: &str, resource: &str, shape: StructId) -> Generic 
         _ => kind.name,
     };
     kind
+}
+
+/// The metadata that a write to `/status` takes from the old object.
+fn metadata_kept_by_status(group: &str, resource: &str) -> &'static [&'static str] {
+    match (group, resource) {
+        ("admissionregistration.k8s.io", "validatingadmissionpolicies")
+        | ("apiregistration.k8s.io", "apiservices")
+        | ("networking.k8s.io", "servicecidrs")
+        | ("resource.k8s.io", "resourceclaims")
+        | ("scheduling.k8s.io", "podgroups")
+        | ("storage.k8s.io", "volumeattachments")
+        | ("storagemigration.k8s.io", "storageversionmigrations") => metadata::RESET_FOR_STATUS,
+        ("flowcontrol.apiserver.k8s.io", _) => &[
+            "labels",
+            "annotations",
+            "finalizers",
+            "ownerReferences",
+            "deletionTimestamp",
+            "generation",
+            "generateName",
+            "deletionGracePeriodSeconds",
+        ],
+        _ => &[],
+    }
 }
 
 fn default(group: &str, resource: &str) -> Option<fn(&mut Object)> {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::fields::{default_text, object_at};
 use crate::report::Report;
+use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 use api::names;
@@ -53,6 +54,14 @@ impl Strategy for Namespace {
             }
             _ => metadata::keep_other_parts(part, new, old),
         }
+    }
+
+    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
+        ResetFields::These(match part {
+            Part::Main | Part::Other("finalize") => &["status"],
+            Part::Status => &["spec"],
+            Part::Other(_) => &[],
+        })
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::cells;
 use crate::fields::same;
 use crate::report::Report;
+use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 use api::names;
@@ -63,6 +64,14 @@ impl Strategy for SigningRequest {
                 new.set("status", status);
             }
         }
+    }
+
+    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
+        ResetFields::These(match part {
+            Part::Main => &["spec", "status"],
+            Part::Status => &["spec", "status.conditions"],
+            Part::Other(_) => &["spec", "status.certificate"],
+        })
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

@@ -29,7 +29,7 @@ pub use qos::qos_class;
 
 use crate::fields::default_to;
 use crate::kinds::warnings;
-use crate::strategy::Grace;
+use crate::strategy::{Grace, ResetFields};
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 
@@ -101,6 +101,16 @@ impl Strategy for Pod {
         }
     }
 
+    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
+        ResetFields::These(match part {
+            Part::Main => &["status"],
+            Part::Status => &["metadata.deletionTimestamp", "metadata.ownerReferences", "spec"],
+            // Upstream's strategies of `resize` and `ephemeralcontainers` have a
+            // `GetResetFieldsFilter`, but their storage does not hand it to the field manager.
+            Part::Other(_) => &[],
+        })
+    }
+
     fn validate(&self, object: &Object) -> ErrorList {
         update::by_itself(object)
     }
@@ -160,8 +170,7 @@ fn keep_all_but(new: &mut Object, old: &Object) {
         kept.set("metadata", metadata);
     }
     *new = kept;
-    let protected = ["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"];
-    metadata::keep_metadata(&protected, new, old);
+    metadata::keep_metadata(metadata::RESET_FOR_STATUS, new, old);
 }
 
 fn prepare_status(new: &mut Object, old: &Object) {

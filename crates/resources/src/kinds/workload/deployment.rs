@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::fields::{default_text, default_to, object_at};
 use crate::kinds::{cells, pod};
 use crate::report::Report;
+use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 
@@ -53,6 +54,14 @@ impl Strategy for Deployment {
             Part::Status => metadata::keep_metadata(&["labels"], new, old),
             Part::Other(_) => {}
         }
+    }
+
+    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
+        ResetFields::These(match part {
+            Part::Main => &["status"],
+            Part::Status => &["metadata.labels", "spec"],
+            Part::Other(_) => &[],
+        })
     }
 
     fn validate(&self, object: &Object) -> ErrorList {
