@@ -20,7 +20,10 @@ type Prepare = fn(&mut Object, Option<&Object>);
 pub(super) struct Generic {
     cells: Cells,
     default: Option<fn(&mut Object)>,
-    generation: bool,
+    /// Whether a new object has generation 1.
+    starts_generation: bool,
+    /// Whether a change of the spec raises the generation.
+    raises_generation: bool,
     name: fn(&str, bool) -> Vec<String>,
     /// The kind's shape, where it has a status.
     status: Option<StructId>,
@@ -54,7 +57,8 @@ impl Generic {
         Self {
             cells,
             default: None,
-            generation: false,
+            starts_generation: false,
+            raises_generation: false,
             name: names::dns_subdomain,
             status: None,
             resets_status: false,
@@ -86,7 +90,7 @@ impl Strategy for Generic {
             metadata::reset_status(&tables::schema(), shape, object);
             self.default(object);
         }
-        if self.generation {
+        if self.starts_generation {
             metadata::first_generation(object);
         }
         if let Some(prepare) = self.prepare {
@@ -105,7 +109,7 @@ impl Strategy for Generic {
         if let Some(prepare) = self.prepare_status.filter(|_| part == Part::Status) {
             prepare(new, old);
         }
-        if self.generation && part == Part::Main {
+        if self.raises_generation && part == Part::Main {
             metadata::raise_generation(new, old);
         }
     }
@@ -183,17 +187,18 @@ pub(super) fn built_in(group: &str, resource: &str, shape: StructId) -> Generic 
     kind.default = default(group, resource);
     kind.selectable = selectable(group, resource);
     // The kinds whose generation follows their spec.
-    kind.generation = matches!(
+    let follows_spec = matches!(
         (group, resource),
         ("", "replicationcontrollers" | "podtemplates")
             | ("apps", "statefulsets")
             | ("batch", "cronjobs")
             | ("networking.k8s.io", "ingresses" | "ingressclasses" | "networkpolicies")
             | ("policy", "poddisruptionbudgets")
-            | ("scheduling.k8s.io", "priorityclasses")
             | ("flowcontrol.apiserver.k8s.io", _)
             | ("resource.k8s.io", "resourceslices" | "deviceclasses")
     ) || group == "admissionregistration.k8s.io";
+    kind.starts_generation = follows_spec || resource == "priorityclasses";
+    kind.raises_generation = follows_spec || resource == "csidrivers";
     if (group, resource) == ("resource.k8s.io", "resourceclaims") {
         kind.prepare_status = Some(super::devices::forget_given_back);
     }

@@ -4,6 +4,7 @@
 mod core;
 mod limits;
 mod pods;
+mod updates;
 mod workloads;
 
 use std::sync::{Arc, OnceLock};

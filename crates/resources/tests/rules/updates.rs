@@ -1,0 +1,22 @@
+//! What creates and updates reset, keep and allow, as upstream's strategies do.
+
+use resources::Part;
+use serde_json::{Value, json};
+
+use super::{made, updated};
+
+const NONE: [&str; 0] = [];
+
+#[test]
+fn generations_start_and_rise_as_upstream_has_them() {
+    let cases: [(&str, Value, Value, [i64; 2]); 2] = [
+        ("storage.k8s.io/csidrivers", json!({}), json!({"spec": {"requiresRepublish": true}}), [0, 1]),
+        ("scheduling.k8s.io/priorityclasses", json!({"value": 1}), json!({"description": "d"}), [1, 1]),
+    ];
+    for (resource, base, change, expected) in cases {
+        let old = made(resource, &base, json!({}));
+        let (new, errors) = updated(resource, Part::Main, &old, change);
+        assert_eq!(errors, NONE);
+        assert_eq!([old.generation(), new.generation()], expected, "{resource}");
+    }
+}
