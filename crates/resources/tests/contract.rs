@@ -188,3 +188,18 @@ fn a_status_write_changes_labels_where_upstream_lets_it() {
     ];
     assert_eq!(protected, expected);
 }
+
+#[test]
+fn updates_create_and_need_a_resource_version_as_upstream_has_it() {
+    let creating = "clusterrolebindings clusterroles endpoints events leases limitranges rolebindings roles \
+        runtimeclasses services";
+    let conditional = "apiservices csidrivers csinodes csistoragecapacities leases poddisruptionbudgets \
+        runtimeclasses storageversionmigrations volumeattachments";
+    let catalogue = Catalogue::built_in();
+    for kind in catalogue.iter().filter(|kind| kind.is_stored() && kind.group != "apiextensions.k8s.io") {
+        let is_in = |list: &str| list.split(' ').any(|resource| resource == kind.resource);
+        assert_eq!(kind.strategy.creates_on_update(), is_in(creating), "{kind:?}");
+        let needs_version = is_in(conditional) || kind.group == "admissionregistration.k8s.io";
+        assert_eq!(kind.strategy.updates_unconditionally(), !needs_version, "{kind:?}");
+    }
+}

@@ -221,6 +221,7 @@ pub(super) fn built_in(group: &str, resource: &str, shape: StructId) -> Generic 
         (group, resource),
         ("admissionregistration.k8s.io" | "apiregistration.k8s.io" | "node.k8s.io", _)
             | ("policy", "poddisruptionbudgets")
+            | ("storagemigration.k8s.io", "storageversionmigrations")
             | ("storage.k8s.io", "csidrivers" | "csinodes" | "csistoragecapacities" | "volumeattachments")
     );
     kind.name = match (group, resource) {
