@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::fields::{default_text, object_at};
 use crate::report::Report;
-use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 use api::names;
@@ -26,6 +25,8 @@ impl Strategy for Namespace {
     }
 
     fn prepare_create(&self, object: &mut Object) {
+        // A generated name was not known when the object was defaulted.
+        Strategy::default(self, object);
         object.set("status", json!({"phase": "Active"}));
         let mut finalizers = object.field("spec").list("finalizers").to_vec();
         if !finalizers.iter().any(|one| one == "kubernetes") {
@@ -56,12 +57,12 @@ impl Strategy for Namespace {
         }
     }
 
-    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
-        ResetFields::These(match part {
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
             Part::Main | Part::Other("finalize") => &["status"],
             Part::Status => &["spec"],
             Part::Other(_) => &[],
-        })
+        }
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

@@ -1,9 +1,10 @@
 //! What creates and updates reset, keep and allow, as upstream's strategies do.
 
+use api::Object;
 use resources::Part;
 use serde_json::{Value, json};
 
-use super::{made, updated};
+use super::{kind, made, updated};
 
 const NONE: [&str; 0] = [];
 
@@ -19,4 +20,14 @@ fn generations_start_and_rise_as_upstream_has_them() {
         assert_eq!(errors, NONE);
         assert_eq!([old.generation(), new.generation()], expected, "{resource}");
     }
+}
+
+#[test]
+fn a_namespace_with_a_generated_name_has_the_name_label() {
+    let namespaces = kind("namespaces");
+    let mut namespace = Object::default();
+    namespaces.strategy.default(&mut namespace);
+    namespace.set_at(&["metadata", "name"], "test-abcde");
+    namespaces.strategy.prepare_create(&mut namespace);
+    assert_eq!(namespace.text(&["metadata", "labels", "kubernetes.io/metadata.name"]), "test-abcde");
 }
