@@ -31,3 +31,17 @@ fn a_namespace_with_a_generated_name_has_the_name_label() {
     namespaces.strategy.prepare_create(&mut namespace);
     assert_eq!(namespace.text(&["metadata", "labels", "kubernetes.io/metadata.name"]), "test-abcde");
 }
+
+#[test]
+fn a_daemon_set_keeps_its_template_generation() {
+    const ANNOTATION: &str = "deprecated.daemonset.template.generation";
+    let with = |value: Value| json!({"metadata": {"annotations": {ANNOTATION: value}}});
+    let restored = made("apps/daemonsets", &with(json!("7")), json!({}));
+    assert_eq!(restored.annotation(ANNOTATION), Some("7"));
+    for part in [Part::Main, Part::Status] {
+        for value in [json!("9"), Value::Null] {
+            let (new, _) = updated("apps/daemonsets", part, &restored, with(value));
+            assert_eq!(new.annotation(ANNOTATION), Some("7"), "{part:?}");
+        }
+    }
+}

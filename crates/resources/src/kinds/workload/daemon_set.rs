@@ -16,8 +16,16 @@ pub(in crate::kinds) struct DaemonSet;
 /// Where the API keeps the number of the template.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
+fn template_generation(set: &Object) -> i64 {
+    set.annotation(TEMPLATE_GENERATION).and_then(|text| text.parse::<i64>().ok()).unwrap_or(1).max(1)
+}
+
 impl Strategy for DaemonSet {
     fn default(&self, object: &mut Object) {
+        // Upstream's conversion always writes the annotation, so the field manager sees it.
+        if object.annotation(TEMPLATE_GENERATION).is_none() {
+            object.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], "0");
+        }
         let Some(spec) = object_at(object.as_map_mut(), "spec") else { return };
         default_to(spec, "revisionHistoryLimit", 10);
         if let Some(strategy) = object_at(spec, "updateStrategy") {
@@ -36,7 +44,8 @@ impl Strategy for DaemonSet {
 
     fn prepare_create(&self, object: &mut Object) {
         metadata::first_generation(object);
-        object.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], "1");
+        let first = template_generation(object).to_string();
+        object.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], first);
         object.set(
             "status",
             json!({
@@ -48,13 +57,11 @@ impl Strategy for DaemonSet {
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
-        if part != Part::Main {
-            return;
+        if part == Part::Main {
+            metadata::raise_generation(new, old);
         }
-        metadata::raise_generation(new, old);
-        let before: i64 = old.annotation(TEMPLATE_GENERATION).and_then(|one| one.parse().ok()).unwrap_or(1);
-        let template = |of: &Object| of.field("spec").field("template").clone();
-        let now = i64::from(!identical(&template(new), &template(old))).saturating_add(before);
+        let is_changed = !identical(new.below(&["spec", "template"]), old.below(&["spec", "template"]));
+        let now = template_generation(old).saturating_add(i64::from(is_changed));
         new.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], now.to_string());
     }
 
