@@ -144,6 +144,13 @@ fn port(one: &Value, named: bool, path: &Path<'_>, errors: &mut ErrorList) {
     }
 }
 
+/// Only `v1beta1` could write `deprecatedTopology`.
+fn drop_deprecated_topology(slice: &mut Object) {
+    for endpoint in objects_in(slice.as_map_mut(), "endpoints") {
+        endpoint.remove("deprecatedTopology");
+    }
+}
+
 impl Strategy for EndpointSlice {
     fn default(&self, object: &mut Object) {
         for port in objects_in(object.as_map_mut(), "ports") {
@@ -153,10 +160,7 @@ impl Strategy for EndpointSlice {
     }
 
     fn prepare_create(&self, object: &mut Object) {
-        // It is what an older version had; only what came with that stays.
-        for endpoint in objects_in(object.as_map_mut(), "endpoints") {
-            endpoint.remove("deprecatedTopology");
-        }
+        drop_deprecated_topology(object);
         metadata::first_generation(object);
     }
 
@@ -166,6 +170,9 @@ impl Strategy for EndpointSlice {
             .any(|field| !crate::fields::same(new.field(field), old.field(field)));
         let labels = new.field("metadata").field("labels") != old.field("metadata").field("labels");
         new.set_at(&["metadata", "generation"], old.generation() + i64::from(changed || labels));
+        if !crate::fields::same(new.field("endpoints"), old.field("endpoints")) {
+            drop_deprecated_topology(new);
+        }
     }
 
     fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {

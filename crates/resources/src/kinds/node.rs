@@ -47,12 +47,17 @@ impl Strategy for Node {
     fn prepare_create(&self, object: &mut Object) {
         // Nodes are configured by files: the field has done nothing for long.
         object.remove_at(&["spec", "configSource"]);
+        object.remove_at(&["status", "config"]);
         prefer_pod_cidr(object);
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
-        new.remove_at(&["spec", "configSource"]);
+        for path in [["spec", "configSource"], ["status", "config"]] {
+            if old.at(&path).is_none() {
+                new.remove_at(&path);
+            }
+        }
         // A Node that is stored with a conflict keeps the CIDRs that its Pods use.
         if ["podCIDR", "podCIDRs"].iter().any(|name| new.at(&["spec", name]) != old.at(&["spec", name])) {
             prefer_pod_cidr(new);

@@ -1,6 +1,7 @@
 //! What creates and updates reset, keep and allow, as upstream's strategies do.
 
 use api::Object;
+use api::json::Fields as _;
 use resources::Part;
 use serde_json::{Value, json};
 
@@ -44,4 +45,35 @@ fn a_daemon_set_keeps_its_template_generation() {
             assert_eq!(new.annotation(ANNOTATION), Some("7"), "{part:?}");
         }
     }
+}
+
+fn pod(spec: Value) -> Object {
+    let base = json!({"spec": {"containers": [{"name": "c", "image": "busybox"}]}});
+    made("pods", &base, json!({"spec": spec}))
+}
+
+#[test]
+fn pod_conditions_keep_their_observed_generation() {
+    let mut old = pod(json!({}));
+    let observed = |kind: &str, generation: i64| json!({"type": kind, "status": "True", "observedGeneration": generation});
+    old.set_at(&["status", "conditions"], vec![observed("Ready", 2), observed("Initialized", 1)]);
+    let written = [observed("Initialized", 3), observed("Ready", 0), observed("PodScheduled", 0)];
+    let (new, _) = updated("pods", Part::Status, &old, json!({"status": {"conditions": written}}));
+    let conditions = new.field("status").list("conditions");
+    let found: Vec<_> = conditions.iter().map(|one| one.int("observedGeneration")).collect();
+    assert_eq!(found, [Some(3), Some(2), None]);
+}
+
+#[test]
+fn removed_features_cannot_be_written() {
+    let config = json!({"status": {"config": {"error": "e"}}});
+    let node = made("nodes", &config, json!({}));
+    assert_eq!(node.at(&["status", "config"]), None);
+    assert_eq!(updated("nodes", Part::Status, &node, config).0.at(&["status", "config"]), None);
+
+    let slices = "discovery.k8s.io/endpointslices";
+    let slice = made(slices, &json!({"addressType": "IPv4"}), json!({}));
+    let endpoint = json!({"addresses": ["10.0.0.1"], "deprecatedTopology": {"a": "b"}});
+    let (new, _) = updated(slices, Part::Main, &slice, json!({"endpoints": [endpoint]}));
+    assert_eq!(new.field("endpoints"), &json!([{"addresses": ["10.0.0.1"], "conditions": {}}]));
 }

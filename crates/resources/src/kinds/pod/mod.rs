@@ -21,13 +21,15 @@ mod update;
 pub(crate) mod volumes;
 mod windows;
 
+use std::collections::HashMap;
+
 use api::{ErrorList, FieldError, Object, Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 pub use qos::qos_class;
 
-use crate::fields::default_to;
+use crate::fields::{default_to, objects_in};
 use crate::kinds::warnings;
 use crate::strategy::{Grace, ResetFields};
 use crate::{Part, Strategy, metadata};
@@ -184,6 +186,16 @@ fn prepare_status(new: &mut Object, old: &Object) {
     }
     if let Some(observed) = observed {
         default_to(status, "observedGeneration", observed);
+    }
+    // Clients that do not know a condition's `observedGeneration` must not clear it.
+    let mut generations: HashMap<&str, Vec<Option<i64>>> = HashMap::new();
+    for condition in old.field("status").list("conditions").iter().rev() {
+        generations.entry(condition.text("type")).or_default().push(condition.int("observedGeneration"));
+    }
+    for condition in objects_in(status, "conditions") {
+        if let Some(observed) = generations.get_mut(condition.text("type")).and_then(Vec::pop).flatten() {
+            default_to(condition, "observedGeneration", observed);
+        }
     }
 }
 
