@@ -77,3 +77,30 @@ fn removed_features_cannot_be_written() {
     let (new, _) = updated(slices, Part::Main, &slice, json!({"endpoints": [endpoint]}));
     assert_eq!(new.field("endpoints"), &json!([{"addresses": ["10.0.0.1"], "conditions": {}}]));
 }
+
+const CSRS: &str = "certificates.k8s.io/certificatesigningrequests";
+
+#[test]
+fn only_an_approval_decides_on_a_signing_request() {
+    let with = |conditions: Value| json!({"status": {"conditions": conditions}});
+    let approval = |reason: &str| json!({"type": "Approved", "status": "True", "reason": reason});
+    let pending = made(CSRS, &json!({}), json!({}));
+    assert_eq!(
+        updated(CSRS, Part::Status, &pending, with(json!([approval("a")]))).1,
+        ["status.conditions: Forbidden: updates may not add a condition of type \"Approved\""]
+    );
+    let (approved, errors) = updated(CSRS, Part::Other("approval"), &pending, with(json!([approval("a")])));
+    assert_eq!(errors, NONE);
+    for part in [Part::Status, Part::Other("approval")] {
+        assert_eq!(
+            updated(CSRS, part, &approved, with(Value::Null)).1,
+            ["status.conditions: Forbidden: updates may not remove a condition of type \"Approved\""]
+        );
+    }
+    let written = json!([{"type": "Failed", "status": "True", "reason": "f"}, approval("b")]);
+    let (new, errors) = updated(CSRS, Part::Status, &approved, with(written));
+    assert_eq!(errors, NONE);
+    let reasons: Vec<&str> =
+        new.field("status").list("conditions").iter().map(|one| one.text("reason")).collect();
+    assert_eq!(reasons, ["f", "a"]);
+}

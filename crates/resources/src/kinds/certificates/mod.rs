@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use super::cells;
 use crate::fields::same;
 use crate::report::Report;
-use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 use api::names;
@@ -32,7 +31,6 @@ impl Strategy for SigningRequest {
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
-        let written = new.field("status").clone();
         match part {
             // The spec never changes, neither does who asked.
             Part::Main => {
@@ -43,35 +41,27 @@ impl Strategy for SigningRequest {
             }
             Part::Status => {
                 metadata::keep_other_parts(part, new, old);
-                let decided = |one: &&Value| matches!(one.text("type"), "Approved" | "Denied");
-                let mut conditions: Vec<Value> =
-                    old.field("status").list("conditions").iter().filter(decided).cloned().collect();
-                conditions.extend(written.list("conditions").iter().filter(|one| !decided(one)).cloned());
-                if !conditions.is_empty() {
-                    new.set_at(&["status", "conditions"], conditions);
-                }
+                keep_decisions(new, old);
             }
             Part::Other(_) => {
                 // An approval brings conditions, never a certificate.
+                let written = new.remove_at(&["status", "conditions"]);
                 metadata::keep_other_parts(Part::Status, new, old);
-                let mut status = old.field("status").clone();
-                if let Some(conditions) = written.get("conditions") {
-                    if !status.is_object() {
-                        status = json!({});
-                    }
-                    status["conditions"] = conditions.clone();
+                new.set("status", old.get("status").cloned().unwrap_or_else(|| json!({})));
+                new.remove_at(&["status", "conditions"]);
+                if let Some(conditions) = written {
+                    new.set_at(&["status", "conditions"], conditions);
                 }
-                new.set("status", status);
             }
         }
     }
 
-    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
-        ResetFields::These(match part {
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
             Part::Main => &["spec", "status"],
             Part::Status => &["spec", "status.conditions"],
             Part::Other(_) => &["spec", "status.certificate"],
-        })
+        }
     }
 
     fn validate(&self, object: &Object) -> ErrorList {
@@ -105,6 +95,9 @@ impl Strategy for SigningRequest {
     fn validate_update(&self, part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
         let mut errors = ErrorList::new();
         conditions(new, old, &mut errors);
+        if part == Part::Status {
+            no_new_decisions(new, old, &mut errors);
+        }
         let certificate = |of: &Object| of.field("status").field("certificate").clone();
         let (before, after) = (certificate(old), certificate(new));
         if part != Part::Status || same(&before, &after) {
@@ -171,6 +164,38 @@ fn known_once(usages: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
         errors.one_of(&at, usage, &USAGES);
         if !seen.insert(usage) {
             errors.duplicate(&at, usage);
+        }
+    }
+}
+
+/// The conditions that only `/approval` writes.
+const DECISIONS: [&str; 2] = ["Approved", "Denied"];
+
+fn conditions_of_type<'a>(request: &'a Object, kind: &str) -> Vec<&'a Value> {
+    request.field("status").list("conditions").iter().filter(|one| one.text("type") == kind).collect()
+}
+
+/// Undoes changes to the decisions. Added and removed ones are left for validation to refuse.
+fn keep_decisions(new: &mut Object, old: &Object) {
+    for kind in DECISIONS {
+        let stored = conditions_of_type(old, kind);
+        if stored.len() != conditions_of_type(new, kind).len() {
+            continue;
+        }
+        let list = new.as_map_mut().get_mut("status").and_then(|status| status.get_mut("conditions"));
+        let written = list.and_then(Value::as_array_mut).into_iter().flatten();
+        for (written, stored) in written.filter(|one| one.text("type") == kind).zip(stored) {
+            *written = stored.clone();
+        }
+    }
+}
+
+fn no_new_decisions(new: &Object, old: &Object, errors: &mut ErrorList) {
+    let status = Path::new("status");
+    for kind in DECISIONS {
+        if conditions_of_type(new, kind).len() > conditions_of_type(old, kind).len() {
+            let detail = format!("updates may not add a condition of type {kind:?}");
+            errors.forbidden(&status.child("conditions"), detail);
         }
     }
 }
@@ -295,7 +320,7 @@ mod tests {
             Object::from_value(json!({"status": {"conditions": conditions}})).expect("an object")
         };
         let told = |new: &[(&str, &str)], old: &[(&str, &str)]| {
-            let found = SigningRequest.validate_update(Part::Status, &with(new), &with(old));
+            let found = SigningRequest.validate_update(Part::Other("approval"), &with(new), &with(old));
             found.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         let approved = ("Approved", "True");
