@@ -137,9 +137,14 @@ pub(super) fn claim_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorL
     if before.text("volumeName").is_empty() {
         keep("volumeName");
     }
-    // A claim that waited for a default class may get one later.
-    if !before.has("storageClassName") && old.annotation(BETA_CLASS).is_none() {
+    // A claim may get a default class later, or move its class from the annotation to the field.
+    let class = after.text("storageClassName");
+    if !before.has("storageClassName") && old.annotation(BETA_CLASS).is_none_or(|beta| beta == class) {
         keep("storageClassName");
+    }
+    // A claim from before `dataSourceRef` gets it from `settle_sources`.
+    if !before.has("dataSourceRef") && same(after.field("dataSourceRef"), before.field("dataSource")) {
+        keep("dataSourceRef");
     }
     let bound = new.field("status").text("phase") == "Bound";
     if bound {

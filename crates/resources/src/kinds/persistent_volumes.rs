@@ -8,7 +8,7 @@ use super::claims::access_modes;
 use super::pod::{scheduling, volumes};
 use super::volume_sources;
 use super::volume_sources::driver_name;
-use crate::fields::same;
+use crate::fields::{objects_in, same};
 use crate::kinds::quantities::{quantity, value};
 use crate::report::Report;
 use crate::{Part, metadata};
@@ -47,6 +47,15 @@ const SECRETS: [&str; 4] = [
     "controllerExpandSecretRef",
     "nodePublishSecretRef",
     "nodeExpandSecretRef",
+];
+
+/// Beta labels of Nodes, each with its GA label.
+const GA_LABELS: [(&str, &str); 5] = [
+    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
+    ("beta.kubernetes.io/os", "kubernetes.io/os"),
+    ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
+    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
 ];
 
 /// A new volume is in its first phase since it was made.
@@ -239,15 +248,32 @@ pub(super) fn volume_update(part: Part<'_>, new: &Object, old: &Object) -> Error
     }
     let mode = "volumeMode";
     metadata::immutable(after.field(mode), before.field(mode), &Path::new(mode), &mut errors);
-    if before.has("nodeAffinity") {
-        let field = "nodeAffinity";
-        metadata::immutable(after.field(field), before.field(field), &Path::new(field), &mut errors);
+    let (affinity, stored) = (after.field("nodeAffinity"), before.field("nodeAffinity"));
+    if !stored.is_null() && !is_same_affinity(affinity, stored) {
+        let detail = "field is immutable, except for updating from beta label to GA";
+        errors.invalid(&Path::new("nodeAffinity"), affinity.clone(), detail);
     }
     let class = "volumeAttributesClassName";
     if before.has(class) && !after.has(class) {
         errors.forbidden(&path.child(class), "update from non-nil value to nil is forbidden");
     }
     errors
+}
+
+/// Whether two node affinities differ at most in beta labels that became their GA labels.
+fn is_same_affinity(new: &Value, old: &Value) -> bool {
+    let mut masked = new.clone();
+    let terms = masked.pointer_mut("/required/nodeSelectorTerms").and_then(Value::as_array_mut);
+    let terms = terms.into_iter().flatten().filter_map(Value::as_object_mut);
+    for (term, old_term) in terms.zip(old.field("required").list("nodeSelectorTerms")) {
+        for (expression, was) in objects_in(term, "matchExpressions").zip(old_term.list("matchExpressions")) {
+            let (beta, key) = (was.text("key"), expression.text("key"));
+            if GA_LABELS.iter().any(|labels| labels.0 == beta && labels.1 == key) {
+                expression.insert("key".into(), beta.into());
+            }
+        }
+    }
+    same(&masked, old)
 }
 
 #[cfg(test)]

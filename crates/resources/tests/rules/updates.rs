@@ -104,3 +104,51 @@ fn only_an_approval_decides_on_a_signing_request() {
         new.field("status").list("conditions").iter().map(|one| one.text("reason")).collect();
     assert_eq!(reasons, ["f", "a"]);
 }
+
+#[test]
+fn a_claim_moves_its_class_from_the_annotation_to_the_field() {
+    const BETA: &str = "volume.beta.kubernetes.io/storage-class";
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim = json!({"metadata": {"annotations": {BETA: "fast"}}, "spec": spec});
+    let mut old = made("persistentvolumeclaims", &claim, json!({}));
+    // As stored before there was a `dataSourceRef`.
+    old.set_at(&["spec", "dataSource"], json!({"kind": "PersistentVolumeClaim", "name": "source"}));
+    for (annotation, class, errors) in
+        [(Some("fast"), "fast", 0), (None, "fast", 0), (Some("fast"), "slow", 1)]
+    {
+        let change =
+            json!({"metadata": {"annotations": {BETA: annotation}}, "spec": {"storageClassName": class}});
+        let (_, found) = updated("persistentvolumeclaims", Part::Main, &old, change);
+        assert_eq!(found.len(), errors, "{annotation:?} {class}: {found:?}");
+    }
+}
+
+#[test]
+fn a_volume_moves_from_beta_to_ga_topology_labels() {
+    let (beta, ga) = ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone");
+    let affinity = |key: &str, zone: &str| {
+        let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": [zone]}]});
+        json!({"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}})
+    };
+    let base = json!({"spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "local": {"path": "/a"}}});
+    for (from, to, zone, errors) in
+        [(beta, ga, "a", 0), (beta, ga, "b", 1), (ga, beta, "a", 1), (beta, "kubernetes.io/os", "a", 1)]
+    {
+        let old = made("persistentvolumes", &base, affinity(from, "a"));
+        let (_, found) = updated("persistentvolumes", Part::Main, &old, affinity(to, zone));
+        assert_eq!(found.len(), errors, "{from} {to} {zone}: {found:?}");
+    }
+}
+
+#[test]
+fn a_gated_pod_loses_preferred_but_not_required_node_affinity() {
+    let term = json!({"matchExpressions": [{"key": "zone", "operator": "Exists"}]});
+    let preferred =
+        json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": term}]});
+    let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
+    for (affinity, errors) in [(preferred, 0), (required, 1)] {
+        let old = pod(json!({"schedulingGates": [{"name": "g"}], "affinity": {"nodeAffinity": affinity}}));
+        let (_, found) = updated("pods", Part::Main, &old, json!({"spec": {"affinity": null}}));
+        assert_eq!(found.len(), errors, "{found:?}");
+    }
+}

@@ -228,7 +228,7 @@ fn gated_placement(rest: &mut Value, before: &Value, path: &Path<'_>, errors: &m
             }
         }
     }
-    let mut munged = rest.field("affinity").clone();
+    let mut munged = Value::Object(rest.field("affinity").as_object().cloned().unwrap_or_default());
     copy(&mut munged, before.field("affinity"), &["nodeAffinity"]);
     copy(rest, &serde_json::json!({"affinity": munged}), &["affinity"]);
 }
