@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::warnings;
-use crate::fields::{default_text, objects_in, same};
+use crate::fields::{default_text, object_in, objects_in, same};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
@@ -51,7 +51,20 @@ fn count(object: &Object, field: &str) -> usize {
     object.field(field).as_object().map_or(0, Map::len)
 }
 
+/// Go stores a `null` in a map of bytes as no bytes, and returns it as `""`. Defaulting does this
+/// rather than decoding, so that an immutable object that was stored with a `null` equals its update.
+fn replace_nulls(object: &mut Object, field: &str) {
+    let Some(entries) = object_in(object.as_map_mut(), field) else { return };
+    for value in entries.values_mut().filter(|value| value.is_null()) {
+        *value = "".into();
+    }
+}
+
 impl Strategy for ConfigMap {
+    fn default(&self, object: &mut Object) {
+        replace_nulls(object, "binaryData");
+    }
+
     fn validate(&self, object: &Object) -> ErrorList {
         let mut errors = ErrorList::new();
         let mut size = 0;
@@ -95,6 +108,7 @@ impl Strategy for Secret {
 
     fn default(&self, object: &mut Object) {
         default_text(object.as_map_mut(), "type", "Opaque");
+        replace_nulls(object, "data");
         // `stringData` is write-only: it lands in `data`.
         if let Some(Value::Object(texts)) = object.remove("stringData") {
             let engine = base64::engine::general_purpose::STANDARD;

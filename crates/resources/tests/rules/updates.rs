@@ -152,3 +152,16 @@ fn a_gated_pod_loses_preferred_but_not_required_node_affinity() {
         assert_eq!(found.len(), errors, "{found:?}");
     }
 }
+
+#[test]
+fn a_null_in_a_map_is_stored_as_an_empty_value() {
+    for (resource, field, stored) in [
+        ("secrets", "data", "data"),
+        ("secrets", "stringData", "data"),
+        ("configmaps", "data", "data"),
+        ("configmaps", "binaryData", "binaryData"),
+    ] {
+        let object = made(resource, &json!({field: {"key": null}}), json!({}));
+        assert_eq!(object.field(stored), &json!({"key": ""}), "{resource} {field}");
+    }
+}
