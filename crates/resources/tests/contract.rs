@@ -2,7 +2,6 @@
 
 use api::Object;
 use api::schema::conform;
-use resources::strategy::ResetFields;
 use resources::{Catalogue, Part};
 use serde_json::json;
 
@@ -81,7 +80,9 @@ fn stored_forms_convert_there_and_back() {
         });
         let stored = stored.unwrap_or_else(|| panic!("{kind:?} has no stored form"));
         assert_eq!(kind.strategy.converts(), stored.api_version() != kind.api_version(), "{kind:?}");
-        let object = conformed(kind, bare(kind));
+        let mut object = conformed(kind, bare(kind));
+        kind.strategy.default(&mut object);
+        let object = conformed(kind, object);
         let mut there = object.clone();
         kind.strategy.to_stored(&mut there);
         assert_eq!(there.api_version(), kind.stored_version, "{kind:?}");
@@ -150,9 +151,7 @@ fn reset_fields_cannot_be_changed() {
     for kind in catalogue.iter().filter(|kind| kind.subresource("status").is_some()) {
         let others = ["approval", "finalize"].into_iter().filter(|name| kind.subresource(name).is_some());
         for part in [Part::Main, Part::Status].into_iter().chain(others.map(Part::Other)) {
-            let ResetFields::These(fields) = kind.strategy.reset_fields(part) else {
-                panic!("{kind:?} {part:?} does not list its reset fields");
-            };
+            let fields = kind.strategy.reset_fields(part);
             // A signer adds conditions to a CertificateSigningRequest without owning them.
             for field in fields.iter().filter(|field| **field != "status.conditions") {
                 let probes = if *field == "metadata" { METADATA.to_vec() } else { vec![*field] };

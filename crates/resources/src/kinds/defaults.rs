@@ -165,17 +165,6 @@ pub(super) fn network_policy(object: &mut Object) {
     }
 }
 
-pub(super) fn autoscaler_v1(object: &mut Object) {
-    if let Some(spec) = spec(object) {
-        default_to(spec, "minReplicas", 1);
-    }
-    // Other metrics are in an annotation.
-    let has_metrics = object.annotation("autoscaling.alpha.kubernetes.io/metrics").is_some();
-    if let Some(spec) = spec(object).filter(|_| !has_metrics) {
-        default_to(spec, "targetCPUUtilizationPercentage", 80);
-    }
-}
-
 pub(super) fn autoscaler(object: &mut Object) {
     let Some(spec) = spec(object) else { return };
     default_to(spec, "minReplicas", 1);
