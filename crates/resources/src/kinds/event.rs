@@ -6,6 +6,7 @@ use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::fields::default_to;
 use crate::metadata::since;
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
@@ -61,6 +62,9 @@ fn to_core(object: &mut Object) {
         if let Some(value) = object.remove(new) {
             object.set(core, value);
         }
+    }
+    for field in ["reportingComponent", "reportingInstance"] {
+        default_to(object.as_map_mut(), field, "");
     }
     object.set("apiVersion", "v1");
 }
@@ -225,6 +229,12 @@ impl Strategy for Event {
         for (core, new) in RENAMED {
             if let Some(value) = object.remove(core) {
                 object.set(new, value);
+            }
+        }
+        // Only the core group writes these when they are empty.
+        for field in ["reportingController", "reportingInstance"] {
+            if object.text(&[field]).is_empty() {
+                object.remove(field);
             }
         }
         object.set("apiVersion", "events.k8s.io/v1");

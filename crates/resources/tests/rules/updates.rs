@@ -165,3 +165,17 @@ fn a_null_in_a_map_is_stored_as_an_empty_value() {
         assert_eq!(object.field(stored), &json!({"key": ""}), "{resource} {field}");
     }
 }
+
+#[test]
+fn a_partial_event_converts_with_the_empty_fields_of_each_group() {
+    let events = kind("events.k8s.io/events");
+    let partial = json!({"apiVersion": "events.k8s.io/v1", "note": "n"});
+    let mut event = Object::from_value(partial.clone()).expect("an object");
+    events.strategy.to_stored(&mut event);
+    assert_eq!(
+        event.clone().into_value(),
+        json!({"apiVersion": "v1", "message": "n", "reportingComponent": "", "reportingInstance": ""})
+    );
+    events.strategy.from_stored(&mut event);
+    assert_eq!(event.into_value(), partial);
+}
