@@ -9,7 +9,7 @@ use super::cells::{self, Cells};
 use super::rules::{self, Changed, Rules};
 use super::warnings::{self, Advice};
 use super::{api_services, claims, defaults, persistent_volumes};
-use crate::strategy::ResetFields;
+use crate::kinds::feature_gates::drop_disabled_fields;
 use crate::{Part, Strategy, metadata, tables};
 use api::names;
 
@@ -86,6 +86,7 @@ impl Strategy for Generic {
     }
 
     fn prepare_create(&self, object: &mut Object) {
+        drop_disabled_fields(object, None);
         if let Some(shape) = self.status {
             metadata::reset_status(&tables::schema(), shape, object);
             self.default(object);
@@ -100,6 +101,7 @@ impl Strategy for Generic {
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
+        drop_disabled_fields(new, Some(old));
         if part == Part::Status {
             metadata::keep_metadata(self.status_keeps, new, old);
         }
@@ -114,13 +116,13 @@ impl Strategy for Generic {
         }
     }
 
-    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
-        ResetFields::These(match part {
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
             Part::Main if self.resets_status => &["status"],
             Part::Status if self.status_keeps.is_empty() => &["spec"],
             Part::Status => &["metadata", "spec"],
             Part::Main | Part::Other(_) => &[],
-        })
+        }
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

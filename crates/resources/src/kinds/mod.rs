@@ -18,6 +18,7 @@ mod devices;
 mod disruption_budgets;
 mod endpoints;
 mod event;
+mod feature_gates;
 mod flow_control;
 mod generic;
 mod ingresses;

@@ -179,3 +179,38 @@ fn a_partial_event_converts_with_the_empty_fields_of_each_group() {
     events.strategy.from_stored(&mut event);
     assert_eq!(event.into_value(), partial);
 }
+
+#[test]
+fn fields_of_disabled_features_are_dropped_unless_in_use() {
+    let container = json!({"name": "c", "image": "busybox", "lifecycle": {"stopSignal": "SIGTERM"}});
+    let spec = json!({"containers": [container]});
+    assert!(!pod(spec.clone()).field("spec")["containers"][0].has("lifecycle"));
+
+    let workload = json!({"spec": {"template": {"spec": spec}}});
+    let has_signal =
+        |object: &Object| object.field("spec")["template"]["spec"]["containers"][0].has("lifecycle");
+    for resource in
+        ["apps/daemonsets", "apps/deployments", "apps/replicasets", "apps/statefulsets", "batch/jobs"]
+    {
+        let mut old = made(resource, &workload, json!({}));
+        assert!(!has_signal(&old), "{resource}");
+        let (new, _) = updated(resource, Part::Main, &old, workload.clone());
+        assert_eq!((has_signal(&new), new.generation()), (false, 1), "{resource}");
+        old.set_at(&["spec", "template", "spec"], spec.clone());
+        assert!(has_signal(&updated(resource, Part::Main, &old, json!({})).0), "{resource}");
+    }
+    let owner =
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "d", "uid": "d", "controller": true});
+    assert!(has_signal(&made(
+        "apps/replicasets",
+        &workload,
+        json!({"metadata": {"ownerReferences": [owner]}})
+    )));
+
+    let driver = made(
+        "storage.k8s.io/csidrivers",
+        &json!({"spec": {"preventPodSchedulingIfMissing": true}}),
+        json!({}),
+    );
+    assert!(!driver.field("spec").has("preventPodSchedulingIfMissing"));
+}

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::cells;
 use super::{pod, warnings};
 use crate::fields::{default_text, default_to, object_at, object_in, objects_in};
+use crate::kinds::feature_gates::drop_disabled_fields;
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
@@ -72,6 +73,7 @@ impl Strategy for Job {
     }
 
     fn prepare_create(&self, object: &mut Object) {
+        drop_disabled_fields(object, None);
         metadata::first_generation(object);
         object.set("status", json!({}));
         if object.field("spec").flag("manualSelector") {
@@ -96,6 +98,7 @@ impl Strategy for Job {
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
+        drop_disabled_fields(new, Some(old));
         if part == Part::Main {
             take_labels(new);
             metadata::raise_generation(new, old);

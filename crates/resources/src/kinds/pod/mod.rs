@@ -30,8 +30,9 @@ use serde_json::{Value, json};
 pub use qos::qos_class;
 
 use crate::fields::{default_to, objects_in};
+use crate::kinds::feature_gates::drop_disabled_fields;
 use crate::kinds::warnings;
-use crate::strategy::{Grace, ResetFields};
+use crate::strategy::Grace;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 
@@ -59,6 +60,7 @@ impl Strategy for Pod {
     }
 
     fn prepare_create(&self, object: &mut Object) {
+        drop_disabled_fields(object, None);
         metadata::first_generation(object);
         let mut status = json!({"phase": "Pending", "qosClass": qos_class(object)});
         if !object.field("spec").list("schedulingGates").is_empty() {
@@ -74,6 +76,7 @@ impl Strategy for Pod {
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
+        drop_disabled_fields(new, Some(old));
         match part {
             Part::Main => {
                 metadata::keep_other_parts(part, new, old);
@@ -103,14 +106,14 @@ impl Strategy for Pod {
         }
     }
 
-    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
-        ResetFields::These(match part {
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
             Part::Main => &["status"],
             Part::Status => &["metadata.deletionTimestamp", "metadata.ownerReferences", "spec"],
             // Upstream's strategies of `resize` and `ephemeralcontainers` have a
             // `GetResetFieldsFilter`, but their storage does not hand it to the field manager.
             Part::Other(_) => &[],
-        })
+        }
     }
 
     fn validate(&self, object: &Object) -> ErrorList {

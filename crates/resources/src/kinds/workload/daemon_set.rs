@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::fields::{default_text, default_to, identical, object_at};
+use crate::kinds::feature_gates::drop_disabled_fields;
 use crate::kinds::{cells, pod};
 use crate::report::Report;
 use crate::{Part, Strategy, metadata};
@@ -43,6 +44,7 @@ impl Strategy for DaemonSet {
     }
 
     fn prepare_create(&self, object: &mut Object) {
+        drop_disabled_fields(object, None);
         metadata::first_generation(object);
         let first = template_generation(object).to_string();
         object.set_at(&["metadata", "annotations", TEMPLATE_GENERATION], first);
@@ -57,6 +59,7 @@ impl Strategy for DaemonSet {
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
+        drop_disabled_fields(new, Some(old));
         if part == Part::Main {
             metadata::raise_generation(new, old);
         }

@@ -5,9 +5,9 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::fields::{default_text, default_to, object_at};
+use crate::kinds::feature_gates::drop_disabled_fields;
 use crate::kinds::{cells, pod};
 use crate::report::Report;
-use crate::strategy::ResetFields;
 use crate::{Part, Strategy, metadata};
 use api::json::Fields;
 
@@ -35,12 +35,14 @@ impl Strategy for Deployment {
     }
 
     fn prepare_create(&self, object: &mut Object) {
+        drop_disabled_fields(object, None);
         metadata::first_generation(object);
         object.set("status", json!({}));
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
+        drop_disabled_fields(new, Some(old));
         match part {
             Part::Main => {
                 metadata::raise_generation(new, old);
@@ -56,12 +58,12 @@ impl Strategy for Deployment {
         }
     }
 
-    fn reset_fields(&self, part: Part<'_>) -> ResetFields {
-        ResetFields::These(match part {
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
             Part::Main => &["status"],
             Part::Status => &["metadata.labels", "spec"],
             Part::Other(_) => &[],
-        })
+        }
     }
 
     fn validate(&self, object: &Object) -> ErrorList {
