@@ -44,9 +44,20 @@ mod workload;
 
 use std::sync::Arc;
 
+use api::Object;
 use api::schema::StructId;
 
-use crate::Strategy;
+use crate::{Descriptor, Strategy};
+
+/// The warnings that upstream's `PrepareForCreate` adds. Ask before [`Strategy::prepare_create`],
+/// which removes their cause.
+#[must_use]
+pub fn warnings_before_create(kind: &Descriptor, object: &Object) -> Vec<String> {
+    match (kind.group.as_str(), kind.resource.as_str()) {
+        ("", "pods") => warnings::on_app_armor_annotations(object),
+        _ => Vec::new(),
+    }
+}
 
 /// The behaviour of a built-in resource.
 pub(crate) fn strategy(group: &str, version: &str, resource: &str, shape: StructId) -> Arc<dyn Strategy> {

@@ -214,3 +214,30 @@ fn fields_of_disabled_features_are_dropped_unless_in_use() {
     );
     assert!(!driver.field("spec").has("preventPodSchedulingIfMissing"));
 }
+
+#[test]
+fn an_app_armor_annotation_without_its_field_gets_a_warning() {
+    const KEY: &str = "container.apparmor.security.beta.kubernetes.io/c";
+    let warning = format!(
+        "metadata.annotations[{KEY}]: deprecated since v1.30; use the \"appArmorProfile\" field instead"
+    );
+    let context = |profile: &str| json!({"appArmorProfile": {"type": profile}});
+    for (of_pod, of_container, is_warned) in [
+        (json!({}), json!({}), true),
+        (context("RuntimeDefault"), json!({}), true),
+        (context("Unconfined"), json!({}), false),
+        (json!({}), context("Unconfined"), false),
+    ] {
+        let spec = json!({"securityContext": of_pod, "containers": [{"name": "c", "securityContext": of_container}]});
+        let pod = json!({"metadata": {"annotations": {KEY: "unconfined"}}, "spec": spec});
+        let object = Object::from_value(pod.clone()).expect("an object");
+        let found = resources::kinds::warnings_before_create(&kind("pods"), &object);
+        assert_eq!(found, Vec::from_iter(is_warned.then(|| warning.clone())), "{pod}");
+        let template = Object::from_value(json!({"template": pod})).expect("an object");
+        assert_eq!(
+            kind("podtemplates").strategy.warnings(&template, None).len(),
+            usize::from(is_warned),
+            "{pod}"
+        );
+    }
+}

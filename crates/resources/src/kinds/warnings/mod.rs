@@ -12,7 +12,7 @@ use serde_json::Value;
 use api::json::Fields;
 use api::names;
 
-pub(super) use pods::{on_pod, on_template};
+pub(super) use pods::{on_app_armor_annotations, on_pod, on_template};
 
 /// Advice on a new or changed object, with the object as it was.
 pub(super) type Advice = fn(&Object, Option<&Object>) -> Vec<String>;

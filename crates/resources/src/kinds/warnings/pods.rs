@@ -4,7 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use api::Object;
 use api::field::shortened;
-use serde_json::Value;
+use component_rules::apparmor::profile_from_annotation;
+use serde_json::{Value, json};
 
 use super::{
     Deprecated, addresses, files, labels, on_annotations, on_bytes, on_claim_spec, on_host_name, on_kinds,
@@ -49,6 +50,17 @@ pub(in crate::kinds) fn on_pod(pod: &Object) -> Vec<String> {
     found
 }
 
+/// Warnings about a new Pod's AppArmor annotations, before they are copied to its fields.
+pub(in crate::kinds) fn on_app_armor_annotations(pod: &Object) -> Vec<String> {
+    let (annotations, spec) = (pod.field("metadata").field("annotations"), pod.field("spec"));
+    let has_any = pod.field("metadata").entries("annotations").any(|(key, _)| key.starts_with(APP_ARMOR));
+    if !has_any || spec.field("os").text("name") == "windows" {
+        return Vec::new();
+    }
+    let all = containers(spec, "spec");
+    all.iter().filter_map(|(container, _)| on_app_armor(container, annotations, spec, "")).collect()
+}
+
 /// Advice on a template at a path.
 pub(in crate::kinds) fn on_template(template: &Value, path: &str) -> Vec<String> {
     on_spec(template.field("metadata"), template.field("spec"), &format!("{path}."))
@@ -70,7 +82,10 @@ fn on_spec(meta: &Value, spec: &Value, at: &str) -> Vec<String> {
     }
     let containers = containers(spec, &path);
     for (container, path) in &containers {
-        found.extend(on_security(container, annotations, at));
+        found.extend(on_seccomp(container, annotations, at));
+        if !at.is_empty() {
+            found.extend(on_app_armor(container, annotations, spec, at));
+        }
         found.extend(on_container(container, path));
     }
     found.extend(on_ports(&containers));
@@ -168,20 +183,21 @@ fn on_names(spec: &Value, path: &str) -> Vec<String> {
     found
 }
 
-/// Annotations that were there before the fields.
-fn on_security(container: &Value, annotations: &Value, at: &str) -> Vec<String> {
-    let (security, name) = (container.field("securityContext"), container.text("name"));
-    let mut found = Vec::new();
-    let key = format!("{SECCOMP_CONTAINER}{name}");
-    if !security.has("seccompProfile") && annotations.has(&key) {
-        found.push(format!("{at}metadata.annotations[{key}]: {SECCOMP}"));
-    }
-    let key = format!("{APP_ARMOR}{name}");
-    if !at.is_empty() && !security.has("appArmorProfile") && annotations.has(&key) {
-        let text = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-        found.push(format!("{at}metadata.annotations[{key}]: {text}"));
-    }
-    found
+fn on_seccomp(container: &Value, annotations: &Value, at: &str) -> Option<String> {
+    let key = format!("{SECCOMP_CONTAINER}{}", container.text("name"));
+    (!container.field("securityContext").has("seccompProfile") && annotations.has(&key))
+        .then(|| format!("{at}metadata.annotations[{key}]: {SECCOMP}"))
+}
+
+/// An annotation is harmless if the container has the field, or the Pod has the same profile.
+fn on_app_armor(container: &Value, annotations: &Value, spec: &Value, at: &str) -> Option<String> {
+    let key = format!("{APP_ARMOR}{}", container.text("name"));
+    let profile = profile_from_annotation(annotations.field(&key).as_str()?);
+    let of_pod = spec.field("securityContext").field("appArmorProfile");
+    let is_harmless = container.field("securityContext").has("appArmorProfile")
+        || profile.is_some_and(|profile| json!(profile) == *of_pod);
+    let text = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
+    (!is_harmless).then(|| format!("{at}metadata.annotations[{key}]: {text}"))
 }
 
 fn on_container(container: &Value, path: &str) -> Vec<String> {
@@ -261,8 +277,6 @@ fn on_ports(containers: &[(&Value, String)]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
