@@ -36,6 +36,7 @@ mod rules;
 mod scaling;
 mod selectors;
 pub mod service;
+mod status_timestamps;
 mod storage;
 mod volume_sources;
 mod warnings;
@@ -48,6 +49,8 @@ use api::Object;
 use api::schema::StructId;
 
 use crate::{Descriptor, Strategy};
+
+pub use status_timestamps::set_status_timestamps;
 
 /// The warnings that upstream's `PrepareForCreate` adds. Ask before [`Strategy::prepare_create`],
 /// which removes their cause.

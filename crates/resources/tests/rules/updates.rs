@@ -241,3 +241,42 @@ fn an_app_armor_annotation_without_its_field_gets_a_warning() {
         );
     }
 }
+
+const BEFORE: &str = "2026-01-01T00:00:00Z";
+const NOW: &str = "2026-01-02T00:00:00Z";
+
+/// The status that is stored when `status` is written over that of `old`.
+fn stamped(resource: &str, old: &Object, status: Value) -> Value {
+    let (mut new, _) = updated(resource, Part::Status, old, json!({"status": status}));
+    let now = NOW.parse().expect("a time");
+    resources::kinds::set_status_timestamps(&kind(resource), Part::Status, &mut new, old, now);
+    new.field("status").clone()
+}
+
+#[test]
+fn a_volume_records_when_its_phase_changed() {
+    let old = made("persistentvolumes", &json!({}), json!({}));
+    let given = "2026-01-01T12:00:00Z";
+    for (status, expected) in [
+        (json!({"lastPhaseTransitionTime": null}), BEFORE),
+        (json!({"phase": "Bound"}), NOW),
+        (json!({"phase": "Bound", "lastPhaseTransitionTime": null}), NOW),
+        (json!({"phase": "Bound", "lastPhaseTransitionTime": given}), given),
+    ] {
+        assert_eq!(stamped("persistentvolumes", &old, status)["lastPhaseTransitionTime"], expected);
+    }
+}
+
+#[test]
+fn conditions_of_a_signing_request_get_their_times() {
+    let mut old = made(CSRS, &json!({}), json!({}));
+    old.set_at(
+        &["status", "conditions"],
+        json!([{"type": "A", "status": "True", "lastTransitionTime": BEFORE}]),
+    );
+    for (status, since) in [("True", BEFORE), ("False", NOW)] {
+        let found = stamped(CSRS, &old, json!({"conditions": [{"type": "A", "status": status}]}));
+        let condition = &found["conditions"][0];
+        assert_eq!([condition.text("lastUpdateTime"), condition.text("lastTransitionTime")], [NOW, since]);
+    }
+}
