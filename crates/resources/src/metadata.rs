@@ -24,6 +24,11 @@ pub(crate) const MAX_REPEATS: usize = 8;
 /// The largest sum of annotation keys and values, in bytes.
 pub const MAX_ANNOTATIONS: usize = 256 * 1024;
 
+/// The longest name of a field manager, in bytes.
+const MAX_MANAGER: usize = 128;
+/// The longest name of a subresource in `managedFields`, in bytes.
+const MAX_SUBRESOURCE: usize = 256;
+
 /// The metadata that upstream's `ResetObjectMetaForStatus` takes from the old object.
 pub(crate) const RESET_FOR_STATUS: &[&str] =
     &["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp", "generation"];
@@ -61,7 +66,13 @@ pub fn validate(descriptor: &Descriptor, object: &Object) -> ErrorList {
     }
     common(meta, &path, &mut errors);
     finalizers(meta, &path.child("finalizers"), &mut errors);
+    managed_fields(meta.list("managedFields"), &path.child("managedFields"), &mut errors);
     standard_finalizers(descriptor, meta, &path.child("finalizers"), &mut errors);
+    if errors.is_empty() {
+        // Whatever its kind allows, a name is part of a URL and of a storage key.
+        invalid_all(&path.child("generateName"), prefix, names::path_segment(prefix, true), &mut errors);
+        invalid_all(&path.child("name"), name, names::path_segment(name, false), &mut errors);
+    }
     errors
 }
 
@@ -71,6 +82,7 @@ pub fn validate_update(descriptor: &Descriptor, new: &Object, old: &Object) -> E
     let mut errors = ErrorList::new();
     let path = Path::new("metadata");
     let (new, old) = (new.field("metadata"), old.field("metadata"));
+    errors.extend(ratcheted(new, old, &path));
     if old.has("deletionTimestamp") {
         let known: HashSet<&Value> = old.list("finalizers").iter().collect();
         let mut extra: Vec<&str> = new
@@ -80,6 +92,7 @@ pub fn validate_update(descriptor: &Descriptor, new: &Object, old: &Object) -> E
             .filter_map(Value::as_str)
             .collect();
         extra.sort_unstable();
+        extra.dedup();
         if !extra.is_empty() {
             let detail = format!(
                 "no new finalizers can be added if the object is being deleted, found new finalizers {}",
@@ -116,6 +129,66 @@ pub fn validate_update(descriptor: &Descriptor, new: &Object, old: &Object) -> E
     errors
 }
 
+/// The errors in `generateName`, finalizers and managed fields that the old metadata does not have.
+/// Earlier releases stored them unchecked, and such an object must stay updatable and deletable.
+fn ratcheted(new: &Value, old: &Value, path: &Path<'_>) -> ErrorList {
+    fn key(error: &FieldError) -> (String, String) {
+        let value = error.value.as_ref().and_then(Value::as_str).unwrap_or_default();
+        (value.to_owned(), error.detail.clone())
+    }
+    let validate = |meta: &Value| {
+        let (mut errors, prefix) = (ErrorList::new(), meta.text("generateName"));
+        invalid_all(&path.child("generateName"), prefix, names::path_segment(prefix, true), &mut errors);
+        finalizers(meta, &path.child("finalizers"), &mut errors);
+        managed_fields(meta.list("managedFields"), &path.child("managedFields"), &mut errors);
+        errors
+    };
+    let mut errors = validate(new);
+    if !errors.is_empty() {
+        let stored: HashSet<(String, String)> = validate(old).iter().map(key).collect();
+        errors.retain(|error| !stored.contains(&key(error)));
+    }
+    errors
+}
+
+/// Upstream's `ValidateManagedFields`.
+fn managed_fields(entries: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
+    for (index, entry) in entries.iter().enumerate() {
+        let at = path.index(index);
+        let (operation, format, manager) =
+            (entry.text("operation"), entry.text("fieldsType"), entry.text("manager"));
+        if !matches!(operation, "Apply" | "Update") {
+            errors.push(FieldError::invalid(
+                &at.child("operation"),
+                operation,
+                "must be `Apply` or `Update`",
+            ));
+        }
+        if !matches!(format, "" | "FieldsV1") {
+            errors.push(FieldError::invalid(&at.child("fieldsType"), format, "must be `FieldsV1`"));
+        }
+        if manager.len() > MAX_MANAGER {
+            errors.push(FieldError::too_long(&at.child("manager"), MAX_MANAGER));
+        }
+        let unprintable = manager.char_indices().filter(|(_, character)| !is_printable(*character));
+        for (position, character) in unprintable.take(MAX_REPEATS) {
+            let detail = format!("invalid character U+{:04X} (at position {position})", u32::from(character));
+            errors.push(FieldError::invalid(&at.child("manager"), manager, detail));
+        }
+        if entry.text("subresource").len() > MAX_SUBRESOURCE {
+            errors.push(FieldError::too_long(&at.child("subresource"), MAX_SUBRESOURCE));
+        }
+    }
+}
+
+/// Go's `unicode.IsPrint`. Rust escapes the same characters, and a combining mark that comes first.
+fn is_printable(character: char) -> bool {
+    if character.is_ascii() {
+        return !character.is_ascii_control();
+    }
+    format!("a{character}").escape_debug().count() == 2
+}
+
 /// Of most groups, a finalizer without a domain must be one that every cluster knows.
 fn standard_finalizers(descriptor: &Descriptor, meta: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     const FREE: [&str; 6] = [
@@ -140,7 +213,7 @@ fn standard_finalizers(descriptor: &Descriptor, meta: &Value, path: &Path<'_>, e
     }
 }
 
-fn common(meta: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+pub(crate) fn common(meta: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     labels(meta.field("labels"), &path.child("labels"), errors);
     annotations(meta.field("annotations"), &path.child("annotations"), errors);
     owners(meta.list("ownerReferences"), &path.child("ownerReferences"), errors);
@@ -217,7 +290,7 @@ fn owners(owners: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
     }
 }
 
-fn finalizers(meta: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+pub(crate) fn finalizers(meta: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let list: Vec<&str> = meta.list("finalizers").iter().filter_map(Value::as_str).collect();
     for name in &list {
         invalid_all(path, name, names::qualified(name), errors);

@@ -72,3 +72,57 @@ fn what_may_not_change_is_named() {
         "metadata.finalizers: Forbidden: no new finalizers can be added if the object is being deleted, found new finalizers []string{\"a.b/c\"}"
     );
 }
+
+#[test]
+fn managed_fields_entries_are_validated() {
+    let entry = |entry: Value| errors(json!({"name": "a", "namespace": "n", "managedFields": [entry]}));
+    assert_eq!(entry(json!({"operation": "Apply", "manager": "e\u{301} \"x\""})), Vec::<String>::new());
+    for (value, expected) in [
+        (json!({}), "operation: Invalid value: \"\": must be `Apply` or `Update`"),
+        (
+            json!({"operation": "Update", "fieldsType": "V2"}),
+            "fieldsType: Invalid value: \"V2\": must be `FieldsV1`",
+        ),
+        (
+            json!({"operation": "Update", "manager": "m".repeat(129)}),
+            "manager: Too long: may not be more than 128 bytes",
+        ),
+        (
+            json!({"operation": "Update", "manager": "a\n"}),
+            "manager: Invalid value: \"a\\n\": invalid character U+000A (at position 1)",
+        ),
+        (
+            json!({"operation": "Update", "subresource": "s".repeat(257)}),
+            "subresource: Too long: may not be more than 256 bytes",
+        ),
+    ] {
+        assert_eq!(entry(value), [format!("metadata.managedFields[0].{expected}")]);
+    }
+}
+
+#[test]
+fn an_update_may_keep_invalid_metadata_but_not_add_it() {
+    let catalogue = Catalogue::built_in();
+    let kind = catalogue.find("", "v1", "configmaps").expect("config maps");
+    let valid = object(json!({"name": "a", "namespace": "n", "resourceVersion": "1"}));
+    for (field, value) in [
+        ("finalizers", json!(["example.com/not valid"])),
+        ("finalizers", json!(["orphan", "foregroundDeletion"])),
+        ("generateName", json!("a/")),
+        ("managedFields", json!([{"operation": "Update", "manager": "a\n"}])),
+    ] {
+        let mut invalid = valid.clone();
+        invalid.set_at(&["metadata", field], value);
+        assert_eq!(validate_update(kind, &invalid, &valid).len(), 1, "{invalid:?}");
+        assert_eq!(validate_update(kind, &invalid, &invalid), ErrorList::new());
+    }
+}
+
+#[test]
+fn every_name_is_a_path_segment() {
+    let catalogue = Catalogue::built_in();
+    let kind = catalogue.find("certificates.k8s.io", "v1", "certificatesigningrequests").expect("built in");
+    let found: Vec<String> =
+        validate(kind, &object(json!({"name": "a/b"}))).iter().map(ToString::to_string).collect();
+    assert_eq!(found, ["metadata.name: Invalid value: \"a/b\": may not contain '/'"]);
+}
