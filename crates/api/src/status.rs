@@ -376,7 +376,7 @@ impl Status {
         let text = |of: &Value, key: &str| of.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         let success = text(value, "status") == "Success";
         let code = value.get("code").and_then(Value::as_u64).and_then(|code| u16::try_from(code).ok());
-        let details = value.get("details").map(|details| {
+        let details = value.get("details").filter(|details| details.is_object()).map(|details| {
             let causes =
                 details.get("causes").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
             let retry = details.get("retryAfterSeconds").and_then(Value::as_u64).unwrap_or_default();

@@ -134,7 +134,7 @@ impl Webhooks {
                     .post(to, body, webhook.timeout)
                     .await
                     .map_err(|error| format!("failed to call webhook: {error}"))
-                    .and_then(|answer| review::answer(&answer, &uid, webhook.version))
+                    .and_then(|answer| review::answer(&answer, &uid, webhook.version, step))
             }
         };
         let fails_closed = matches!(webhook.on_failure, OnFailure::Fail);
@@ -292,7 +292,9 @@ fn denied_by(name: &str, given: &Value) -> Status {
         (message, _) => format!("{by}: {message}"),
     };
     let code = given["code"].as_u64().and_then(|code| u16::try_from(code).ok()).unwrap_or(0);
-    let mut status = Status::from_json(given).unwrap_or_else(|| Status::new(Reason::Unknown, ""));
+    // A Status inside a review needs no `kind`, and controller-runtime sends none.
+    let typed = serde_json::json!({"kind": "Status", "reason": given["reason"], "details": given["details"]});
+    let mut status = Status::from_json(&typed).unwrap_or_else(|| Status::new(Reason::Unknown, ""));
     // A refusal is never a success.
     status.code = if code < 400 { 400 } else { code };
     status.message = message;
@@ -334,5 +336,15 @@ mod tests {
                 "{given}"
             );
         }
+    }
+
+    #[test]
+    fn a_denial_keeps_its_reason_and_details() {
+        let cause = json!({"reason": "FieldValueRequired", "message": "Required value", "field": "spec.a"});
+        let details = json!({"name": "n", "kind": "Widget", "causes": [cause], "retryAfterSeconds": 3});
+        let status = denied_by("h.x.io", &json!({"code": 422, "reason": "Invalid", "details": details}));
+        assert_eq!((status.code, status.reason), (422, Reason::Invalid));
+        assert_eq!(status.to_json()["details"], details);
+        assert_eq!(denied_by("h.x.io", &json!({"reason": "Forbidden"})).details, None);
     }
 }
