@@ -47,6 +47,8 @@ mod tolerations;
 mod volume_restore;
 mod webhook;
 
+use std::collections::BTreeMap;
+
 use api::{Object, Status};
 use futures::future::BoxFuture;
 use resources::Descriptor;
@@ -113,6 +115,8 @@ pub struct Late {
     /// Whether they do so now.
     is_again: bool,
     policies: policy::Invoked,
+    /// The webhooks that may be reinvoked, each with the object as it left it.
+    webhooks: BTreeMap<String, Option<Object>>,
     /// The revision of the Namespace that `NamespaceLifecycle` found active.
     pub(crate) namespace_revision: Option<u64>,
 }
@@ -189,11 +193,15 @@ impl Chain {
     /// The first refusal.
     pub async fn mutate(&self, request: &mut Request<'_>) -> Result<(), Status> {
         request_metrics::update(|sample| sample.is_dry_run = request.dry_run);
-        self.run(Step::Mutate, request, false).await?;
+        self.run(Step::Mutate, request, &self.plugins).await?;
         if std::mem::take(&mut request.late.is_changed) {
             request.late.is_again = true;
             // A container that a webhook added needs its token too.
-            self.run(Step::Mutate, request, true).await?;
+            self.run(Step::Mutate, request, &self.plugins).await?;
+        }
+        if std::mem::take(&mut request.late.is_changed) {
+            // No webhook may forge the requester of a CertificateSigningRequest or the grant of a volume.
+            self.run(Step::Mutate, request, &self.plugins[..plugins::OWN_PLUGINS]).await?;
         }
         Ok(())
     }
@@ -203,16 +211,23 @@ impl Chain {
     /// # Errors
     /// The first refusal.
     pub async fn validate(&self, request: &mut Request<'_>) -> Result<(), Status> {
-        self.run(Step::Validate, request, false).await
+        self.run(Step::Validate, request, &self.plugins).await
     }
 
-    async fn run(&self, step: Step, request: &mut Request<'_>, is_reinvocation: bool) -> Result<(), Status> {
+    async fn run(
+        &self,
+        step: Step,
+        request: &mut Request<'_>,
+        plugins: &[(Box<dyn Plugin>, PluginMetrics)],
+    ) -> Result<(), Status> {
+        let is_reinvocation = step == Step::Mutate && request.late.is_again;
         let step_timer = Timer::start(step, request.operation);
         let mut timer = Timer::start(step, request.operation);
         let mut result = Ok(());
-        for (plugin, metrics) in
-            self.plugins.iter().filter(|(plugin, _)| !(is_reinvocation && plugin.is_last_word()))
-        {
+        for (plugin, metrics) in plugins {
+            if is_reinvocation && plugin.is_last_word() {
+                continue;
+            }
             if plugin.resource().is_some_and(|resource| resource != request.kind.resource) {
                 continue;
             }

@@ -58,6 +58,8 @@ enum Behind {
 
 use Behind::{Gated, Registry};
 
+/// The number of Corten's own plugins, which always run and come first in the chain.
+pub(super) const OWN_PLUGINS: usize = 3;
 const QUOTA: &str = "ResourceQuota";
 const IMAGE_POLICY: &str = "ImagePolicyWebhook";
 
@@ -294,7 +296,7 @@ impl Choice {
             Behind::Configured(make) => Some((make(dependencies, configuration), PluginMetrics::new(name))),
             Registry | Gated => None,
         });
-        let always: [Box<dyn Plugin>; 3] = [
+        let always: [Box<dyn Plugin>; OWN_PLUGINS] = [
             Box::new(Requester),
             Box::new(DeviceAdminAccess::new(dependencies.cache())),
             Box::new(VolumeRestore::new(dependencies.cache(), dependencies.authorizer())),
@@ -316,10 +318,6 @@ struct Judging(Webhooks);
 impl Plugin for Changing {
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         self.0.mutate(request)
-    }
-
-    fn is_last_word(&self) -> bool {
-        self.0.is_last_word()
     }
 }
 

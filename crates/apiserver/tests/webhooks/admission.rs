@@ -158,3 +158,31 @@ async fn selectors_leave_others_alone() {
         "admission webhook \"no.x.io\" denied the request without explanation"
     );
 }
+
+/// Rules for every operation on resources of any group.
+fn on(resources: &[&str]) -> Value {
+    json!({"rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": resources}]})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_is_reinvoked_after_a_built_in_plugin_has_changed_the_object() {
+    let server = Server::start(|_, asked| match asked["object"]["metadata"]["labels"]["seen"].as_str() {
+        None => patch(json!([
+            {"op": "add", "path": "/metadata/labels", "value": {"seen": "once"}},
+            {"op": "remove", "path": "/spec/tolerations"},
+        ])),
+        Some(_) => patch(json!([{"op": "add", "path": "/metadata/labels/seen", "value": "twice"}])),
+    })
+    .await;
+    let (_plane, rest) = plane().await;
+    let accounts = "/api/v1/namespaces/default/serviceaccounts";
+    rest.post(accounts, &json!({"metadata": {"name": "default"}})).await.expect("answers");
+    settle(&rest, accounts).await;
+    let mut again = on(&["pods"]);
+    again["reinvocationPolicy"] = json!("IfNeeded");
+    register(&rest, MUTATING, "a", vec![webhook(&server, "a", "/", again)]).await;
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let made = rest.post("/api/v1/namespaces/default/pods", &pod).await.expect("answers").json();
+    assert_eq!(made["metadata"]["labels"]["seen"], "twice", "{made}");
+    assert_eq!(server.hook.asked.lock().len(), 2);
+}

@@ -5,6 +5,7 @@
 //! their registrations' names; validating ones all at once. Start reading in
 //! [`Webhooks`], then [`registration`] for whom a webhook wants to see.
 
+mod annotations;
 mod registration;
 mod review;
 
@@ -22,7 +23,6 @@ use super::matching::namespace_labels;
 use super::metrics::{Step, Timer};
 use super::{Dependencies, Plugin, Request};
 use crate::egress::EgressClient;
-use crate::filters::audit;
 use crate::filters::authz::Authorizer;
 use crate::kinds::Kinds;
 use crate::storage::watch_cache::{Selected, WatchCache};
@@ -86,18 +86,6 @@ impl Webhooks {
         }
     }
 
-    /// Those who want to see a request, and as what.
-    fn wanted<'w>(&self, all: &'w [Webhook], request: &Request<'_>) -> Vec<(&'w Webhook, Seen)> {
-        // Nobody can lock themselves out by a webhook on webhooks.
-        if all.is_empty() || request.kind.group == GROUP {
-            return Vec::new();
-        }
-        let labels = namespace_labels(&self.cache, request);
-        let wanted =
-            |webhook: &'w Webhook| Some((webhook, webhook.wants(request, labels.as_ref(), &self.kinds)?));
-        all.iter().filter_map(wanted).collect()
-    }
-
     /// Whether a webhook's match conditions hold.
     fn meets_conditions(&self, webhook: &Webhook, request: &Request<'_>) -> Result<bool, Status> {
         if webhook.conditions.is_empty() {
@@ -116,9 +104,6 @@ impl Webhooks {
 
     /// Calls one webhook; a failure that it lets pass gives an empty answer.
     async fn call(&self, step: Step, webhook: &Webhook, request: &Request<'_>) -> Verdict {
-        if !self.meets_conditions(webhook, request)? {
-            return Ok(review::Answer::default());
-        }
         if request.dry_run && !webhook.allows_dry_run {
             return Err(Status::bad_request(format!(
                 "admission webhook {:?} does not support dry run",
@@ -154,132 +139,155 @@ impl Webhooks {
         }
     }
 
-    /// Calls the mutating webhooks, those that ask for it a second time if others
-    /// changed the object after them.
+    /// Calls the mutating webhooks. When the chain runs again, only those with `reinvocationPolicy: IfNeeded`
+    /// are called, and only if the object changed after their call.
     async fn mutate_all(&self, request: &mut Request<'_>) -> Result<(), Status> {
         let all = self.mutating.now(&self.cache);
-        if all.is_empty() {
+        if is_exempt(&all, request) {
             return Ok(());
         }
-        // For each webhook called: its name, and the object as it left it.
-        let mut left: Vec<(String, Option<Object>)> = Vec::new();
-        for round in 0..2 {
-            for (webhook, seen) in self.wanted(&all, request) {
-                let before = left.iter().position(|(name, _)| *name == webhook.id);
-                match before {
-                    _ if round == 0 => {}
-                    Some(at) if webhook.is_reinvoked && left[at].1 != request.object => {}
-                    _ => continue,
-                }
-                let index = all.iter().position(|one| one.id == webhook.id).unwrap_or(0);
-                let place = format!("round_{round}_index_{index}");
-                match seen {
-                    Seen::Own => self.ask(webhook, &place, request).await?,
-                    Seen::Other(kind) => {
-                        let mut turned = self.equivalents.request(request, &kind).await?;
-                        self.ask(webhook, &place, &mut turned).await?;
+        let round = usize::from(request.late.is_again);
+        let mut labels = namespace_labels(&self.cache, request);
+        for (index, webhook) in all.iter().enumerate() {
+            let left = request.late.webhooks.get(&webhook.id);
+            if request.late.is_again && left.is_none_or(|left| *left == request.object) {
+                continue;
+            }
+            // An earlier webhook may have changed the labels that the selectors look at.
+            if request.is("", "namespaces", "") {
+                labels = namespace_labels(&self.cache, request);
+            }
+            let Some(seen) = webhook.wants(request, labels.as_ref(), &self.kinds) else { continue };
+            let place = format!("round_{round}_index_{index}");
+            let is_called = match seen {
+                Seen::Own => self.mutate_with(webhook, &place, request).await?,
+                Seen::Other(kind) => {
+                    let mut turned = self.equivalents.request(request, &kind).await?;
+                    let called = self.mutate_with(webhook, &place, &mut turned).await;
+                    if turned.late.is_changed {
                         self.equivalents.take_back(request, turned).await?;
+                    } else {
+                        request.warnings.append(&mut turned.warnings);
                     }
+                    called?
                 }
-                match before {
-                    Some(at) => left[at].1.clone_from(&request.object),
-                    None => left.push((webhook.id.clone(), request.object.clone())),
-                }
+            };
+            if is_called && webhook.is_reinvoked {
+                request.late.webhooks.insert(webhook.id.clone(), request.object.clone());
             }
         }
         Ok(())
     }
 
-    /// Lets one mutating webhook change a request.
-    async fn ask(&self, webhook: &Webhook, place: &str, request: &mut Request<'_>) -> Result<(), Status> {
+    /// Lets one mutating webhook change a request; false if its match conditions do not hold.
+    async fn mutate_with(
+        &self,
+        webhook: &Webhook,
+        place: &str,
+        request: &mut Request<'_>,
+    ) -> Result<bool, Status> {
+        if !self.meets_conditions(webhook, request)? {
+            return Ok(false);
+        }
         let verdict = self.call(Step::Mutate, webhook, request).await;
-        if let Ok(answer) = &verdict {
-            record(webhook, answer, "mutating", place);
-        }
-        let patch = verdict.as_ref().ok().and_then(|answer| answer.patch.as_deref());
-        let is_changed = patch.is_some_and(|patch| patch != b"[]");
-        self.take(webhook, verdict, request)?;
-        record_mutation(webhook, place, is_changed);
-        Ok(())
-    }
-
-    /// Takes a mutating webhook's answer over.
-    fn take(&self, webhook: &Webhook, verdict: Verdict, request: &mut Request<'_>) -> Result<(), Status> {
-        let answer = verdict?;
-        request.warnings.extend(answer.warnings.clone());
-        if let Some(denied) = &answer.denied {
-            return Err(denied_by(&webhook.name, denied));
-        }
-        let Some(patch) = &answer.patch else { return Ok(()) };
-        let Some(object) = request.object.take() else {
-            let why = format!(
-                "admission webhook {:?} attempted to modify the object, which is not supported for this operation",
-                webhook.name
-            );
-            return Err(Status::internal(why));
-        };
-        let failed = |error: String| {
-            Status::internal(format!(
-                "failed calling webhook {:?}: received an invalid patch: {error}",
-                webhook.name
-            ))
-        };
-        let mut value = object.into_value();
-        api::patch::json_patch(&mut value, patch).map_err(|error| failed(error.to_string()))?;
-        let mut object = Object::from_value(value).map_err(|error| failed(error.to_string()))?;
-        request.normalize(&mut object).map_err(failed)?;
-        request.object = Some(object);
-        request.late.is_changed = true;
-        Ok(())
-    }
-
-    async fn validate_all(&self, request: &mut Request<'_>) -> Result<(), Status> {
-        let all = self.validating.now(&self.cache);
-        let verdicts = {
-            let request = &*request;
-            let wanted = self.wanted(&all, request);
-            let calls = wanted.into_iter().map(|(webhook, seen)| async move {
-                let verdict = match seen {
-                    Seen::Own => self.call(Step::Validate, webhook, request).await,
-                    Seen::Other(kind) => {
-                        self.call(Step::Validate, webhook, &self.equivalents.request(request, &kind).await?)
-                            .await
-                    }
-                };
-                verdict.map(|answer| (webhook, answer))
-            });
-            join_all(calls).await
-        };
-        for (index, verdict) in verdicts.into_iter().enumerate() {
-            let (webhook, answer) = verdict?;
-            record(webhook, &answer, "validating", &format!("round_0_index_{index}"));
+        let changed = verdict.and_then(|answer| {
+            annotations::record_response(webhook, &answer, "mutation", place);
             request.warnings.extend(answer.warnings);
             if let Some(denied) = &answer.denied {
                 return Err(denied_by(&webhook.name, denied));
             }
+            let Some(patch) = &answer.patch else { return Ok(false) };
+            let is_changed = apply_patch(webhook, patch, request)?;
+            annotations::record_patch(webhook, place, patch);
+            Ok(is_changed)
+        });
+        annotations::record_mutation(webhook, place, matches!(changed, Ok(true)));
+        request.late.is_changed |= changed?;
+        Ok(true)
+    }
+
+    async fn validate_all(&self, request: &mut Request<'_>) -> Result<(), Status> {
+        let all = self.validating.now(&self.cache);
+        if is_exempt(&all, request) {
+            return Ok(());
         }
-        Ok(())
+        let verdicts = self.call_validating(&all, request).await?;
+        let mut refusal = None;
+        for (index, (webhook, verdict)) in verdicts.into_iter().enumerate() {
+            let refused = match verdict {
+                Ok(answer) => {
+                    annotations::record_response(
+                        webhook,
+                        &answer,
+                        "validating",
+                        &format!("round_0_index_{index}"),
+                    );
+                    request.warnings.extend(answer.warnings);
+                    answer.denied.map(|denied| denied_by(&webhook.name, &denied))
+                }
+                Err(status) => Some(status),
+            };
+            refusal = refusal.or(refused);
+        }
+        refusal.map_or(Ok(()), Err)
+    }
+
+    /// Calls the matching webhooks at once. None is called if a match condition fails closed.
+    async fn call_validating<'w>(
+        &self,
+        all: &'w [Webhook],
+        request: &Request<'_>,
+    ) -> Result<Vec<(&'w Webhook, Verdict)>, Status> {
+        let labels = namespace_labels(&self.cache, request);
+        let mut wanted: Vec<(&Webhook, Seen)> = Vec::new();
+        for webhook in all {
+            wanted.extend(webhook.wants(request, labels.as_ref(), &self.kinds).map(|seen| (webhook, seen)));
+        }
+        let mut matching = Vec::new();
+        for (webhook, seen) in &wanted {
+            let turned = match seen {
+                Seen::Own => None,
+                Seen::Other(kind) => Some(self.equivalents.request(request, kind).await?),
+            };
+            if self.meets_conditions(webhook, turned.as_ref().unwrap_or(request))? {
+                matching.push((*webhook, turned));
+            }
+        }
+        let mut calls = Vec::new();
+        for (webhook, turned) in &matching {
+            calls.push(self.call(Step::Validate, webhook, turned.as_ref().unwrap_or(request)));
+        }
+        let verdicts = join_all(calls).await;
+        Ok(matching.iter().map(|(webhook, _)| *webhook).zip(verdicts).collect())
     }
 }
 
-/// Notes in the request's record what a webhook said of it.
-fn record(webhook: &Webhook, answer: &review::Answer, sort: &str, place: &str) {
-    for (key, value) in &answer.annotations {
-        audit::annotate(format!("{}/{key}", webhook.name), || value.clone());
-    }
-    if answer.has_failed {
-        let key = format!("failed-open.{sort}.webhook.admission.k8s.io/{place}");
-        audit::annotate(key, || webhook.name.clone());
-    }
+/// Nobody can lock themselves out by a webhook on webhook configurations.
+fn is_exempt(all: &[Webhook], request: &Request<'_>) -> bool {
+    all.is_empty() || request.kind.group == GROUP
 }
 
-/// Notes in the request's record whether a webhook changed its object.
-fn record_mutation(webhook: &Webhook, place: &str, mutated: bool) {
-    audit::annotate(format!("mutation.webhook.admission.k8s.io/{place}"), || {
-        let registration = webhook.id.split('/').next().unwrap_or_default();
-        serde_json::json!({"configuration": registration, "webhook": webhook.name, "mutated": mutated})
-            .to_string()
-    });
+/// Applies a webhook's patch, and returns whether it changed the object.
+fn apply_patch(webhook: &Webhook, patch: &[u8], request: &mut Request<'_>) -> Result<bool, Status> {
+    let Some(before) = &request.object else {
+        return Err(Status::internal(format!(
+            "admission webhook {:?} attempted to modify the object, which is not supported for this operation",
+            webhook.name
+        )));
+    };
+    let failed = |error: String| {
+        Status::internal(format!(
+            "failed calling webhook {:?}: received an invalid patch: {error}",
+            webhook.name
+        ))
+    };
+    let mut value = before.clone().into_value();
+    api::patch::json_patch(&mut value, patch).map_err(|error| failed(error.to_string()))?;
+    let mut object = Object::from_value(value).map_err(|error| failed(error.to_string()))?;
+    request.normalize(&mut object).map_err(failed)?;
+    let is_changed = object != *before;
+    request.object = Some(object);
+    Ok(is_changed)
 }
 
 /// The status for a refusal, made of the one that the webhook gave.
@@ -302,10 +310,6 @@ fn denied_by(name: &str, given: &Value) -> Status {
 }
 
 impl Plugin for Webhooks {
-    fn is_last_word(&self) -> bool {
-        true
-    }
-
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(self.mutate_all(request))
     }

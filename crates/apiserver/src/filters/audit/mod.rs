@@ -486,6 +486,15 @@ pub(crate) fn annotate(key: impl Into<String>, value: impl FnOnce() -> String) {
     });
 }
 
+/// Like [`annotate`], at the levels `Request` and `RequestResponse` only.
+pub(crate) fn annotate_at_request_level(key: String, value: impl FnOnce() -> String) {
+    with(|record| {
+        if record.decision.level >= Level::Request {
+            record.event.lock().annotations.entry(key).or_insert_with(value);
+        }
+    });
+}
+
 /// Like [`annotate`], even before the record has begun.
 pub(crate) fn annotate_authentication(key: &str, value: String) {
     let Some(visit) = current() else { return };
