@@ -54,7 +54,7 @@ use futures::future::BoxFuture;
 use resources::Descriptor;
 
 use crate::filters::metrics as request_metrics;
-use crate::request::Caller;
+use crate::request::{Caller, warnings};
 use metrics::{PluginMetrics, Step, Timer};
 
 pub use configuration::Configuration;
@@ -239,6 +239,10 @@ impl Chain {
             }
         }
         step_timer.record_step(result.is_err());
+        // Only a successful create or update has a result that carries its warnings.
+        if result.is_err() || matches!(request.operation, Operation::Connect | Operation::Delete) {
+            warnings::add(&request.warnings);
+        }
         result
     }
 }

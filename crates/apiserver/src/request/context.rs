@@ -24,6 +24,8 @@ pub(crate) struct RequestContext {
     pub(super) client: Mutex<Option<(Arc<User>, RequestClient)>>,
     /// The options of a write, as the client gave them.
     pub(super) options: Mutex<Map<String, Value>>,
+    /// Warnings that do not travel with the result of a write.
+    pub(super) warnings: Mutex<Vec<String>>,
     /// What the request was authorized to do, and as whom.
     pub(crate) allowed: Mutex<Option<(Arc<User>, RequestAttributes)>>,
     /// The audit record, if there is an audit log. Its type is private to the audit filter.

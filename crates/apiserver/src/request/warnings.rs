@@ -1,6 +1,8 @@
-//! Limits on the warnings of one response, as in upstream's warning recorder.
+//! The warnings of one response and their limits, as in upstream's warning recorder.
 
 use std::collections::HashSet;
+
+use super::context::RequestContext;
 
 /// The unknown and duplicate fields that a response names.
 pub(crate) const MAX_FIELD_ERRORS: usize = 100;
@@ -8,6 +10,24 @@ pub(crate) const MAX_FIELD_ERRORS: usize = 100;
 const MAX_TOTAL: usize = 4096;
 /// The characters of one warning that is cut.
 const MAX_EACH: usize = 256;
+
+/// Adds warnings to the response of the request being served, whether it succeeds or fails.
+pub(crate) fn add(warnings: &[String]) {
+    if warnings.is_empty() {
+        return;
+    }
+    // The server's own writes have no client to warn.
+    RequestContext::with(|context| {
+        let mut all = context.warnings.lock();
+        all.extend_from_slice(warnings);
+        limit(&mut all);
+    });
+}
+
+/// Takes the warnings that were added.
+pub(crate) fn take() -> Vec<String> {
+    RequestContext::with(|context| std::mem::take(&mut *context.warnings.lock())).unwrap_or_default()
+}
 
 /// Removes repeated warnings. If the rest are too long together, cuts each and drops the last ones.
 pub(crate) fn limit(warnings: &mut Vec<String>) {

@@ -186,3 +186,26 @@ async fn a_webhook_is_reinvoked_after_a_built_in_plugin_has_changed_the_object()
     assert_eq!(made["metadata"]["labels"]["seen"], "twice", "{made}");
     assert_eq!(server.hook.asked.lock().len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warnings_come_with_denials_deletes_and_connections() {
+    let server = Server::start(
+        |path, asked| json!({"allowed": path == "/b" || asked["name"] != "denied", "warnings": [path]}),
+    )
+    .await;
+    let (_plane, rest) = plane().await;
+    let hooks =
+        ["a", "b"].map(|name| webhook(&server, name, &format!("/{name}"), on(&["configmaps", "pods/exec"])));
+    register(&rest, VALIDATING, "v", hooks.into()).await;
+    for (answer, code) in [
+        (rest.post(MAPS, &map("denied")).await, 400),
+        (rest.post(MAPS, &map("m")).await, 201),
+        (rest.delete(&format!("{MAPS}/m")).await, 200),
+        (rest.get("/api/v1/namespaces/default/pods/absent/exec?command=ls").await, 404),
+    ] {
+        let answer = answer.expect("answers");
+        let warnings: Vec<&str> =
+            answer.headers.get_all("warning").iter().map(|value| value.to_str().expect("text")).collect();
+        assert_eq!((answer.code, warnings), (code, vec![r#"299 - "/a""#, r#"299 - "/b""#]));
+    }
+}

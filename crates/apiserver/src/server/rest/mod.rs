@@ -132,6 +132,7 @@ impl Rest {
         let answered = self.entered(request, (parsed, &asked), query, &entered).await;
         let mut response =
             answered.unwrap_or_else(|status| failure_in(negotiate::of_failure(accept.as_ref()), &status));
+        response::warn(&mut response, &crate::request::warnings::take());
         response::warn(&mut response, deprecation.as_slice());
         if let Some(flow) = entered.flow() {
             response::tell_flow(&mut response, &flow);

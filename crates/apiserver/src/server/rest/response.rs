@@ -131,7 +131,9 @@ pub(crate) fn tell_flow(response: &mut Response<HttpResponse>, flow: &Flow) {
 pub(crate) fn warn(response: &mut Response<HttpResponse>, warnings: &[String]) {
     for warning in warnings {
         let quoted = warning.replace('\\', "\\\\").replace('"', "\\\"").replace(['\r', '\n'], " ");
-        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{quoted}\"")) {
+        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{quoted}\""))
+            && !response.headers().get_all(header::WARNING).iter().any(|known| *known == value)
+        {
             response.headers_mut().append(header::WARNING, value);
         }
     }
