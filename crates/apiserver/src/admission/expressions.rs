@@ -114,7 +114,7 @@ impl Variables for About<'_> {
                     version: "*".to_owned(),
                     resource: self.request.kind.resource.clone(),
                     subresource: self.request.subresource.to_owned(),
-                    namespace: self.request.namespace.to_owned(),
+                    namespace: reported_namespace(self.request).to_owned(),
                     name: self.request.name.to_owned(),
                     ..RequestAttributes::default()
                 };
@@ -167,13 +167,18 @@ pub(super) fn attributes(of: &Request<'_>) -> Value {
         ("subResource", of.subresource),
         ("requestSubResource", of.subresource),
         ("name", of.name),
-        ("namespace", of.namespace),
+        ("namespace", reported_namespace(of)),
     ] {
         if !value.is_empty() {
             asked[name] = value.into();
         }
     }
     asked
+}
+
+/// A request for a Namespace is inside that namespace.
+fn reported_namespace<'r>(of: &Request<'r>) -> &'r str {
+    if of.kind.group.is_empty() && of.kind.resource == "namespaces" { of.name } else { of.namespace }
 }
 
 /// How far a question to the authorizer has come.

@@ -25,7 +25,7 @@ impl PodTopologyLabels {
         if request.operation != Operation::Create {
             return;
         }
-        let is_binding = request.is("", "pods", "binding");
+        let is_binding = request.is("", "pods", "binding") || request.is("", "bindings", "");
         if !is_binding && !request.is("", "pods", "") {
             return;
         }

@@ -90,7 +90,9 @@ impl Connector {
         if target.subresource != "log" {
             let query = Query::parse(request.uri().query().unwrap_or_default());
             let caller = Caller { user, field_manager: String::new() };
-            api_service.admit_connection(&caller, &allowed, options_of(&query, &rest)).await?;
+            api_service
+                .admit_connection(&caller, &allowed, options_of(&target.subresource, &query, &rest))
+                .await?;
         }
         match target.subresource.as_str() {
             "log" => logs::answer(self, api_service, &allowed.address, request).await,
@@ -120,9 +122,15 @@ impl Connector {
     }
 }
 
-/// The options of a connection, as its query has them.
-fn options_of(query: &Query, path: &str) -> Object {
+/// The options of a connection. The query of a proxy request belongs to its backend.
+fn options_of(subresource: &str, query: &Query, path: &str) -> Object {
     let mut options = Object::default();
+    if subresource == "proxy" {
+        if !path.is_empty() {
+            options.set("path", path);
+        }
+        return options;
+    }
     for name in ["stdin", "stdout", "stderr", "tty"] {
         if query.flag(name) {
             options.set(name, true);
@@ -139,9 +147,6 @@ fn options_of(query: &Query, path: &str) -> Object {
     let ports: Vec<Value> = ports.filter_map(|port| Some(port.parse::<u16>().ok()?.into())).collect();
     if !ports.is_empty() {
         options.set("ports", ports);
-    }
-    if !path.is_empty() {
-        options.set("path", path);
     }
     options
 }

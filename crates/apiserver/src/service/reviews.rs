@@ -23,36 +23,26 @@ impl ApiService {
         &self,
         caller: &Caller,
         address: &Address,
-        mut review: Object,
+        review: Object,
         dry_run: bool,
     ) -> Result<Object, Status> {
+        let mut review = Box::pin(self.admit_review(caller, address, review, dry_run)).await?;
         let status = match (address.kind.group.as_str(), address.kind.resource.as_str()) {
             ("authentication.k8s.io", "selfsubjectreviews") => {
                 let now = api::time::format(self.registry().clock().now());
                 review.set("metadata", json!({"creationTimestamp": now}));
                 json!({"userInfo": user_info(&caller.user)})
             }
-            ("authentication.k8s.io", "tokenreviews") => {
-                review.remove_at(&["metadata", "namespace"]);
-                token_status(self, &review).await?
-            }
+            ("authentication.k8s.io", "tokenreviews") => token_status(self, &review).await?,
             ("authorization.k8s.io", "selfsubjectaccessreviews") => {
-                review.remove_at(&["metadata", "namespace"]);
                 check_access(&review, false, None)?;
                 access_status(self, &caller.user, &review).await?
             }
             ("authorization.k8s.io", "subjectaccessreviews") => {
-                review.remove_at(&["metadata", "namespace"]);
                 check_access(&review, true, None)?;
                 access_status(self, &subject(&review), &review).await?
             }
             ("authorization.k8s.io", "localsubjectaccessreviews") => {
-                if !review.namespace().is_empty() && review.namespace() != address.namespace {
-                    return Err(Status::bad_request(
-                        "the namespace of the provided object does not match the namespace sent on the request",
-                    ));
-                }
-                review.set_at(&["metadata", "namespace"], address.namespace.as_str());
                 check_access(&review, true, Some(&address.namespace))?;
                 access_status(self, &subject(&review), &review).await?
             }
@@ -73,12 +63,35 @@ impl ApiService {
                     namespace: address.namespace.clone(),
                     name: review.name().to_owned(),
                 };
-                let written = self.bind(caller, &address, review, dry_run).await?;
+                let written = self.assign_pod(caller, &address, &review, dry_run).await?;
                 return Object::from_slice(&written.json).map_err(Status::internal);
             }
             (group, resource) => return Err(Status::method_not_supported(group, resource, "create")),
         };
         review.set("status", status);
+        Ok(review)
+    }
+
+    /// Gives a review or a Binding the namespace of its request, and runs admission on it.
+    async fn admit_review(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        mut review: Object,
+        dry_run: bool,
+    ) -> Result<Object, Status> {
+        if !address.kind.namespaced {
+            review.remove_at(&["metadata", "namespace"]);
+        } else if review.namespace().is_empty() {
+            review.set_at(&["metadata", "namespace"], address.namespace.as_str());
+        } else if review.namespace() != address.namespace {
+            return Err(Status::bad_request(
+                "the namespace of the provided object does not match the namespace sent on the request",
+            ));
+        }
+        let address = Address { name: review.name().to_owned(), ..address.clone() };
+        let (review, warnings) = self.registry().admit_part(caller, &address, "", review, dry_run).await?;
+        crate::request::warnings::add(&warnings);
         Ok(review)
     }
 

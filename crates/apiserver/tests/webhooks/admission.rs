@@ -209,3 +209,33 @@ async fn warnings_come_with_denials_deletes_and_connections() {
         assert_eq!((answer.code, warnings), (code, vec![r#"299 - "/a""#, r#"299 - "/b""#]));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reviews_bindings_and_namespaces_have_upstreams_attributes() {
+    let server = Server::start(|_, _| json!({"allowed": true, "warnings": ["seen"]})).await;
+    let (_plane, rest) = plane().await;
+    let resources = on(&["namespaces", "bindings", "tokenreviews", "subjectaccessreviews"]);
+    register(&rest, VALIDATING, "v", vec![webhook(&server, "all", "/", resources)]).await;
+    let access = json!({"spec": {"user": "u", "nonResourceAttributes": {"path": "/", "verb": "get"}}});
+    let binding = json!({"metadata": {"name": "absent"}, "target": {"name": "node"}});
+    for (path, body, code, kind, namespace) in [
+        ("/api/v1/namespaces", json!({"metadata": {"name": "team"}}), 201, "Namespace", Some("team")),
+        ("/api/v1/namespaces/default/bindings", binding, 404, "Binding", Some("default")),
+        (
+            "/apis/authentication.k8s.io/v1/tokenreviews",
+            json!({"spec": {"token": "t"}}),
+            201,
+            "TokenReview",
+            None,
+        ),
+        ("/apis/authorization.k8s.io/v1/subjectaccessreviews", access, 201, "SubjectAccessReview", None),
+    ] {
+        let answer = rest.post(path, &body).await.expect("answers");
+        assert_eq!((answer.code, answer.headers.contains_key("warning")), (code, true), "{path}");
+        let (_, asked) = server.hook.asked.lock().pop().expect("asked");
+        assert_eq!(asked["resource"]["resource"].as_str(), path.rsplit('/').next());
+        assert_eq!((asked["kind"]["kind"].as_str(), asked["namespace"].as_str()), (Some(kind), namespace));
+        assert_eq!(asked["options"]["kind"], "CreateOptions");
+        assert!(asked["subResource"].is_null(), "{asked}");
+    }
+}

@@ -69,9 +69,11 @@ impl Policies {
     }
 
     /// The policies that are in force; none for a request about policies, lest
-    /// somebody locks themselves out.
+    /// somebody locks themselves out, nor for token and access reviews.
     fn now(&self, request: &Request<'_>) -> Arc<Vec<Policy>> {
-        if request.kind.group == GROUP {
+        let is_review = !request.kind.is_stored()
+            && matches!(request.kind.group.as_str(), "authentication.k8s.io" | "authorization.k8s.io");
+        if request.kind.group == GROUP || is_review {
             return Arc::default();
         }
         let policies = self.cache.resource(GROUP, self.resources.0);

@@ -27,15 +27,27 @@ impl ApiService {
         }
         let (binding, warnings) =
             self.registry().admit_part(caller, address, "binding", binding, dry_run).await?;
+        let written = self.assign_pod(caller, address, &binding, dry_run).await?;
+        Ok(Written { warnings, ..written })
+    }
+
+    /// Carries out a Binding that admission has allowed.
+    pub(crate) async fn assign_pod(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        binding: &Object,
+        dry_run: bool,
+    ) -> Result<Written, Status> {
         let node = binding.text(&["target", "name"]).to_owned();
-        let errors = validate_binding(&binding);
+        let errors = validate_binding(binding);
         if !errors.is_empty() {
             return Err(Status::invalid("", "Binding", binding.name(), &errors));
         }
         let (annotations, labels) = (binding.annotations().cloned(), binding.labels().cloned());
         let now = api::time::format(self.registry().clock().now());
         let transform = |pod: &Object| {
-            if let Some(conflict) = binding_conflict(pod, &binding) {
+            if let Some(conflict) = binding_conflict(pod, binding) {
                 return Err(address.conflict(&conflict));
             }
             let mut pod = pod.clone();
@@ -62,6 +74,6 @@ impl ApiService {
             ..UpdateOptions::default()
         };
         self.registry().change(caller, address, Part::Other("binding"), &options, &transform).await?;
-        Ok(Written::done(warnings))
+        Ok(Written::done(Vec::new()))
     }
 }
