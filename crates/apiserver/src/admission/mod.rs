@@ -140,10 +140,14 @@ impl Request<'_> {
         Ok(conformed.unknown)
     }
 
-    /// The status for a refusal.
+    /// The status for a refusal. An object that has no name yet is named by its `generateName`.
     #[must_use]
     pub fn forbidden(&self, why: &str) -> Status {
-        Status::forbidden(&self.kind.group, &self.kind.resource, self.name, why)
+        let of_object =
+            |field: &str| self.object.as_ref().map_or("", |object| object.text(&["metadata", field]));
+        let names = [self.name, of_object("name"), of_object("generateName")];
+        let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown");
+        Status::forbidden(&self.kind.group, &self.kind.resource, name, why)
     }
 }
 

@@ -155,4 +155,26 @@ mod tests {
         }
         assert!(of(json!([]), json!({"admissionReviewVersions": ["v7"]})).destination.is_err());
     }
+
+    #[test]
+    fn a_refusal_names_an_object_whose_name_is_not_generated_yet() {
+        let catalogue = Catalogue::built_in();
+        let mut pod = Object::default();
+        pod.set_at(&["metadata", "generateName"], "web-");
+        let request = Request {
+            kind: catalogue.find("", "v1", "pods").expect("pods"),
+            requested: None,
+            subresource: "",
+            operation: Operation::Create,
+            namespace: "n",
+            name: "",
+            caller: &Caller::server(),
+            object: Some(pod),
+            old: None,
+            dry_run: false,
+            warnings: Vec::new(),
+            late: Late::default(),
+        };
+        assert_eq!(request.forbidden("no").message, r#"pods "web-" is forbidden: no"#);
+    }
 }
