@@ -19,6 +19,9 @@ use crate::request::RequestAttributes;
 pub(super) const SPENT: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
+/// Upstream's `RuntimeCELCostBudgetMatchConditions`, for all conditions of one webhook or policy.
+const MATCH_CONDITIONS_BUDGET: u64 = 2_500_000;
+
 /// An expression and its program, or why it has none.
 #[derive(Clone, Debug)]
 pub(super) struct Compiled {
@@ -58,10 +61,11 @@ impl Conditions {
     }
 
     /// Whether all hold. One that does not hold decides, whatever is wrong with others.
-    pub(super) fn hold(&self, variables: &dyn Variables, budget: &Budget) -> Result<bool, String> {
+    pub(super) fn hold(&self, variables: &dyn Variables) -> Result<bool, String> {
+        let budget = Budget::new(MATCH_CONDITIONS_BUDGET);
         let mut errors: Vec<String> = Vec::new();
         for condition in &self.0 {
-            match condition.evaluate(variables, budget) {
+            match condition.evaluate(variables, &budget) {
                 Ok(cel::Value::Bool(true)) => {}
                 Ok(_) => return Ok(false),
                 Err(why) if !errors.contains(&why) => errors.push(why),

@@ -239,3 +239,25 @@ async fn reviews_bindings_and_namespaces_have_upstreams_attributes() {
         assert!(asked["subResource"].is_null(), "{asked}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn authorizer_checks_count_against_the_cost_limits() {
+    let server = Server::start(|_, _| json!({"allowed": true})).await;
+    let (_plane, rest) = plane().await;
+    let check = "authorizer.group('').resource('pods').check('create').allowed()";
+    for (checks, count, refusal) in
+        [(2, 3, None), (3, 1, Some("actual cost limit exceeded")), (2, 4, Some("running out of cost budget"))]
+    {
+        let expression = vec![check; checks].join(" && ");
+        let conditions: Vec<Value> =
+            (0..count).map(|index| json!({"name": format!("c{index}"), "expression": expression})).collect();
+        let hook = webhook(&server, "costly", "/", json!({"matchConditions": conditions}));
+        register(&rest, VALIDATING, "v", vec![hook]).await;
+        let answer = rest.post(&format!("{MAPS}?dryRun=All"), &map("m")).await.expect("answers");
+        match refusal {
+            None => assert_eq!(answer.code, 201, "{}", answer.json()),
+            Some(why) => assert!(answer.json().to_string().contains(why), "{}", answer.json()),
+        }
+        assert_eq!(rest.delete(&format!("{VALIDATING}/v")).await.expect("answers").code, 200);
+    }
+}

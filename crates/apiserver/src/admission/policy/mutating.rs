@@ -113,7 +113,7 @@ impl MutatingPolicies {
         let param = invocation.param.as_ref().map_err(Clone::clone)?;
         let with = (param.as_ref(), namespace);
         let asked = Activation::new(policy, request, &self.0.authorizer, with);
-        if !policy.conditions.hold(&asked, &asked.budget)? {
+        if !policy.conditions.hold(&asked)? {
             return Ok(false);
         }
         for mutation in &policy.mutations {

@@ -99,7 +99,7 @@ impl ValidatingPolicies {
 /// What fails.
 fn denials(asked: &Activation<'_>) -> Vec<Denial> {
     let policy = asked.policy;
-    match policy.conditions.hold(asked, &asked.budget) {
+    match policy.conditions.hold(asked) {
         Ok(true) => {}
         Ok(false) => return Vec::new(),
         Err(why) => return trouble(policy, why).into_iter().collect(),

@@ -12,7 +12,6 @@ mod review;
 use std::sync::Arc;
 
 use api::{Object, Reason, Status};
-use cel::Budget;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -92,7 +91,7 @@ impl Webhooks {
             return Ok(true);
         }
         let about = About::new(request, &self.authorizer);
-        match (webhook.conditions.hold(&about, &Budget::default()), webhook.on_failure) {
+        match (webhook.conditions.hold(&about), webhook.on_failure) {
             (Ok(hold), _) => Ok(hold),
             (Err(error), OnFailure::Ignore) => {
                 tracing::warn!(webhook = webhook.name, %error, "cannot evaluate matchConditions; skipping the webhook");
