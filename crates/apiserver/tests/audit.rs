@@ -211,10 +211,9 @@ async fn admission_adds_annotations() {
     let failure = found["annotations"]["validation.policy.admission.k8s.io/validation_failure"]
         .as_str()
         .expect("a failure");
-    let failure: Value = serde_json::from_str(failure).expect("JSON");
     assert_eq!(
         failure,
-        json!([{"message": "a bad name", "policy": "p.example.com", "binding": "b", "expressionIndex": 1, "validationActions": ["Audit"]}])
+        r#"[{"message":"a bad name","policy":"p.example.com","binding":"b","expressionIndex":1,"validationActions":["Audit"]}]"#
     );
     assert_eq!(found["annotations"]["p.example.com/name"], "it is bad");
 

@@ -1,9 +1,11 @@
 //! `ValidatingAdmissionPolicy`: policies that refuse a write, or warn of it.
 
+use std::collections::BTreeMap;
+
 use api::Status;
 use cel::Value;
 use futures::future::BoxFuture;
-use serde_json::{Value as Json, json};
+use serde::Serialize;
 
 use super::activation::Activation;
 use super::definition::{Action, Binding, Policy, Validation};
@@ -32,6 +34,20 @@ struct Denial {
     /// Empty: `Invalid`.
     reason: String,
 }
+
+/// An item of the [`FAILURE`] annotation, with its fields in upstream's order.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ValidationFailure<'p> {
+    message: String,
+    policy: &'p str,
+    binding: &'p str,
+    expression_index: usize,
+    validation_actions: Vec<&'p str>,
+}
+
+/// The distinct values of each audit annotation, over all bindings and parameters.
+type Annotations = BTreeMap<String, Vec<String>>;
 
 /// A refusal and who it is from.
 struct Refusal<'p> {
@@ -69,7 +85,7 @@ impl ValidatingPolicies {
         }
         let namespace = self.0.namespace(request);
         let (mut warnings, mut refusals, mut recorded) = (Vec::new(), Vec::new(), Vec::new());
-        let mut turned = Vec::new();
+        let (mut turned, mut annotations) = (Vec::new(), Annotations::new());
         for Invocation { policy, seen, binding, param } in &invocations {
             let shown = match seen {
                 Seen::Own => &*request,
@@ -84,11 +100,15 @@ impl ValidatingPolicies {
                 _ => continue,
             };
             let with = (given.0.as_ref(), namespace.as_ref());
-            let denials = denials(&Activation::new(policy, shown, &self.0.authorizer, with));
+            let denials =
+                denials(&Activation::new(policy, shown, &self.0.authorizer, with), &mut annotations);
             take(policy, given.1, denials, (&mut refusals, &mut warnings, &mut recorded));
         }
         if !recorded.is_empty() {
-            audit::annotate(FAILURE, || Json::from(recorded).to_string());
+            audit::annotate(FAILURE, || serde_json::to_string(&recorded).unwrap_or_default());
+        }
+        for (key, values) in annotations {
+            audit::annotate(key, || values.join(", "));
         }
         let refused = refusals.first().map(|refusal| refusal.status(request));
         request.warnings.append(&mut warnings);
@@ -97,7 +117,7 @@ impl ValidatingPolicies {
 }
 
 /// What fails.
-fn denials(asked: &Activation<'_>) -> Vec<Denial> {
+fn denials(asked: &Activation<'_>, annotations: &mut Annotations) -> Vec<Denial> {
     let policy = asked.policy;
     match policy.conditions.hold(asked) {
         Ok(true) => {}
@@ -110,9 +130,12 @@ fn denials(asked: &Activation<'_>) -> Vec<Denial> {
         match annotation.evaluate(asked, &asked.budget) {
             Ok(Value::Null) => {}
             Ok(Value::Text(text)) => {
-                let value = text.trim();
+                let value: String = text.trim().chars().take(LONGEST_VALUE).collect();
                 if !value.is_empty() {
-                    audit::annotate(format!("{}/{key}", policy.name), || value.chars().take(LONGEST_VALUE).collect());
+                    let values = annotations.entry(format!("{}/{key}", policy.name)).or_default();
+                    if !values.contains(&value) {
+                        values.push(value);
+                    }
                 }
             }
             Ok(other) => found.extend(trouble(policy, format!(
@@ -162,7 +185,7 @@ fn take<'p>(
     policy: &'p Policy,
     binding: &'p Binding,
     denials: Vec<Denial>,
-    to: (&mut Vec<Refusal<'p>>, &mut Vec<String>, &mut Vec<Json>),
+    to: (&mut Vec<Refusal<'p>>, &mut Vec<String>, &mut Vec<ValidationFailure<'p>>),
 ) {
     for denial in denials {
         for action in &binding.actions {
@@ -174,11 +197,13 @@ fn take<'p>(
                     "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {}",
                     policy.name, binding.name, denial.message
                 )),
-                Action::Audit => to.2.push(json!({
-                    "message": denial.message, "policy": policy.name, "binding": binding.name,
-                    "expressionIndex": denial.index,
-                    "validationActions": binding.actions.iter().map(|one| one.name()).collect::<Vec<_>>(),
-                })),
+                Action::Audit => to.2.push(ValidationFailure {
+                    message: denial.message.clone(),
+                    policy: &policy.name,
+                    binding: &binding.name,
+                    expression_index: denial.index,
+                    validation_actions: binding.actions.iter().map(|one| one.name()).collect(),
+                }),
             }
         }
     }
