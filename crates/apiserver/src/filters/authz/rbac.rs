@@ -65,8 +65,10 @@ impl Rule {
 
     pub(super) fn covers(&self, resource: &str, subresource: &str) -> bool {
         self.resources.iter().any(|one| match one.split_once('/') {
-            None => one == "*" || (subresource.is_empty() && one == resource),
-            Some((of, sub)) => !sub.is_empty() && sub == subresource && (of == resource || of == "*"),
+            // A SubjectAccessReview may have both parts in its resource, as in `pods/log`.
+            _ if subresource.is_empty() => one == "*" || one == resource,
+            None => one == "*",
+            Some((of, sub)) => sub == subresource && (of == resource || of == "*"),
         })
     }
 }
@@ -279,6 +281,14 @@ mod tests {
             let attributes =
                 RequestAttributes { verb: "get".into(), path: path.into(), ..RequestAttributes::default() };
             assert_eq!(paths.allows(&attributes), allowed, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_resource_may_include_its_subresource() {
+        for (resource, is_covered) in [("pods/log", true), ("*", true), ("*/log", false), ("pods", false)] {
+            let rule = rule(serde_json::json!({"resources": [resource]}));
+            assert_eq!(rule.covers("pods/log", ""), is_covered, "{resource}");
         }
     }
 }
