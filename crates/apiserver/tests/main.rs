@@ -17,6 +17,7 @@ mod flow_control;
 mod front_proxy;
 mod go_semantics;
 mod hostile;
+mod http1;
 mod identity;
 mod impersonation;
 mod import;

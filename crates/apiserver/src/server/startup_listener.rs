@@ -19,7 +19,7 @@ use super::Router;
 use crate::backend::peers::{PeerService, refused};
 use crate::backend::{EtcdServices, MEMBERS};
 use crate::filters::authn::is_certified_for;
-use crate::request::body::HttpResponse;
+use crate::request::body::{HttpResponse, RequestBody};
 
 /// Where members send to.
 const RAFT: &str = "/corten.raft.v1.RaftTransport/";
@@ -80,8 +80,9 @@ fn is_watch(uri: &http::Uri) -> bool {
 }
 
 /// A 503 in the protocol of the request.
-fn unavailable(request: &http::HeaderMap, status: &Status) -> Response<HttpResponse> {
-    let content_type = request.get(http::header::CONTENT_TYPE);
+async fn unavailable(request: Request<Incoming>, status: &Status) -> Response<HttpResponse> {
+    let (request, unread) = RequestBody::split(request);
+    let content_type = request.headers().get(http::header::CONTENT_TYPE);
     if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
         return refused(status);
     }
@@ -92,6 +93,7 @@ fn unavailable(request: &http::HeaderMap, status: &Status) -> Response<HttpRespo
         .headers_mut()
         .insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
     response.headers_mut().insert(http::header::RETRY_AFTER, http::HeaderValue::from_static("1"));
+    unread.finish(&mut response).await;
     response
 }
 
@@ -106,18 +108,18 @@ impl Service for StartupListener {
             peer.go_away();
             let why =
                 "a restore or a recovery has replaced this API server's cluster; it is joining the successor";
-            return unavailable(request.headers(), &Status::unavailable(why));
+            return Box::pin(unavailable(request, &Status::unavailable(why))).await;
         }
         let patience = if request.uri().path() == "/readyz" { Duration::ZERO } else { PATIENCE };
         let Ok(Some(front)) = tokio::time::timeout(patience, self.standing()).await else {
             peer.drain();
-            return unavailable(request.headers(), &Status::unavailable("the API server is starting"));
+            return Box::pin(unavailable(request, &Status::unavailable("the API server is starting"))).await;
         };
         if let Some(health) = self.peers.health()
             && !works_without_quorum(request.uri().path())
             && let Err(status) = health.admit(&peer, is_watch(request.uri())).await
         {
-            return unavailable(request.headers(), &status);
+            return Box::pin(unavailable(request, &status)).await;
         }
         // On the heap: a request is deep enough on the stack.
         Box::pin(front.answer(request, peer)).await

@@ -32,7 +32,7 @@ use crate::extensions::aggregation::Aggregation;
 use crate::filters::audit;
 use crate::filters::chain::{RejectedRequest, RequestGuard, RequestOrigin};
 use crate::filters::timeout::within;
-use crate::request::body::HttpResponse;
+use crate::request::body::{HttpResponse, RequestBody};
 use crate::request::{Caller, RequestAttributes};
 use crate::service::ApiService;
 use crate::service::query::Query;
@@ -79,6 +79,18 @@ impl Rest {
 
     /// Answers one request; errors become a status.
     pub async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: &Peer) -> Response<HttpResponse> {
+        let (request, mut body) = RequestBody::split(request);
+        let mut response = self.answer_in_time(request, &mut body, peer).await;
+        body.finish(&mut response).await;
+        response
+    }
+
+    async fn answer_in_time(
+        &self,
+        request: Request<()>,
+        body: &mut RequestBody,
+        peer: &Peer,
+    ) -> Response<HttpResponse> {
         let mut query = Query::parse(request.uri().query().unwrap_or_default());
         let path = request.uri().path();
         let mut parsed = parse_path(path);
@@ -94,13 +106,15 @@ impl Rest {
             Ok(limit) => limit,
             Err(status) => return failed(status),
         };
-        let answering = Box::pin(self.try_answer(request, peer, Question { query, parsed, asked, limit }));
+        let answering =
+            Box::pin(self.try_answer(request, body, peer, Question { query, parsed, asked, limit }));
         within(limit, answering).await.unwrap_or_else(failed)
     }
 
     async fn try_answer(
         &self,
-        mut request: Request<Incoming>,
+        mut request: Request<()>,
+        body: &mut RequestBody,
         peer: &Peer,
         question: Question,
     ) -> Result<Response<HttpResponse>, Status> {
@@ -118,6 +132,7 @@ impl Rest {
             .admit(&user, request.uri().path())
             .inspect_err(|_| audit::unauthenticated(&asked, false))?;
         if kubelet_tunnel::handles(&asked.path) {
+            let request = body.attach(request)?;
             return Box::pin(kubelet_tunnel::answer(self, request, peer, &user, &asked)).await;
         }
         let sender = RequestOrigin::new(user, request.headers_mut())?;
@@ -129,7 +144,7 @@ impl Rest {
             };
         let accept = request.headers().get(header::ACCEPT).cloned();
         let deprecation = self.deprecation(&parsed);
-        let answered = self.entered(request, (parsed, &asked), query, &entered).await;
+        let answered = self.entered(request, body, (parsed, &asked), query, &entered).await;
         let mut response =
             answered.unwrap_or_else(|status| failure_in(negotiate::of_failure(accept.as_ref()), &status));
         response::warn(&mut response, &crate::request::warnings::take());
@@ -143,7 +158,8 @@ impl Rest {
     /// Answers a request that was let in.
     async fn entered(
         &self,
-        request: Request<Incoming>,
+        request: Request<()>,
+        body: &mut RequestBody,
         (parsed, asked): (RequestPath, &RequestAttributes),
         query: Query,
         entered: &RequestGuard,
@@ -151,14 +167,14 @@ impl Rest {
         self.api_service.authorize(&entered.user, asked).await?;
         let path = request.uri().path();
         if let Some(remote) = self.aggregation.remote(path) {
-            let request = request.map(http_body_util::BodyExt::boxed_unsync);
+            let request = body.attach(request)?.map(http_body_util::BodyExt::boxed_unsync);
             return Box::pin(self.aggregation.forward(&remote, &entered.user, request)).await;
         }
         let accept = negotiate::Accept::parse(request.headers(), self.offer(&parsed, path))?;
         let omits_managed_fields = request.headers().contains_key(client::reflector::OMIT_MANAGED_FIELDS);
         let incoming = RestRequest { user: Arc::clone(&entered.user), query, accept, omits_managed_fields };
         match parsed {
-            RequestPath::Object { target, rest } => self.object(request, incoming, target, rest).await,
+            RequestPath::Object { target, rest } => self.object(request, body, incoming, target, rest).await,
             RequestPath::Plain => Box::pin(self.plain(asked, &incoming)).await,
         }
     }
@@ -191,12 +207,14 @@ impl Rest {
 
     async fn object(
         &self,
-        request: Request<Incoming>,
+        request: Request<()>,
+        body: &mut RequestBody,
         incoming: RestRequest,
         target: crate::request::Target,
         rest: String,
     ) -> Result<Response<HttpResponse>, Status> {
         if self.connector.handles(&target) {
+            let request = body.attach(request)?;
             return Box::pin(self.connector.connect(&self.api_service, incoming.user, target, rest, request))
                 .await;
         }
@@ -207,7 +225,7 @@ impl Rest {
         match (&method, target.name.is_empty()) {
             (&Method::GET | &Method::HEAD, _) => Box::pin(self.read(incoming, target)).await,
             (&Method::POST, _) | (&Method::PUT | &Method::PATCH, false) | (&Method::DELETE, _) => {
-                Box::pin(self.write(request, incoming, target)).await
+                Box::pin(self.write(request, body, incoming, target)).await
             }
             _ => Err(Status::new(
                 api::Reason::MethodNotAllowed,

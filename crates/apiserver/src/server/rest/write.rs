@@ -3,7 +3,6 @@
 use api::{FieldError, Path, Reason, Status};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::{Method, Request, Response, header};
-use hyper::body::Incoming;
 use serde_json::Value;
 
 use super::negotiate::{body_media, content_type};
@@ -11,20 +10,21 @@ use super::response::{encoded, warn};
 use super::{Rest, RestRequest};
 use crate::registry::{DeleteOptions, Deleted, PatchKind, UpdateOptions, View, Written, decode_options};
 use crate::request::Target;
-use crate::request::body::{HttpResponse, read_body};
+use crate::request::body::{HttpResponse, RequestBody};
 use crate::service::Body;
 use crate::service::query::Query;
 
 impl Rest {
     pub(super) async fn write(
         &self,
-        request: Request<Incoming>,
+        request: Request<()>,
+        body: &mut RequestBody,
         asked: RestRequest,
         target: Target,
     ) -> Result<Response<HttpResponse>, Status> {
         let agent = request.headers().get(header::USER_AGENT).and_then(|value| value.to_str().ok());
         let caller = self.caller(&asked, agent);
-        let (parts, body) = request.into_parts();
+        let (parts, ()) = request.into_parts();
         let called = match parts.method {
             Method::POST => "CreateOptions",
             Method::PUT => "UpdateOptions",
@@ -35,7 +35,7 @@ impl Rest {
         match parts.method {
             Method::POST | Method::PUT => {
                 let media = body_media(&parts.headers)?;
-                let bytes = read_body(body).await?;
+                let bytes = body.read().await?;
                 let body = Body { media, bytes: &bytes, validation };
                 let written = if parts.method == Method::POST {
                     self.api_service.create(&caller, &target, body, dry_run).await?
@@ -46,14 +46,14 @@ impl Rest {
             }
             Method::PATCH => {
                 let kind = patch_kind(content_type(&parts.headers), &asked.query)?;
-                let patch = read_body(body).await?;
+                let patch = body.read().await?;
                 let options =
                     UpdateOptions { dry_run, field_validation: validation, ..UpdateOptions::default() };
                 let written = self.api_service.patch(&caller, &target, kind, &patch, &options).await?;
                 self.show_written(&asked, &target, &written)
             }
             _ => {
-                let bytes = read_body(body).await?;
+                let bytes = body.read().await?;
                 let kind = self.api_service.registry().kinds().find(
                     &target.group,
                     &target.version,
