@@ -11,6 +11,7 @@ pub(crate) mod token_file;
 mod token_keys;
 mod token_lifetimes;
 mod webhook;
+mod websocket;
 mod x509;
 
 use std::sync::Arc;
@@ -167,6 +168,7 @@ impl Authenticator {
     /// # Errors
     /// A token that is not valid, or a certificate that is not, without a token.
     pub async fn authenticate(&self, peer: &Peer, headers: &mut HeaderMap) -> Result<Arc<User>, Status> {
+        let protocol_token = websocket::take_token(headers);
         let is_revoked = self.is_revoked(peer);
         if let Some(user) =
             self.others.front_proxies.user(peer, headers, self.clock.now()).filter(|_| !is_revoked)
@@ -183,7 +185,16 @@ impl Authenticator {
             }
             other => other.is_some(),
         };
-        match headers.get(AUTHORIZATION).and_then(|value| bearer(value.as_bytes())) {
+        let token =
+            match (headers.get(AUTHORIZATION).and_then(|value| bearer(value.as_bytes())), &protocol_token) {
+                (Some(token), _) => Some(token),
+                (None, Ok(token)) => token.as_deref(),
+                (None, Err(why)) => {
+                    tracing::debug!(%why, "bearer token authentication failed");
+                    return Err(Status::unauthorized());
+                }
+            };
+        match token {
             Some(token) => self.token(token, &[]).await.map_err(|why| {
                 tracing::debug!(%why, "bearer token authentication failed");
                 Status::unauthorized()
@@ -239,6 +250,11 @@ impl Authenticator {
     pub const fn tokens(&self) -> &Arc<Tokens> {
         &self.tokens
     }
+}
+
+/// Whether a request brings a bearer token. Ask before authentication, which removes it from a subprotocol.
+pub(crate) fn has_token(headers: &HeaderMap) -> bool {
+    headers.contains_key(AUTHORIZATION) || websocket::has_token(headers)
 }
 
 /// A user whom others vouch for, in the group of all who said who they are.

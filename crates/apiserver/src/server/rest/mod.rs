@@ -120,10 +120,11 @@ impl Rest {
     ) -> Result<Response<HttpResponse>, Status> {
         let Question { query, parsed, asked, limit } = question;
         history::describe(&self.api_service, &asked, &query);
+        let has_token = crate::filters::authn::has_token(request.headers());
         let user = match self.api_service.authenticator().authenticate(peer, request.headers_mut()).await {
             Ok(user) => user,
             Err(status) => {
-                audit::unauthenticated(&asked, request.headers().contains_key(header::AUTHORIZATION));
+                audit::unauthenticated(&asked, has_token);
                 return Err(status);
             }
         };
