@@ -74,6 +74,11 @@ impl Peer {
         self.draining.begin();
     }
 
+    /// Waits for [`Peer::drain`]. That does not close an upgraded connection, whose handler has to end it.
+    pub async fn drain_begun(&self) {
+        self.draining.begun().await;
+    }
+
     /// Makes the client use a new connection for further requests. Open ones, such as watches, go on.
     pub fn go_away(&self) {
         self.going_away.notify_one();

@@ -159,6 +159,11 @@ impl Sender {
         self.socket.send(self.coding.message(None, data)).await.is_ok()
     }
 
+    /// Sends a text message as it is; false where the client is gone.
+    pub async fn send_text(&mut self, text: &str) -> bool {
+        self.socket.send(Message::Text(text.to_owned().into())).await.is_ok()
+    }
+
     /// Ends the connection. Clients take any other end than a normal one for a failure.
     pub async fn close(mut self) {
         let frame = CloseFrame { code: CloseCode::Normal, reason: "".into() };

@@ -8,7 +8,7 @@ mod logs;
 mod port_forward;
 mod proxy;
 mod remote_command;
-mod upgrade;
+pub(crate) mod upgrade;
 
 use std::sync::Arc;
 

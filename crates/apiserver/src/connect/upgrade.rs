@@ -32,13 +32,13 @@ pub(super) struct Offer {
 }
 
 /// An upgrade that was agreed on.
-pub(super) struct Upgrade {
+pub(crate) struct Upgrade {
     pub(super) carrier: StreamProtocol,
     pub(super) protocol: &'static str,
-    pub(super) response: Response<HttpResponse>,
-    pub(super) connection: OnUpgrade,
+    pub(crate) response: Response<HttpResponse>,
+    pub(crate) connection: OnUpgrade,
     /// To be kept as long as the connection.
-    pub(super) session: audit::Session,
+    pub(crate) session: audit::Session,
 }
 
 /// Agrees on a protocol.
@@ -46,17 +46,35 @@ pub(super) struct Upgrade {
 /// # Errors
 /// The request is no upgrade, or nothing that it offers is known.
 pub(super) fn agree(request: &mut Request<Incoming>, offer: &Offer) -> Result<Upgrade, Status> {
-    let (carrier, protocol, headers) = choose(request.headers(), offer)?;
+    let choice = choose(request.headers(), offer)?;
+    Ok(switch(request, choice))
+}
+
+/// Accepts a WebSocket whose subprotocol means nothing, as that of a watch. The first one offered is
+/// echoed, because a browser that has offered any requires that.
+///
+/// # Errors
+/// The handshake is invalid.
+pub(crate) fn accept_web_socket(request: &mut Request<()>) -> Result<Upgrade, Status> {
+    let mut chosen = handshake(request.headers())?;
+    let first = offered(request.headers(), &header::SEC_WEBSOCKET_PROTOCOL).first().copied();
+    if let Some(protocol) = first.and_then(|protocol| HeaderValue::from_str(protocol).ok()) {
+        chosen.insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
+    }
+    Ok(switch(request, (StreamProtocol::WebSocket, "", chosen)))
+}
+
+fn switch<B>(request: &mut Request<B>, (carrier, protocol, headers): Choice) -> Upgrade {
     let mut response = Response::new(full(bytes::Bytes::new()));
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().extend(headers);
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     let session = audit::session();
-    Ok(Upgrade { carrier, protocol, response, connection: hyper::upgrade::on(request), session })
+    Upgrade { carrier, protocol, response, connection: hyper::upgrade::on(request), session }
 }
 
 /// Whether a request asks to become a WebSocket.
-pub(super) fn wants_web_socket(headers: &HeaderMap) -> bool {
+pub(crate) fn wants_web_socket(headers: &HeaderMap) -> bool {
     text(headers, &header::UPGRADE).eq_ignore_ascii_case("websocket")
 }
 
@@ -96,12 +114,21 @@ fn nothing_known(wanted: &[&str], known: &[&str]) -> Status {
     Status::new(Reason::Forbidden, message)
 }
 
-/// Chooses the protocol and computes the answer to the client's key (RFC 6455).
 fn web_socket(headers: &HeaderMap, offer: &Offer) -> Result<Choice, Status> {
     let wanted = offered(headers, &header::SEC_WEBSOCKET_PROTOCOL);
     let known = offer.web_socket.iter().copied().find(|one| wanted.contains(one));
     let default = offer.default.filter(|_| wanted.is_empty());
     let protocol = known.or(default).ok_or_else(|| nothing_known(&wanted, offer.web_socket))?;
+    let mut chosen = handshake(headers)?;
+    if !wanted.is_empty() {
+        // A client that offered none must not be told one.
+        chosen.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
+    }
+    Ok((StreamProtocol::WebSocket, protocol, chosen))
+}
+
+/// The response headers that answer the client's key (RFC 6455).
+fn handshake(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     let key = text(headers, &header::SEC_WEBSOCKET_KEY);
     if key.is_empty() || text(headers, &header::SEC_WEBSOCKET_VERSION) != "13" {
         return Err(Status::bad_request("unable to upgrade: not a WebSocket handshake of version 13"));
@@ -113,11 +140,7 @@ fn web_socket(headers: &HeaderMap, offer: &Offer) -> Result<Choice, Status> {
     let mut chosen = HeaderMap::new();
     chosen.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     chosen.insert(header::SEC_WEBSOCKET_ACCEPT, HeaderValue::from_str(&accept).map_err(Status::internal)?);
-    if !wanted.is_empty() {
-        // A client that offered none must not be told one.
-        chosen.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
-    }
-    Ok((StreamProtocol::WebSocket, protocol, chosen))
+    Ok(chosen)
 }
 
 #[cfg(test)]

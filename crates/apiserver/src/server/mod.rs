@@ -214,7 +214,15 @@ fn boxed(body: tonic::body::Body) -> HttpResponse {
 impl Service for Router {
     type Body = HttpResponse;
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Arc<Peer>) -> Response<HttpResponse> {
+    async fn answer(
+        self: Arc<Self>,
+        mut request: Request<Incoming>,
+        peer: Arc<Peer>,
+    ) -> Response<HttpResponse> {
+        if request.headers().contains_key(header::UPGRADE) {
+            // An upgraded connection outlives its HTTP server, which holds the peer otherwise.
+            request.extensions_mut().insert(Arc::clone(&peer));
+        }
         let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
         let is_grpc = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
         let context = Arc::new(RequestContext::default());

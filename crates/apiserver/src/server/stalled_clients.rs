@@ -37,13 +37,13 @@ impl<S> StallLimits<S> {
             return None;
         }
         let budget = Arc::clone(&self.budget);
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS || is_session(path) {
-            let timeout = self.timeout.saturating_mul(SESSION_TIMEOUTS);
-            return Some(StallPolicy { budget, timeout, source_buffer: SESSION_BUFFER });
-        }
-        let watch = response.extensions().get::<WatchTimeout>();
-        let timeout = watch.map_or(self.timeout, |watch| watch.0.min(self.timeout));
-        Some(StallPolicy { budget, timeout, source_buffer: 0 })
+        let is_relayed = response.status() == StatusCode::SWITCHING_PROTOCOLS || is_session(path);
+        let timeout = match response.extensions().get::<WatchTimeout>() {
+            Some(watch) => watch.0.min(self.timeout),
+            None if is_relayed => self.timeout.saturating_mul(SESSION_TIMEOUTS),
+            None => self.timeout,
+        };
+        Some(StallPolicy { budget, timeout, source_buffer: if is_relayed { SESSION_BUFFER } else { 0 } })
     }
 }
 
@@ -81,6 +81,7 @@ mod tests {
             ("/api/v1/namespaces/logs/pods", 200_u16, None, Some(60)),
             ("/api/v1/pods", 200, Some(10), Some(10)),
             ("/api/v1/pods", 200, Some(1800), Some(60)),
+            ("/api/v1/pods", 101, Some(1800), Some(60)),
             ("/api/v1/namespaces/n/pods/p/log", 200, None, Some(300)),
             ("/api/v1/namespaces/n/services/s/proxy/a/b", 200, None, Some(300)),
             ("/api/v1/namespaces/n/pods/p/exec", 101, None, Some(300)),

@@ -14,6 +14,7 @@ mod request_info;
 mod response;
 mod server_list;
 mod transcode;
+mod watch_socket;
 mod write;
 
 use std::net::SocketAddr;
@@ -224,7 +225,7 @@ impl Rest {
         }
         let method = request.method().clone();
         match (&method, target.name.is_empty()) {
-            (&Method::GET | &Method::HEAD, _) => Box::pin(self.read(incoming, target)).await,
+            (&Method::GET | &Method::HEAD, _) => Box::pin(self.read(request, incoming, target)).await,
             (&Method::POST, _) | (&Method::PUT | &Method::PATCH, false) | (&Method::DELETE, _) => {
                 Box::pin(self.write(request, body, incoming, target)).await
             }

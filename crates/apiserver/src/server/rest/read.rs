@@ -6,11 +6,11 @@ use std::time::Duration;
 use api::Status;
 use bytes::Bytes;
 use futures::stream;
-use http::Response;
+use http::{Method, Request, Response};
 
-use super::protobuf;
 use super::response::{encoded, streamed, whole};
-use super::{Rest, RestRequest};
+use super::{Rest, RestRequest, protobuf, watch_socket};
+use crate::connect::upgrade::wants_web_socket;
 use crate::registry::{Beat, MediaType, PacedWatch, View, WatchBatch};
 use crate::request::Target;
 use crate::request::body::{HttpResponse, WatchTimeout};
@@ -25,12 +25,13 @@ const WATCH_SECONDS: std::ops::Range<u64> = 1800..3600;
 impl Rest {
     pub(super) async fn read(
         &self,
+        request: Request<()>,
         asked: RestRequest,
         target: Target,
     ) -> Result<Response<HttpResponse>, Status> {
         if target.name.is_empty() {
             if asked.query.flag("watch") {
-                return self.watch(asked, target).await;
+                return self.watch(request, asked, target).await;
             }
             let (kind, listed) =
                 self.api_service.list_entries(&asked.user, &target, &asked.query.list()?).await?;
@@ -52,7 +53,12 @@ impl Rest {
         Ok(encoded(200, &asked.accept, bytes))
     }
 
-    async fn watch(&self, asked: RestRequest, target: Target) -> Result<Response<HttpResponse>, Status> {
+    async fn watch(
+        &self,
+        request: Request<()>,
+        asked: RestRequest,
+        target: Target,
+    ) -> Result<Response<HttpResponse>, Status> {
         let (kind, watch) = self.api_service.watch(&asked.user, &target, &asked.query.watch()?).await?;
         let seconds = match asked.query.number("timeoutSeconds")? {
             Some(seconds) if seconds > 0 => seconds.unsigned_abs(),
@@ -67,17 +73,19 @@ impl Rest {
             media: asked.accept.media,
         };
         let content_type = if asked.accept.media == MediaType::Protobuf { protobuf::STREAM } else { JSON };
-        let mut response = streamed(
-            content_type,
-            stream::unfold(Some(stream), |state| async {
-                let mut state = state?;
-                match state.next().await {
-                    Some(Ok(bytes)) => Some((bytes, Some(state))),
-                    Some(Err(status)) => Some((state.frame("ERROR", status.to_bytes().into()), None)),
-                    None => None,
-                }
-            }),
-        );
+        let batches = stream::unfold(Some(stream), |state| async {
+            let mut state = state?;
+            match state.next().await {
+                Some(Ok(bytes)) => Some((bytes, Some(state))),
+                Some(Err(status)) => Some((state.frame("ERROR", status.to_bytes().into()), None)),
+                None => None,
+            }
+        });
+        let mut response = if request.method() == Method::GET && wants_web_socket(request.headers()) {
+            watch_socket::serve(request, asked.accept.media, Box::pin(batches))?
+        } else {
+            streamed(content_type, batches)
+        };
         response.extensions_mut().insert(WatchTimeout(lifetime));
         Ok(response)
     }
