@@ -5,7 +5,8 @@
 
 use std::fmt;
 
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::field::{self, FieldError};
 
@@ -340,31 +341,27 @@ impl Status {
     /// The JSON of the status, with `apiVersion` and `kind`.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let mut object = Map::new();
-        object.insert("kind".into(), "Status".into());
-        object.insert("apiVersion".into(), "v1".into());
-        let mut metadata = json!({});
-        if !self.continue_token.is_empty() {
-            metadata["continue"] = self.continue_token.as_str().into();
-        }
-        object.insert("metadata".into(), metadata);
-        object.insert("status".into(), if self.is_success() { "Success" } else { "Failure" }.into());
-        put(&mut object, "message", &self.message);
-        put(&mut object, "reason", self.reason.as_str());
-        if let Some(details) = &self.details {
-            object.insert("details".into(), details.to_json());
-        }
-        // The usual success goes without saying.
-        if self.code != 200 {
-            object.insert("code".into(), self.code.into());
-        }
-        Value::Object(object)
+        serde_json::to_value(self.wire()).expect("a struct of strings and numbers always encodes")
     }
 
-    /// The bytes of [`Self::to_json`].
+    /// [`Self::to_json`] as bytes, with the fields in upstream's order.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.to_json().to_string().into_bytes()
+        serde_json::to_vec(&self.wire()).expect("a struct of strings and numbers always encodes")
+    }
+
+    fn wire(&self) -> WireStatus<'_> {
+        WireStatus {
+            kind: "Status",
+            api_version: "v1",
+            metadata: WireMetadata { r#continue: &self.continue_token },
+            status: if self.is_success() { "Success" } else { "Failure" },
+            message: &self.message,
+            reason: self.reason.as_str(),
+            details: self.details.as_deref().map(Details::wire),
+            // The usual success goes without saying.
+            code: (self.code != 200).then_some(self.code),
+        }
     }
 
     /// Reads a status from its JSON; `None` where it is something else.
@@ -410,33 +407,69 @@ impl Status {
 }
 
 impl Details {
-    fn to_json(&self) -> Value {
-        let mut object = Map::new();
-        put(&mut object, "name", &self.name);
-        put(&mut object, "group", &self.group);
-        put(&mut object, "kind", &self.kind);
-        put(&mut object, "uid", &self.uid);
-        if !self.causes.is_empty() {
-            let causes = self.causes.iter().map(|cause| {
-                let mut one = Map::new();
-                put(&mut one, "reason", &cause.reason);
-                put(&mut one, "message", &cause.message);
-                put(&mut one, "field", &cause.field);
-                Value::Object(one)
-            });
-            object.insert("causes".into(), causes.collect());
+    fn wire(&self) -> WireDetails<'_> {
+        let causes = self.causes.iter();
+        WireDetails {
+            name: &self.name,
+            group: &self.group,
+            kind: &self.kind,
+            uid: &self.uid,
+            causes: causes
+                .map(|one| WireCause { reason: &one.reason, message: &one.message, field: &one.field })
+                .collect(),
+            retry_after_seconds: (self.retry_after_seconds > 0).then_some(self.retry_after_seconds),
         }
-        if self.retry_after_seconds > 0 {
-            object.insert("retryAfterSeconds".into(), self.retry_after_seconds.into());
-        }
-        Value::Object(object)
     }
 }
 
-fn put(object: &mut Map<String, Value>, key: &str, text: &str) {
-    if !text.is_empty() {
-        object.insert(key.into(), text.into());
-    }
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WireStatus<'a> {
+    kind: &'a str,
+    api_version: &'a str,
+    metadata: WireMetadata<'a>,
+    status: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    message: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<WireDetails<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<u16>,
+}
+
+#[derive(Serialize)]
+struct WireMetadata<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    r#continue: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WireDetails<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    group: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    kind: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    uid: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    causes: Vec<WireCause<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after_seconds: Option<u32>,
+}
+
+#[derive(Serialize)]
+struct WireCause<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    message: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    field: &'a str,
 }
 
 /// `deployments.apps`, or `pods` in the core group.
@@ -486,5 +519,16 @@ mod tests {
             Status::conflict("", "pods", "p", Status::MODIFIED).to_string(),
             format!(r#"Operation cannot be fulfilled on pods "p": {}"#, Status::MODIFIED)
         );
+    }
+
+    #[test]
+    fn the_fields_are_in_upstreams_order() {
+        let json = String::from_utf8(Status::not_found("apps", "x", "n").to_bytes()).expect("UTF-8");
+        let expected = concat!(
+            r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","#,
+            r#""message":"x.apps \"n\" not found","reason":"NotFound","#,
+            r#""details":{"name":"n","group":"apps","kind":"x"},"code":404}"#,
+        );
+        assert_eq!(json, expected);
     }
 }

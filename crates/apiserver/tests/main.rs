@@ -30,6 +30,7 @@ mod persistence;
 mod projections;
 mod protobuf;
 mod registry;
+mod responses;
 mod revocation;
 mod stalled_clients;
 mod store_quota;

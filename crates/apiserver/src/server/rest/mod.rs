@@ -1,6 +1,7 @@
 //! The Kubernetes REST API, translated into calls of the API service.
 
 mod discovery;
+mod field_order;
 mod history;
 mod kubelet_tunnel;
 mod list;

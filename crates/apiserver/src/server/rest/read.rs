@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::stream;
 use http::{Method, Request, Response};
 
-use super::response::{encoded, streamed, whole};
-use super::{Rest, RestRequest, protobuf, watch_socket};
+use super::response::{self, streamed, whole};
+use super::{Rest, RestRequest, field_order, protobuf, watch_socket};
 use crate::connect::upgrade::wants_web_socket;
 use crate::registry::{Beat, MediaType, PacedWatch, View, WatchBatch};
 use crate::request::Target;
@@ -50,7 +50,7 @@ impl Rest {
             }
             Shown::Made(bytes) => View::new(kind, asked.shape()).subresource(bytes.clone()),
         };
-        Ok(encoded(200, &asked.accept, bytes))
+        Ok(response::object(200, &asked.accept, bytes))
     }
 
     async fn watch(
@@ -95,7 +95,7 @@ fn put_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
     out.extend_from_slice(b"{\"type\":\"");
     out.extend_from_slice(kind.as_bytes());
     out.extend_from_slice(b"\",\"object\":");
-    out.extend_from_slice(object);
+    field_order::append(out, object);
     out.extend_from_slice(b"}\n");
 }
 

@@ -9,7 +9,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
 
 use super::negotiate::Accept;
-use super::protobuf;
+use super::{field_order, protobuf};
 use crate::filters::audit;
 use crate::filters::flow_control::{Busy, Flow, TOO_MANY};
 use crate::registry::MediaType;
@@ -54,6 +54,17 @@ pub(crate) fn encoded(code: u16, accept: &Accept, bytes: Bytes) -> Response<Http
     }
 }
 
+/// An answer of one object or Status. Its JSON has upstream's first fields and final newline.
+pub(super) fn object(code: u16, accept: &Accept, json: Bytes) -> Response<HttpResponse> {
+    if accept.media != MediaType::Json {
+        return encoded(code, accept, json);
+    }
+    let mut line = Vec::with_capacity(json.len() + 1);
+    field_order::append(&mut line, &json);
+    line.push(b'\n');
+    whole(code, JSON, accept.gzip, line.into())
+}
+
 fn yaml(json: &[u8]) -> Result<String, Status> {
     let value = api::nesting::decode(json).map_err(Status::internal)?;
     api::yaml::format(&value).map_err(Status::internal)
@@ -95,10 +106,7 @@ pub fn failure(status: &Status) -> Response<HttpResponse> {
 /// A status as an answer, in an encoding that the client reads.
 pub(crate) fn failure_in(media: MediaType, status: &Status) -> Response<HttpResponse> {
     audit::failed(status);
-    let mut response = match media {
-        MediaType::Json => json(status.code, &status.to_json()),
-        _ => encoded(status.code, &Accept { media, ..Accept::default() }, status.to_bytes().into()),
-    };
+    let mut response = object(status.code, &Accept { media, ..Accept::default() }, status.to_bytes().into());
     let retry = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);
     if retry > 0 {
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(retry));

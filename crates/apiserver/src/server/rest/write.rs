@@ -6,7 +6,7 @@ use http::{Method, Request, Response, header};
 use serde_json::Value;
 
 use super::negotiate::{body_media, content_type};
-use super::response::{encoded, warn};
+use super::response::{self, encoded, warn};
 use super::{Rest, RestRequest};
 use crate::registry::{DeleteOptions, Deleted, PatchKind, UpdateOptions, View, Written, decode_options};
 use crate::request::Target;
@@ -74,9 +74,11 @@ impl Rest {
                     return Ok(encoded(200, &asked.accept, list));
                 }
                 match self.api_service.delete(&caller, &target, &options).await? {
-                    Deleted::Gone(status) => Ok(encoded(200, &asked.accept, status.to_bytes().into())),
+                    Deleted::Gone(status) => {
+                        Ok(response::object(200, &asked.accept, status.to_bytes().into()))
+                    }
                     Deleted::Later(written) => {
-                        let mut response = encoded(200, &asked.accept, written.json);
+                        let mut response = response::object(200, &asked.accept, written.json);
                         warn(&mut response, &written.warnings);
                         Ok(response)
                     }
@@ -98,7 +100,7 @@ impl Rest {
             Some(kind) => View::new(kind, asked.shape()).written(registry, &written.json)?,
             None => written.json.clone(),
         };
-        let mut response = encoded(code, &asked.accept, bytes);
+        let mut response = response::object(code, &asked.accept, bytes);
         warn(&mut response, &written.warnings);
         Ok(response)
     }
