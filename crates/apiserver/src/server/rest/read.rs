@@ -48,7 +48,10 @@ impl Rest {
             Shown::Stored(stored) => {
                 View::new(kind, asked.shape()).object(self.api_service.registry(), stored)?
             }
-            Shown::Made(bytes) => View::new(kind, asked.shape()).subresource(bytes.clone()),
+            Shown::Made(bytes) => {
+                let view = View::new(kind, asked.shape());
+                response::transform_subresource(&view, asked.shape(), self.api_service.registry(), bytes)?
+            }
         };
         Ok(response::object(200, &asked.accept, bytes))
     }

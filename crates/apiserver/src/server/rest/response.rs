@@ -12,7 +12,7 @@ use super::negotiate::Accept;
 use super::{field_order, protobuf};
 use crate::filters::audit;
 use crate::filters::flow_control::{Busy, Flow, TOO_MANY};
-use crate::registry::MediaType;
+use crate::registry::{MediaType, Registry, Shape, View};
 use crate::request::body::{HttpResponse, full, pieces};
 
 /// Answers above this size are compressed for clients that can read that.
@@ -63,6 +63,21 @@ pub(super) fn object(code: u16, accept: &Accept, json: Bytes) -> Response<HttpRe
     field_order::append(&mut line, &json);
     line.push(b'\n');
     whole(code, JSON, accept.gzip, line.into())
+}
+
+/// A subresource of another kind than its parent, such as a Scale, in the shape that the client wants.
+pub(super) fn transform_subresource(
+    view: &View,
+    shape: Shape,
+    registry: &Registry,
+    json: &Bytes,
+) -> Result<Bytes, Status> {
+    // The result of a binding or an eviction.
+    let is_status = json.starts_with(br#"{"kind":"Status","#);
+    match shape {
+        Shape::Metadata(_) if !is_status => view.written(registry, json),
+        _ => Ok(view.subresource(json.clone())),
+    }
 }
 
 fn yaml(json: &[u8]) -> Result<String, Status> {

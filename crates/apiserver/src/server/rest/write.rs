@@ -1,14 +1,16 @@
 //! POST, PUT, PATCH, DELETE.
 
 use api::{FieldError, Path, Reason, Status};
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use http::{Method, Request, Response, header};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::negotiate::{body_media, content_type};
 use super::response::{self, encoded, warn};
 use super::{Rest, RestRequest};
-use crate::registry::{DeleteOptions, Deleted, PatchKind, UpdateOptions, View, Written, decode_options};
+use crate::registry::{
+    DeleteOptions, Deleted, PatchKind, Shape, UpdateOptions, View, Written, decode_options,
+};
 use crate::request::Target;
 use crate::request::body::{HttpResponse, RequestBody};
 use crate::service::Body;
@@ -70,21 +72,37 @@ impl Rest {
                     let query = asked.query.list()?;
                     let (kind, items) =
                         self.api_service.delete_collection(&caller, &target, &query, &options).await?;
-                    let list = list_of(&format!("{}List", kind.kind), &kind.api_version(), &items);
+                    let list = self.deleted_list(&View::new(kind, asked.shape()), asked.shape(), &items)?;
                     return Ok(encoded(200, &asked.accept, list));
                 }
                 match self.api_service.delete(&caller, &target, &options).await? {
                     Deleted::Gone(status) => {
                         Ok(response::object(200, &asked.accept, status.to_bytes().into()))
                     }
-                    Deleted::Later(written) => {
-                        let mut response = response::object(200, &asked.accept, written.json);
-                        warn(&mut response, &written.warnings);
-                        Ok(response)
-                    }
+                    Deleted::Later(written) => self.show_written(&asked, &target, &written),
                 }
             }
         }
+    }
+
+    /// The result of a `deletecollection`: a list or a Table.
+    fn deleted_list(&self, view: &View, shape: Shape, items: &[Bytes]) -> Result<Bytes, Status> {
+        let registry = self.api_service.registry();
+        let mut list = view.list_head(registry, &Value::Object(Map::new()));
+        for (index, item) in items.iter().enumerate() {
+            if index > 0 {
+                list.push(b',');
+            }
+            let shown = view.written(registry, item)?;
+            if matches!(shape, Shape::Table(..)) {
+                let table = api::nesting::decode(&shown).map_err(Status::internal)?;
+                list.extend_from_slice(table["rows"][0].to_string().as_bytes());
+            } else {
+                list.extend_from_slice(&shown);
+            }
+        }
+        list.extend_from_slice(b"]}\n");
+        Ok(list.into())
     }
 
     fn show_written(
@@ -96,8 +114,19 @@ impl Rest {
         let code = if written.created { 201 } else { 200 };
         let registry = self.api_service.registry();
         let kind = registry.kinds().find(&target.group, &target.version, &target.resource);
-        let bytes = match kind.filter(|_| target.subresource.is_empty()) {
-            Some(kind) => View::new(kind, asked.shape()).written(registry, &written.json)?,
+        let bytes = match kind.filter(|_| asked.shape() != Shape::Object) {
+            Some(kind) => {
+                let is_parent = target.subresource.is_empty()
+                    || kind
+                        .subresource(&target.subresource)
+                        .is_some_and(|part| part.group_version.is_none() && part.kind == kind.kind);
+                let view = View::new(kind, asked.shape());
+                if is_parent {
+                    view.written(registry, &written.json)?
+                } else {
+                    response::transform_subresource(&view, asked.shape(), registry, &written.json)?
+                }
+            }
             None => written.json.clone(),
         };
         let mut response = response::object(code, &asked.accept, bytes);
@@ -147,22 +176,4 @@ fn options_from_query(options: &mut DeleteOptions, asked: &RestRequest, dry_run:
         options.dry_run.push("All".to_owned());
     }
     Ok(())
-}
-
-fn list_of(kind: &str, api_version: &str, items: &[Bytes]) -> Bytes {
-    let mut all = BytesMut::new();
-    let head = format!(
-        "{{\"kind\":{},\"apiVersion\":{},\"metadata\":{{}},\"items\":[",
-        Value::from(kind),
-        Value::from(api_version)
-    );
-    all.extend_from_slice(head.as_bytes());
-    for (index, item) in items.iter().enumerate() {
-        if index > 0 {
-            all.put_u8(b',');
-        }
-        all.extend_from_slice(item);
-    }
-    all.extend_from_slice(b"]}\n");
-    all.freeze()
 }
