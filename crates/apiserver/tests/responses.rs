@@ -57,3 +57,27 @@ async fn writes_to_subresources_and_deletes_are_transformed() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_options_are_refused_with_upstreams_messages() -> Result<()> {
+    let plane = ControlPlane::start().await?;
+    let rest = plane.rest()?;
+    let (plain, table) = ("application/json", "application/json;as=Table;g=meta.k8s.io;v=v1");
+    for (query, accept, code, message) in [
+        ("?resourceVersion=0&resourceVersionMatch=Exact", plain, 422, "is forbidden for resourceVersion"),
+        ("?continue=x&resourceVersionMatch=Exact", plain, 422, "is forbidden when continue is provided"),
+        ("?sendInitialEvents=true", plain, 422, "sendInitialEvents is forbidden for list"),
+        ("?watch=1&sendInitialEvents=true", plain, 422, "requires setting resourceVersionMatch"),
+        ("?watch=1&resourceVersionMatch=NotOlderThan", plain, 422, "unless sendInitialEvents is provided"),
+        ("?watch=1", "application/yaml", 406, "NotAcceptable"),
+        ("?includeObject=x", table, 400, "must be 'Metadata', 'Object', 'None', or empty"),
+        ("/m?export=true", plain, 400, "the export parameter"),
+    ] {
+        let answer = rest.send(Method::GET, &format!("{MAPS}{query}"), &[("accept", accept)], "").await?;
+        let text = str::from_utf8(&answer.body)?;
+        assert!(answer.code == code && text.contains(message), "{query}: {text}");
+    }
+    let answer = rest.post(&format!("{MAPS}?fieldManager=a%01"), &json!({"metadata": {"name": "m"}})).await?;
+    assert!(str::from_utf8(&answer.body)?.contains("invalid character U+0001 (at position 1)"), "{answer:?}");
+    Ok(())
+}

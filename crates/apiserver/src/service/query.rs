@@ -42,7 +42,7 @@ impl Query {
     /// A parameter that is a switch: there and neither `false` nor `0`.
     #[must_use]
     pub(crate) fn flag(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| !matches!(value, "false" | "0" | "False"))
+        self.get(name).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
     /// A parameter that is a number.
@@ -62,23 +62,69 @@ impl Query {
         self.get(name).unwrap_or_default().to_owned()
     }
 
-    fn matching(&self) -> Result<Matching, Status> {
-        let (field, given) = (Path::new("resourceVersionMatch"), |name: &str| !self.text(name).is_empty());
-        let matching = match self.get("resourceVersionMatch") {
-            None | Some("") => return Ok(Matching::Unset),
-            Some("NotOlderThan") => Matching::NotOlderThan,
-            Some("Exact") => Matching::Exact,
-            Some(other) => {
-                let error = FieldError::not_supported(&field, other, &["Exact", "NotOlderThan", ""]);
-                return Err(Status::invalid("meta.k8s.io", "ListOptions", "", &[error]));
-            }
-        };
-        if !given("resourceVersion") && !self.flag("watch") && !given("continue") {
-            let detail = "resourceVersionMatch is forbidden unless resourceVersion is provided";
-            let error = FieldError::forbidden(&field, detail);
-            return Err(Status::invalid("meta.k8s.io", "ListOptions", "", &[error]));
+    /// `resourceVersionMatch`, with the rules of upstream's `ValidateListOptions`.
+    fn matching(&self, is_watch: bool) -> Result<Matching, Status> {
+        let given = self.get("resourceVersionMatch").unwrap_or_default();
+        let has_initial_events = self.get("sendInitialEvents").is_some();
+        if given.is_empty() && !has_initial_events {
+            return Ok(Matching::Unset);
         }
-        Ok(matching)
+        let matching = match given {
+            "NotOlderThan" => Matching::NotOlderThan,
+            "Exact" if !is_watch => Matching::Exact,
+            _ => Matching::Unset,
+        };
+        let (is_given, version) = (!given.is_empty(), self.text("resourceVersion"));
+        let field = Path::new("resourceVersionMatch");
+        let forbidden =
+            |is_broken: bool, detail: &str| is_broken.then(|| FieldError::forbidden(&field, detail));
+        let unsupported = |supported: &[&str]| {
+            (is_given && !supported.contains(&given))
+                .then(|| FieldError::not_supported(&field, given, supported))
+        };
+        let continued = forbidden(
+            is_given && !self.text("continue").is_empty(),
+            "resourceVersionMatch is forbidden when continue is provided",
+        );
+        let errors = if is_watch {
+            vec![
+                forbidden(
+                    has_initial_events && given != "NotOlderThan",
+                    "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
+                ),
+                forbidden(
+                    !has_initial_events,
+                    "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
+                ),
+                unsupported(&["NotOlderThan"]),
+                continued,
+            ]
+        } else {
+            vec![
+                forbidden(
+                    is_given && version.is_empty(),
+                    "resourceVersionMatch is forbidden unless resourceVersion is provided",
+                ),
+                continued,
+                unsupported(&["Exact", "NotOlderThan", ""]),
+                forbidden(
+                    given == "Exact" && version == "0",
+                    "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"",
+                ),
+                has_initial_events.then(|| {
+                    FieldError::forbidden(
+                        &Path::new("sendInitialEvents"),
+                        "sendInitialEvents is forbidden for list",
+                    )
+                }),
+            ]
+        };
+        let errors: Vec<FieldError> = errors.into_iter().flatten().collect();
+        if errors.is_empty() {
+            Ok(matching)
+        } else {
+            Err(Status::invalid("meta.k8s.io", "ListOptions", "", &errors))
+        }
     }
 
     /// What a list asks for.
@@ -93,7 +139,7 @@ impl Query {
             limit: usize::try_from(self.number("limit")?.unwrap_or(0)).unwrap_or(0),
             continue_token: self.text("continue"),
             resource_version: self.text("resourceVersion"),
-            matching: self.matching()?,
+            matching: self.matching(false)?,
         })
     }
 
@@ -106,7 +152,7 @@ impl Query {
             labels: label_selector(self.get("labelSelector").unwrap_or_default())?,
             fields: field_selector(self.get("fieldSelector").unwrap_or_default())?,
             resource_version: self.text("resourceVersion"),
-            matching: self.matching()?,
+            matching: self.matching(true)?,
             send_initial_events: self.get("sendInitialEvents").map(|_| self.flag("sendInitialEvents")),
         })
     }
@@ -118,8 +164,15 @@ impl Query {
     /// Values that mean nothing.
     pub(crate) fn write_options(&self, options: &str) -> Result<(bool, FieldValidation), Status> {
         let mut errors = Vec::new();
-        if self.text("fieldManager").len() > LONGEST_MANAGER {
+        let manager = self.get("fieldManager").unwrap_or_default();
+        let is_unprintable = |one: char| one.is_control() || (one.is_whitespace() && one != ' ');
+        if manager.len() > LONGEST_MANAGER {
             errors.push(FieldError::too_long(&Path::new("fieldManager"), LONGEST_MANAGER));
+        } else {
+            for (at, one) in manager.char_indices().filter(|(_, one)| is_unprintable(*one)) {
+                let detail = format!("invalid character U+{:04X} (at position {at})", u32::from(one));
+                errors.push(FieldError::invalid(&Path::new("fieldManager"), manager, detail));
+            }
         }
         let dry_run: Vec<&str> = self.all("dryRun").collect();
         if dry_run.iter().any(|one| *one != "All") {

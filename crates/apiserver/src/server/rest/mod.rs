@@ -176,6 +176,7 @@ impl Rest {
         let accept = negotiate::Accept::parse(request.headers(), self.offer(&parsed, path))?;
         let omits_managed_fields = request.headers().contains_key(client::reflector::OMIT_MANAGED_FIELDS);
         let incoming = RestRequest { user: Arc::clone(&entered.user), query, accept, omits_managed_fields };
+        incoming.validate_table_options()?;
         match parsed {
             RequestPath::Object { target, rest } => self.object(request, body, incoming, target, rest).await,
             RequestPath::Plain => Box::pin(self.plain(asked, &incoming)).await,
@@ -200,7 +201,8 @@ impl Rest {
                         negotiate::Offer::Bare
                     }
                     Some(kind) if kind.strategy.document().is_none() => negotiate::Offer::BuiltIn,
-                    _ => negotiate::Offer::Any,
+                    Some(_) => negotiate::Offer::Custom,
+                    None => negotiate::Offer::Any,
                 }
             }
             RequestPath::Plain if path.starts_with("/openapi/") => negotiate::Offer::Document,

@@ -41,6 +41,8 @@ pub(crate) enum Offer {
     Any,
     /// The same, of built-in kinds: they have a protobuf encoding.
     BuiltIn,
+    /// The same, of custom resources: only their metadata has a protobuf encoding.
+    Custom,
     /// Built-in objects that are never stored, as they are.
     Bare,
     /// An OpenAPI document.
@@ -76,7 +78,7 @@ impl Accept {
                 Reason::NotAcceptable,
                 match offer {
                     Offer::BuiltIn | Offer::Bare => format!("{ACCEPTED}, {}", protobuf::MEDIA_TYPE),
-                    Offer::Any | Offer::Document => ACCEPTED.to_owned(),
+                    Offer::Any | Offer::Custom | Offer::Document => ACCEPTED.to_owned(),
                 },
             )),
         }
@@ -87,7 +89,9 @@ impl Accept {
         let media = match parts.next()? {
             "application/json" | "application/*" | "*/*" | "" | "text/plain" => MediaType::Json,
             "application/yaml" | "text/yaml" => MediaType::Yaml,
-            protobuf::MEDIA_TYPE if matches!(offer, Offer::BuiltIn | Offer::Bare) => MediaType::Protobuf,
+            protobuf::MEDIA_TYPE if matches!(offer, Offer::BuiltIn | Offer::Custom | Offer::Bare) => {
+                MediaType::Protobuf
+            }
             wire::MEDIA_TYPE | wire::OLD_MEDIA_TYPE | wire::v2::MEDIA_TYPE | wire::v2::OLD_MEDIA_TYPE
                 if offer == Offer::Document =>
             {
@@ -111,7 +115,7 @@ impl Accept {
             _ => None,
         };
         let form = match (kind, group, version) {
-            ("", ..) => Form::Object,
+            ("", "", "") => Form::Object,
             ("Table", "meta.k8s.io", _) => Form::Table(meta?),
             ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", _) => {
                 Form::Metadata(meta?)
@@ -119,9 +123,12 @@ impl Accept {
             ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2") => Form::Discovery,
             _ => return None,
         };
-        let is_told_in_json =
-            media == MediaType::Protobuf && matches!(form, Form::Table(_) | Form::Discovery);
-        if is_told_in_json || (offer == Offer::Bare && form != Form::Object) {
+        let has_protobuf = match form {
+            Form::Object => offer != Offer::Custom,
+            Form::Metadata(_) => true,
+            Form::Table(_) | Form::Discovery => false,
+        };
+        if (media == MediaType::Protobuf && !has_protobuf) || (offer == Offer::Bare && form != Form::Object) {
             return None;
         }
         Some((Self { media, form, gzip: false }, quality))
@@ -200,6 +207,13 @@ mod tests {
         let old = accept("application/json;as=PartialObjectMetadataList;v=v1beta1;g=meta.k8s.io");
         assert_eq!(old.map(|a| a.form), Some(Form::Metadata(MetaVersion::V1beta1)));
         assert_eq!(accept("application/json;as=Table;v=v2;g=meta.k8s.io"), None);
+        assert_eq!(accept("application/json;g=meta.k8s.io;v=v1"), None);
+        assert_eq!(offered(both, Offer::Custom), json);
+        let metadata = offered(
+            "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;v=v1;g=meta.k8s.io",
+            Offer::Custom,
+        );
+        assert_eq!(metadata.map(|a| a.media), Some(MediaType::Protobuf));
         assert_eq!(accept("*/*"), json);
         assert_eq!(accept("image/png"), None);
         let as_table = "application/json;as=Table;v=v1;g=meta.k8s.io";

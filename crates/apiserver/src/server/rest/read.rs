@@ -37,6 +37,11 @@ impl Rest {
                 self.api_service.list_entries(&asked.user, &target, &asked.query.list()?).await?;
             return super::list::respond(Arc::clone(&self.api_service), &asked, kind, listed).await;
         }
+        if asked.query.flag("export") {
+            return Err(Status::bad_request(
+                "the export parameter, deprecated since v1.14, is no longer supported",
+            ));
+        }
         let version = asked.query.get("resourceVersion").unwrap_or_default();
         let (kind, shown) = self.api_service.get(&asked.user, &target, version).await?;
         if let (MediaType::Protobuf, Shown::Stored(stored)) = (asked.accept.media, &shown) {
@@ -62,6 +67,12 @@ impl Rest {
         asked: RestRequest,
         target: Target,
     ) -> Result<Response<HttpResponse>, Status> {
+        if asked.accept.media == MediaType::Yaml {
+            let accepted =
+                format!("{JSON}, {JSON};stream=watch, {}, {}", protobuf::MEDIA_TYPE, protobuf::STREAM);
+            let message = format!("only the following media types are accepted: {accepted}");
+            return Err(Status::new(api::Reason::NotAcceptable, message));
+        }
         let (kind, watch) = self.api_service.watch(&asked.user, &target, &asked.query.watch()?).await?;
         let seconds = match asked.query.number("timeoutSeconds")? {
             Some(seconds) if seconds > 0 => seconds.unsigned_abs(),

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use api::{FieldError, Path, Status};
+
 use super::negotiate::Form;
 use crate::filters::authn::User;
 use crate::registry::{IncludeObject, Shape};
@@ -17,6 +19,19 @@ pub(crate) struct RestRequest {
 }
 
 impl RestRequest {
+    /// Upstream's `ValidateTableOptions`.
+    pub(super) fn validate_table_options(&self) -> Result<(), Status> {
+        match (self.accept.form, self.query.get("includeObject")) {
+            (Form::Table(_), Some(value)) if !matches!(value, "" | "Metadata" | "None" | "Object") => {
+                let detail = "must be 'Metadata', 'Object', 'None', or empty";
+                let error =
+                    api::field::aggregate(&[FieldError::invalid(&Path::new("includeObject"), value, detail)]);
+                Err(Status::bad_request(format!("Unable to convert to Table as requested: {error}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The shape in which the client wants objects.
     pub(super) fn shape(&self) -> Shape {
         match self.accept.form {
