@@ -288,12 +288,19 @@ pub(crate) fn add_remotes(document: &mut Value, others: &Aggregation, remotes: &
     for remote in remotes {
         let list = others.resources(remote);
         let version = aggregation::discovery(remote, list.as_deref());
-        let known = items.iter_mut().find(|item| item["metadata"]["name"] == remote.group.as_str());
-        match known.and_then(|item| item["versions"].as_array_mut()) {
-            Some(versions) if versions.iter().any(|one| one["version"] == remote.version.as_str()) => {}
-            Some(versions) => versions.push(version),
-            None => items.push(json!({"metadata": {"name": remote.group}, "versions": [version]})),
-        }
+        put_version(items, &remote.group, version);
+    }
+}
+
+/// An APIService gets the requests for its version even if a CRD has the same, so its entry replaces that.
+fn put_version(groups: &mut Vec<Value>, group: &str, version: Value) {
+    let known = groups.iter_mut().find(|item| item["metadata"]["name"] == group);
+    match known.and_then(|item| item["versions"].as_array_mut()) {
+        Some(versions) => match versions.iter().position(|one| one["version"] == version["version"]) {
+            Some(at) => versions[at] = version,
+            None => versions.push(version),
+        },
+        None => groups.push(json!({"metadata": {"name": group}, "versions": [version]})),
     }
 }
 
@@ -431,4 +438,18 @@ fn aggregated_answer(document: &Value) -> Response<HttpResponse> {
         HeaderValue::from_static("application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
     );
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broken_api_service_hides_a_crd_of_its_version() {
+        let version = |freshness: &str| json!({"version": "v1", "freshness": freshness});
+        let mut groups = Vec::new();
+        put_version(&mut groups, "x.io", version("Current"));
+        put_version(&mut groups, "x.io", version("Stale"));
+        assert_eq!(groups, [json!({"metadata": {"name": "x.io"}, "versions": [version("Stale")]})]);
+    }
 }
