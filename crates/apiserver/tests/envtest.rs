@@ -138,6 +138,8 @@ async fn start_as_envtest(server: &mut Server) -> Authority {
         // Test suites often append these.
         "--feature-gates=MutatingAdmissionPolicy=true",
         runtime_config.as_str(),
+        "--feature-gates=WatchList=false",
+        "--runtime-config=resource.k8s.io/v1beta2=true",
     ];
     server.start(&flags).await;
     authority

@@ -64,6 +64,7 @@ pub fn translate(
     }
     ensure!(translator.refused.is_empty(), "unsupported settings:\n  {}", translator.refused.join("\n  "));
     translator.accepted.iter().for_each(|notice| eprintln!("notice: {notice}"));
+    translator.ignored.iter().for_each(|warning| eprintln!("warning: {warning}"));
     arguments.extend(translator.output.into_iter().map(OsString::from));
     Ok(arguments)
 }
@@ -74,6 +75,7 @@ struct Translator<'a> {
     table: Table,
     output: Vec<String>,
     accepted: Vec<String>,
+    ignored: Vec<String>,
     refused: Vec<String>,
 }
 
@@ -85,6 +87,7 @@ impl<'a> Translator<'a> {
             table: Table::of(program),
             output: Vec::new(),
             accepted: Vec::new(),
+            ignored: Vec::new(),
             refused: Vec::new(),
         }
     }
@@ -166,6 +169,7 @@ impl<'a> Translator<'a> {
         self.output
             .extend(flags.map(|flag| format!("--{}-arg={}", document.program, flag.trim_start_matches('-'))));
         self.accepted.append(&mut daemon.accepted);
+        self.ignored.append(&mut daemon.ignored);
         self.refused.append(&mut daemon.refused);
         Ok(())
     }
@@ -201,9 +205,18 @@ impl<'a> Translator<'a> {
             {
                 self.accepted.push(format!("{name} has no effect: {}", row.reason));
             }
+            Class::Accepted(values)
+                if name == "--runtime-config" && is_unserved_prerelease(value, values) =>
+            {
+                // Turning it off already holds.
+                if value.ends_with("=true") {
+                    self.ignore(&pair, "This API version is not served");
+                }
+            }
             Class::Accepted(values) => {
                 self.refused.push(format!("{explained} (accepted: {})", values.join(" or ")))
             }
+            Class::Ignored => self.ignore(&pair, row.reason),
             Class::Refused if matches!(value, "" | "0" | "0s" | "false") => {}
             Class::Refused => self.refused.push(explained),
         }
@@ -219,9 +232,17 @@ impl<'a> Translator<'a> {
             {
                 return;
             }
+            // Test suites pass gates to the API server. On a node, a gate changes how Pods run.
+            Some(row) if self.program == "kube-apiserver" && is_harmless_gate(name, state) => {
+                return self.ignore(&format!("feature gate {gate}"), row.reason);
+            }
             Some(row) => row.reason,
         };
         self.refused.push(format!("feature gate {}: {problem}", gate.escape_debug()));
+    }
+
+    fn ignore(&mut self, setting: &str, reason: &str) {
+        self.ignored.push(format!("{} is ignored: {reason}", setting.escape_debug()));
     }
 
     fn emit(&mut self, name: &str, value: &str) {
@@ -239,4 +260,19 @@ impl<'a> Translator<'a> {
         self.output.retain(|earlier| name != "--token" || *earlier != word);
         self.output.push(word);
     }
+}
+
+/// Whether an item of `--runtime-config` switches an alpha or beta version that is not among `served`.
+fn is_unserved_prerelease(item: &str, served: &[&str]) -> bool {
+    let Some((api, "true" | "false")) = item.split_once('=') else { return false };
+    let mut parts = api.split('/');
+    let (Some(group), Some(version)) = (parts.next(), parts.next()) else { return false };
+    let enabled = format!("{group}/{version}=true");
+    version.starts_with('v')
+        && (version.contains("alpha") || version.contains("beta"))
+        && !served.contains(&enabled.as_str())
+}
+
+fn is_harmless_gate(name: &str, state: &str) -> bool {
+    matches!(state.to_lowercase().as_str(), "true" | "false") && Table::security_gates().find(name).is_none()
 }

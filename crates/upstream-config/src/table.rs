@@ -7,6 +7,8 @@ pub(crate) enum Class {
     Implemented(&'static str),
     /// The accepted values; empty for any.
     Accepted(Vec<&'static str>),
+    /// Not honoured, which is harmless.
+    Ignored,
     Refused,
 }
 
@@ -26,6 +28,10 @@ impl Table {
 
     pub(crate) fn feature_gates() -> Self {
         Self::sections(&["Feature gates"])
+    }
+
+    pub(crate) fn security_gates() -> Self {
+        Self::sections(&["Feature gates that affect security"])
     }
 
     fn sections(titles: &[&str]) -> Self {
@@ -57,6 +63,7 @@ fn parse_row(line: &'static str) -> Option<Row> {
     let class = match class {
         "implemented" => Class::Implemented(code(value).first()?),
         "accepted" => Class::Accepted(code(value)),
+        "ignored" => Class::Ignored,
         "refused" => Class::Refused,
         _ => return None,
     };

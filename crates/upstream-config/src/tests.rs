@@ -54,6 +54,11 @@ fn a_security_setting_that_does_not_hold_is_refused() {
         ("kube-apiserver", "--allow-privileged=false", "", "Pod Security"),
         ("kube-apiserver", "--runtime-config batch/v1=false", "", "served APIs"),
         ("kube-apiserver", "--runtime-config=api/all=true,batch/v1=false", "", "config=batch/v1=false:"),
+        ("kube-apiserver", "--runtime-config=metrics.k8s.io/v1beta1=false", "", "served APIs"),
+        ("kube-apiserver", "--runtime-config=api/beta=false", "", "served APIs"),
+        ("kube-apiserver", "--feature-gates=UserNamespacesSupport=false", "", "Always on"),
+        ("kube-apiserver", "--feature-gates=ManifestBasedAdmissionControlConfig=true", "", "Not available"),
+        ("kubelet", "--feature-gates=NodeSwap=false", "", "Always on"),
         ("kubelet", "--anonymous-auth", "", "accepted: false"),
         ("kubelet", "--feature-gates=UserNamespacesSupport=false", "", "Always on"),
         ("kubelet", "--feature-gates=UserNamespaces=false", "", "Unknown"),
@@ -73,8 +78,23 @@ fn a_security_setting_that_does_not_hold_is_refused() {
 fn runtime_config_may_enable_the_apis_that_are_served() {
     assert_eq!(translated("kube-apiserver", "--runtime-config=api/all=true,batch/v1=true", "").unwrap(), "");
     assert_eq!(translated("kube-apiserver", "--runtime-config=api/all,batch/v1", "").unwrap(), "");
-    assert!(translated("kube-apiserver", "--runtime-config=batch/v1beta1=true", "").is_err());
-    assert!(translated("kube-apiserver", "--runtime-config=batch/v1beta1", "").is_err());
+}
+
+#[test]
+fn a_harmless_setting_that_does_not_hold_gets_a_warning() {
+    let command = Command::default();
+    for (flag, warnings) in [
+        ("--runtime-config=resource.k8s.io/v1beta2=true,batch/v1beta1", 2),
+        ("--runtime-config=resource.k8s.io/v1alpha3=false", 0),
+        ("--feature-gates=WatchList=false,DRADeviceTaintRules=true", 2),
+        ("--feature-gates=WatchList=true,AllAlpha=false,UserNamespacesSupport=true", 0),
+        ("--watch-cache=false", 1),
+    ] {
+        let mut translator = Translator::new("kube-apiserver", &command);
+        translator.command_line(&[flag.to_owned()]);
+        assert!(translator.refused.is_empty() && translator.output.is_empty(), "{flag}");
+        assert_eq!(translator.ignored.len(), warnings, "{flag}");
+    }
 }
 
 #[test]
