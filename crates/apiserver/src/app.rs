@@ -133,8 +133,8 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     let services = Services::new(&api_service, &connector, &aggregation, backend.member(), &shell.shutdown);
     let router = Router::new(Arc::clone(&api_service), Arc::new(rest), services);
 
-    start_controllers(&api_service, &aggregation, own_service, (flags, address.port(), &backend), shell)
-        .await?;
+    let settings = (flags, options, address.port(), &backend);
+    start_controllers(&api_service, &aggregation, own_service, settings, shell).await?;
     if let Some(flow) = &flow {
         bootstrap::flow_control::start(flow, &api_service, shell.shutdown.clone()).await?;
     }
@@ -167,7 +167,7 @@ async fn start_controllers(
     api_service: &Arc<ApiService>,
     aggregation: &Arc<Aggregation>,
     service: IpAddr,
-    (flags, port, backend): (&Flags, u16, &StorageBackend),
+    (flags, options, port, backend): (&Flags, &ServerOptions, u16, &StorageBackend),
     shell: &Shell,
 ) -> anyhow::Result<()> {
     let ranges = flags.service_cluster_ip_range.clone();
@@ -175,7 +175,9 @@ async fn start_controllers(
     let endpoint = Endpoint { ranges, service, port, servers };
     crd::start(api_service, shell.shutdown.clone());
     let authentication = Authentication::read(flags)?;
-    let bootstrap = bootstrap::run(api_service, endpoint, &authentication, shell.shutdown.clone());
+    let reconciler = options.endpoint_reconciler_type;
+    let bootstrap =
+        bootstrap::run(api_service, endpoint, reconciler, &authentication, shell.shutdown.clone());
     bootstrap.await.context("cannot create the cluster's bootstrap objects")?;
     legacy_token_tracking::start(api_service, shell.shutdown.clone()).await?;
     if let Err(error) = aggregation::register_local(api_service).await {

@@ -21,6 +21,9 @@ pub struct ServerOptions {
     /// perhaps to another server behind a load balancer. Open requests go on.
     #[arg(long, default_value_t = 0.0, value_parser = goaway_chance, value_name = "FRACTION", help_heading = "Serving")]
     pub(crate) goaway_chance: f64,
+    /// With lease, the kubernetes Service lists the live API servers. With none, its endpoints are not written.
+    #[arg(long, default_value = "lease", value_parser = endpoint_reconciler, value_name = "TYPE", help_heading = "Serving")]
+    pub(crate) endpoint_reconciler_type: EndpointReconciler,
     /// Make the tokens that Pods get by default valid for a year, for clients that read them once. Their
     /// use after an hour is counted and audited. kubeadm sets this for new clusters.
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set, help_heading = "Authentication")]
@@ -44,11 +47,19 @@ pub struct ServerOptions {
     pub(crate) history_secrets: bool,
 }
 
+/// What writes the endpoints of the `kubernetes` Service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EndpointReconciler {
+    Lease,
+    None,
+}
+
 impl Default for ServerOptions {
     fn default() -> Self {
         Self {
             shutdown_delay_duration: Duration::ZERO,
             goaway_chance: 0.0,
+            endpoint_reconciler_type: EndpointReconciler::Lease,
             service_account_extend_token_expiration: false,
             service_account_max_token_expiration: Duration::ZERO,
             default_not_ready_toleration_seconds: DEFAULT_TOLERATION_SECONDS,
@@ -62,6 +73,14 @@ impl Default for ServerOptions {
 fn goaway_chance(text: &str) -> Result<f64, String> {
     let chance = text.parse::<f64>().ok().filter(|chance| (0.0..=0.02).contains(chance));
     chance.ok_or_else(|| "must be a number from 0 to 0.02".to_owned())
+}
+
+fn endpoint_reconciler(text: &str) -> Result<EndpointReconciler, String> {
+    match text {
+        "" | "lease" => Ok(EndpointReconciler::Lease),
+        "none" => Ok(EndpointReconciler::None),
+        _ => Err("must be lease or none".to_owned()),
+    }
 }
 
 fn max_token_expiration(text: &str) -> Result<Duration, String> {

@@ -369,3 +369,13 @@ async fn only_default_pod_tokens_are_extended_and_their_late_use_is_audited() {
         r#""authentication.k8s.io/stale-token":"subject: system:serviceaccount:default:robot, seconds"#
     ));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_endpoint_reconciler_can_be_turned_off() -> anyhow::Result<()> {
+    let flags = |_: &std::path::Path| vec!["--endpoint-reconciler-type=none".to_owned()];
+    let plane = testkit::ControlPlane::start_with(flags).await?;
+    let rest = plane.rest()?;
+    assert_eq!(rest.get("/api/v1/namespaces/default/services/kubernetes").await?.code, 200);
+    assert_eq!(rest.get("/api/v1/namespaces/default/endpoints/kubernetes").await?.code, 404);
+    Ok(())
+}

@@ -21,6 +21,7 @@ use ipnet::IpNet;
 use resources::Part;
 use serde_json::{Value, json};
 
+use crate::options::EndpointReconciler;
 use crate::registry::{CreateOptions, FieldValidation, MediaType, UpdateOptions};
 use crate::request::{Address, Caller, Target};
 use crate::service::{ApiService, Body};
@@ -70,6 +71,7 @@ pub(crate) use extension::Authentication;
 pub(crate) async fn run(
     api_service: &Arc<ApiService>,
     endpoint: Endpoint,
+    reconciler: EndpointReconciler,
     authentication: &Authentication,
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {
@@ -84,7 +86,7 @@ pub(crate) async fn run(
     }
     ensure_ranges(api_service, &endpoint.ranges).await?;
     ensure(api_service, "", "services", "default", &own_service(&endpoint)).await?;
-    publish_endpoints(api_service, &endpoint).await?;
+    publish_endpoints(api_service, &endpoint, reconciler).await?;
     let api_service = Arc::clone(api_service);
     tasks::spawn("own-endpoints", async move {
         loop {
@@ -92,7 +94,7 @@ pub(crate) async fn run(
                 () = shutdown.begun() => return,
                 () = tokio::time::sleep(ENDPOINTS_EVERY) => {}
             }
-            if let Err(error) = publish_endpoints(&api_service, &endpoint).await {
+            if let Err(error) = publish_endpoints(&api_service, &endpoint, reconciler).await {
                 tracing::warn!(error = format!("{error:#}"), "cannot publish the API server's endpoints");
             }
             if let Err(error) = handover::reconcile(&api_service).await {
@@ -207,7 +209,11 @@ fn own_service(endpoint: &Endpoint) -> Value {
 }
 
 /// The endpoints of the `kubernetes` service are the API servers.
-async fn publish_endpoints(api_service: &ApiService, endpoint: &Endpoint) -> anyhow::Result<()> {
+async fn publish_endpoints(
+    api_service: &ApiService,
+    endpoint: &Endpoint,
+    reconciler: EndpointReconciler,
+) -> anyhow::Result<()> {
     let Some(servers) = (endpoint.servers)() else { return Ok(()) };
     let family = if servers.iter().all(IpAddr::is_ipv4) { "IPv4" } else { "IPv6" };
     let ready = |address: &IpAddr| json!({"addresses": [address.to_string()], "conditions": {"ready": true}});
@@ -218,7 +224,6 @@ async fn publish_endpoints(api_service: &ApiService, endpoint: &Endpoint) -> any
         "endpoints": servers.iter().map(ready).collect::<Vec<_>>(),
         "ports": [{"name": "https", "port": endpoint.port, "protocol": "TCP"}],
     });
-    publish(api_service, "discovery.k8s.io", "endpointslices", slice).await?;
     let endpoints = json!({
         "apiVersion": "v1", "kind": "Endpoints",
         "metadata": {"name": "kubernetes", "namespace": "default", "labels": {"endpointslice.kubernetes.io/skip-mirror": "true"}},
@@ -227,7 +232,10 @@ async fn publish_endpoints(api_service: &ApiService, endpoint: &Endpoint) -> any
             "ports": [{"name": "https", "port": endpoint.port, "protocol": "TCP"}],
         }],
     });
-    publish(api_service, "", "endpoints", endpoints).await?;
+    if reconciler == EndpointReconciler::Lease {
+        publish(api_service, "discovery.k8s.io", "endpointslices", slice).await?;
+        publish(api_service, "", "endpoints", endpoints).await?;
+    }
     for slice in slices_on_control_planes(api_service, &servers, family)? {
         publish(api_service, "discovery.k8s.io", "endpointslices", slice).await?;
     }
