@@ -143,7 +143,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
         .await?;
     history.start_maintenance(Arc::clone(&cache), shell.shutdown.clone()).await;
     crate::health_checks::register(shell);
-    startup.open(Arc::new(router.with_goaway_chance(options.goaway_chance)));
+    startup.open(Arc::new(router.with_options(options)));
     Ok(Running { address, serving: listeners.serving().await?, store: backend.store(), audit })
 }
 

@@ -24,6 +24,9 @@ pub struct ServerOptions {
     /// With lease, the kubernetes Service lists the live API servers. With none, its endpoints are not written.
     #[arg(long, default_value = "lease", value_parser = endpoint_reconciler, value_name = "TYPE", help_heading = "Serving")]
     pub(crate) endpoint_reconciler_type: EndpointReconciler,
+    /// Directives of the Strict-Transport-Security header, such as max-age=31536000,preload.
+    #[arg(long, value_delimiter = ',', value_parser = hsts_directive, value_name = "DIRECTIVE", help_heading = "Serving")]
+    pub(crate) strict_transport_security_directives: Vec<String>,
     /// Make the tokens that Pods get by default valid for a year, for clients that read them once. Their
     /// use after an hour is counted and audited. kubeadm sets this for new clusters.
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set, help_heading = "Authentication")]
@@ -60,6 +63,7 @@ impl Default for ServerOptions {
             shutdown_delay_duration: Duration::ZERO,
             goaway_chance: 0.0,
             endpoint_reconciler_type: EndpointReconciler::Lease,
+            strict_transport_security_directives: Vec::new(),
             service_account_extend_token_expiration: false,
             service_account_max_token_expiration: Duration::ZERO,
             default_not_ready_toleration_seconds: DEFAULT_TOLERATION_SECONDS,
@@ -80,6 +84,15 @@ fn endpoint_reconciler(text: &str) -> Result<EndpointReconciler, String> {
         "" | "lease" => Ok(EndpointReconciler::Lease),
         "none" => Ok(EndpointReconciler::None),
         _ => Err("must be lease or none".to_owned()),
+    }
+}
+
+fn hsts_directive(text: &str) -> Result<String, String> {
+    let is_max_age = text.strip_prefix("max-age=").is_some_and(|seconds| seconds.parse::<u64>().is_ok());
+    if is_max_age || matches!(text, "" | "includeSubDomains" | "preload") {
+        Ok(text.to_owned())
+    } else {
+        Err("must be max-age=SECONDS, includeSubDomains or preload".to_owned())
     }
 }
 

@@ -81,3 +81,16 @@ async fn invalid_options_are_refused_with_upstreams_messages() -> Result<()> {
     assert!(str::from_utf8(&answer.body)?.contains("invalid character U+0001 (at position 1)"), "{answer:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn responses_are_private_and_have_the_configured_hsts_header() -> Result<()> {
+    let flag = "--strict-transport-security-directives=max-age=60,includeSubDomains";
+    let plane = ControlPlane::start_with(|_| vec![flag.to_owned()]).await?;
+    let rest = plane.rest()?;
+    for path in ["/", "/healthz", "/apis", "/apis/absent", MAPS] {
+        let headers = rest.get(path).await?.headers;
+        assert_eq!(headers["strict-transport-security"], "max-age=60; includeSubDomains", "{path}");
+        assert_eq!(headers["cache-control"], "no-cache, private", "{path}");
+    }
+    Ok(())
+}

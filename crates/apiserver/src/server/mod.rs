@@ -16,7 +16,7 @@ use client::to_grpc;
 use daemon::panics::contain_future;
 use daemon::server::{Peer, Service};
 use futures::FutureExt as _;
-use http::{HeaderMap, Request, Response, header};
+use http::{HeaderMap, HeaderValue, Request, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tower_service::Service as _;
@@ -28,6 +28,7 @@ use crate::filters::authz;
 use crate::filters::chain::RequestOrigin;
 use crate::filters::flow_control::Reading;
 use crate::filters::timeout::late;
+use crate::options::ServerOptions;
 use crate::request::RequestAttributes;
 use crate::request::body::{HttpResponse, MAX_BODY};
 use crate::request::context::RequestContext;
@@ -44,17 +45,21 @@ pub struct Router {
     rest: Arc<Rest>,
     services: Services,
     goaway_chance: f64,
+    /// The value of `Strict-Transport-Security`.
+    hsts: Option<HeaderValue>,
 }
 
 impl Router {
     /// Fronts before one gate.
     #[must_use]
     pub const fn new(api_service: Arc<ApiService>, rest: Arc<Rest>, services: Services) -> Self {
-        Self { api_service, rest, services, goaway_chance: 0.0 }
+        Self { api_service, rest, services, goaway_chance: 0.0, hsts: None }
     }
 
-    pub(crate) fn with_goaway_chance(self, goaway_chance: f64) -> Self {
-        Self { goaway_chance, ..self }
+    pub(crate) fn with_options(self, options: &ServerOptions) -> Self {
+        let directives = options.strict_transport_security_directives.join("; ");
+        let hsts = HeaderValue::from_str(&directives).ok().filter(|value| !value.is_empty());
+        Self { goaway_chance: options.goaway_chance, hsts, ..self }
     }
 
     pub(crate) fn is_revoked(&self, peer: &Peer) -> bool {
@@ -164,7 +169,11 @@ impl Router {
         if request.version() == http::Version::HTTP_2 && rand::random::<f64>() < self.goaway_chance {
             peer.go_away();
         }
-        Arc::clone(&self.rest).answer(request, peer).await
+        let mut response = Arc::clone(&self.rest).answer(request, peer).await;
+        if let Some(hsts) = &self.hsts {
+            response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, hsts.clone());
+        }
+        response
     }
 }
 
