@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from scenario import ABSENT, FieldPath, dotted
-from session import Answer
+from session import REWRITTEN, UNCHANGED, Answer
 
 
 class Outcome(enum.IntEnum):
@@ -23,6 +23,9 @@ class Outcome(enum.IntEnum):
     CODE = enum.auto()
     CAUSES = enum.auto()
     WARNINGS = enum.auto()
+    # Stock writes an identical object, and Corten does not. The first update of a Job or a PersistentVolumeClaim
+    # does that, because reading them adds defaults to what their creation stored.
+    SPARED_WRITE = enum.auto()
     WORDING = enum.auto()
 
     @property
@@ -87,7 +90,10 @@ def object_differences(stock: Answer, corten: Answer) -> Iterator[Difference]:
             below = path[path.index("managedFields") + 2 :]
             place = f"managedFields {below[-1] if len(below) == 1 else 'field' if below else 'entry'}"
         signature = f"{place}: {shape(expected)}, here {shape(actual)}"
-        yield Difference(Outcome.STORED, signature, json.dumps(expected), json.dumps(actual), dotted(path))
+        outcome = Outcome.SPARED_WRITE if (expected, actual) == (REWRITTEN, UNCHANGED) else Outcome.STORED
+        if path == ("metadata", "continue") and {expected, actual} == {"", ABSENT}:
+            outcome = Outcome.WORDING
+        yield Difference(outcome, signature, json.dumps(expected), json.dumps(actual), dotted(path))
 
 
 def changes(expected: Any, actual: Any, path: FieldPath) -> Iterator[tuple[FieldPath, Any, Any]]:

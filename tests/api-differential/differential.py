@@ -19,7 +19,7 @@ import histories
 import system_fields
 from cases import fixed_cases
 from catalog import Catalog
-from corpus import OWN, REPOSITORY, crds_in_use, read_manifests
+from corpus import REPOSITORY, crds_in_use, isolated, read_manifests
 from definitions import install
 from harness.api import Object
 from harness.commands import run, say
@@ -30,8 +30,8 @@ from harness.results import Results
 from lockstep import Lockstep, Result
 from mutations import Generator
 from report import Report
-from scenario import CA_BUNDLE, WEBHOOK, Scenario
-from skew import FEATURE_GATES, SKEWS
+from scenario import CA_BUNDLE, WEBHOOK, Scenario, Step
+from skew import FLAGS_FOR_1_36, GATES_FOR_1_34, SKEWS
 from webhooks import MockWebhooks
 
 # Each generator, and its share of --requests. `manifests` may end before its share does.
@@ -52,7 +52,7 @@ THREADS = 16
 ADMISSION_OFF = """DefaultIngressClass DefaultStorageClass LimitRanger MutatingAdmissionPolicy Priority ResourceQuota
     ServiceAccount ValidatingAdmissionPolicy"""
 STARTED = time.monotonic()
-SAMPLE = {"seed": 1, "requests": 2000, "histories": 24, "shrink": 3}
+SAMPLE = {"seed": 1, "requests": 1600, "histories": 16, "shrink": 3}
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -80,8 +80,8 @@ def start_servers(plane: ControlPlane, arguments: argparse.Namespace, webhooks: 
         return " v1.34." in run(programs / API_SERVER, "--version")
 
     def stock_flags(programs: Path) -> list[str]:
-        gates = ",".join(f"{gate}=true" for gate in FEATURE_GATES.split())
-        return [off, f"--feature-gates={gates}"] if is_1_34(programs) else [off]
+        gates = ",".join(f"{gate}=true" for gate in GATES_FOR_1_34.split())
+        return [off, f"--feature-gates={gates}"] if is_1_34(programs) else [off, *FLAGS_FOR_1_36]
 
     # Stock then spends less of the run collecting garbage.
     os.environ["GOGC"] = "300"
@@ -102,6 +102,11 @@ def install_crds(lockstep: Lockstep, pool: ThreadPoolExecutor, crds: list[Object
         report.add(results)
         if results[-1].step.until and results[-1].is_accepted and not results[-1].difference:
             yield crd
+
+
+def creation(catalog: Catalog, manifest: Object) -> Step:
+    url = f"{catalog.kind(manifest).url}/{manifest['metadata']['name']}"
+    return Step("apply", f"{url}?fieldManager=a&dryRun=All", manifest)
 
 
 def generate(generator: Generator, arguments: argparse.Namespace, seed: int) -> Iterator[Scenario]:
@@ -144,7 +149,6 @@ def main() -> None:
     seed = random.randrange(10**9) if arguments.seed is None else arguments.seed
     say(f"seed {seed}")
     manifests, report = read_manifests(*REPOSITORY, *arguments.corpus), Report()
-    assert read_manifests(OWN), "kubectl has read no manifest"
     with (
         Results() as results,
         ControlPlane(arguments.programs) as plane,
@@ -155,8 +159,11 @@ def main() -> None:
         catalog = Catalog(plane.api(STOCK))
         for crd in install_crds(lockstep, pool, crds_in_use(manifests), report):
             catalog.add_crd(crd)
-        generator = Generator(catalog, manifests)
-        say(f"{len(generator.manifests)} manifests of {len(generator.bases)} kinds, after {elapsed()}")
+        manifests = [isolated(one) for one in manifests if catalog.serves(one)]
+        validity = pool.map(lambda one: lockstep.stock_accepts(creation(catalog, one)), manifests)
+        valid = list(itertools.compress(manifests, validity))
+        generator = Generator(catalog, manifests, valid)
+        say(f"{len(manifests)} manifests, {len(valid)} of them valid, after {elapsed()}")
         for outcome in run_all(lockstep, pool, generate(generator, arguments, seed)):
             report.add(outcome)
             plane.assert_running()

@@ -4,15 +4,14 @@ import itertools
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from compare import Difference, Outcome, differences, summary
 from harness.api import Api
 from scenario import ABSENT, NAME, SUCCESS, FieldPath, Scenario, Step, children, edited, lookup
 from session import Session
-from skew import Skew
-
-RESOURCE_VERSION = "metadata.resourceVersion"
+from skew import Exchange, Skew
 
 
 @dataclass(frozen=True)
@@ -38,12 +37,13 @@ class Lockstep:
     def run(self, scenario: Scenario) -> list[Result]:
         """Whether a write changes only a time in managedFields depends on the clock, so that is checked again."""
         results = self.attempt(scenario)
-        if any(
-            one.difference and one.difference.path == RESOURCE_VERSION and not one.step.is_delayed for one in results
-        ):
+        if any(depends_on_clock(one) for one in results):
             steps = [replace(step, is_delayed=step.verb != "GET") for step in scenario.steps]
             return self.attempt(replace(scenario, steps=steps))
         return results
+
+    def stock_accepts(self, step: Step) -> bool:
+        return Session(self.apis[0], NAME, self.constants).run(step).is_success
 
     def attempt(self, scenario: Scenario, keep: bool = False) -> list[Result]:
         name = f"x{next(self.numbers):0{len(NAME) - 1}}"
@@ -65,7 +65,9 @@ class Lockstep:
             if step.expect not in (None, SUCCESS if expected.is_success else expected.code):
                 signature = f"{scenario.title}: stock should answer {step.expect}"
                 found.append(Difference(Outcome.UNEXPECTED, signature, summary(expected), summary(actual)))
-            unexplained = [one for one in found if not any(skew.explains(step, one) for skew in self.skews)]
+            exchange = Exchange(step, expected, actual, found, partial(stock.read, step))
+            explained = [one for skew in self.skews if found for one in skew(exchange)]
+            unexplained = [one for one in found if one not in explained]
             worst = min(unexplained, key=lambda one: one.outcome, default=None)
             yield Result(replace(scenario, steps=[*earlier, step]), expected.is_success, worst, found != unexplained)
             if step.is_setup and not (expected.is_success and actual.is_success):
@@ -105,6 +107,12 @@ class Lockstep:
 
 
 REQUIRED: set[FieldPath] = {("apiVersion",), ("kind",), ("metadata",), ("metadata", "name")}
+
+
+def depends_on_clock(result: Result) -> bool:
+    one = result.difference
+    is_version = one is not None and (one.outcome, one.path) == (Outcome.STORED, "metadata.resourceVersion")
+    return is_version and not result.step.is_delayed
 
 
 def key(result: Result) -> tuple[Outcome, str] | None:

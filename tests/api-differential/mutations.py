@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from catalog import Catalog, Field
-from corpus import isolated
 from harness.api import Object
 from scenario import ABSENT, FieldPath, Step, dotted, edited
 
@@ -30,6 +29,8 @@ ODD_STRINGS = ["a" * 64, "a" * 254, "*", "a..b", "0", "1d", "a/b/c", "1e3", "::1
 ODD_NUMBERS = [0, -1, 65536, 2**31, 2**63, -(2**31), 1e30]
 # The operations of an ordinary edit. The others make exotic values.
 ORDINARY = {"add", "add-key", "append", "change", "drop", "reverse"}
+# Scenarios would compete for valid values, so these get only invalid ones, which are exotic.
+NODE_PORTS = {"healthCheckNodePort", "nodePort"}
 # The mode `metadata` writes these.
 SYSTEM_METADATA = {
     "creationTimestamp",
@@ -54,13 +55,14 @@ class Mutation:
 
 
 class Generator:
-    def __init__(self, catalog: Catalog, manifests: list[Object]) -> None:
+    def __init__(self, catalog: Catalog, manifests: list[Object], valid: list[Object]) -> None:
+        """Changes start from `valid`, those of the manifests that stock accepts."""
         self.catalog, self.random = catalog, random.Random()
-        self.manifests = [isolated(one) for one in manifests if catalog.serves(one)]
+        self.manifests = manifests
         self.bases: dict[str, list[Object]] = defaultdict(list)
         # The values that real manifests have, by `place`.
         known: dict[str, dict[str, Any]] = defaultdict(dict)
-        for manifest in (one for one in self.manifests if len(json.dumps(one)) < LARGEST_BASE_BYTES):
+        for manifest in (one for one in valid if len(json.dumps(one)) < LARGEST_BASE_BYTES):
             self.bases[manifest["kind"]].append(manifest)
             for field in catalog.fields(manifest):
                 known[place(field)][json.dumps(field.value)] = field.value
@@ -86,11 +88,13 @@ class Generator:
 
         if schema.get("enum"):
             return pick(schema["enum"])
+        if schema.get("name") == "MicroTime":
+            return "2024-05-06T07:08:09.000000Z"
         if place(field) in self.known and self.chance(0.8):
             return pick(self.known[place(field)])
         if properties := schema.get("properties"):
             share = 1.5 / len(properties) if depth < 3 else 0
-            names = [name for name in properties if is_editable(field, name)]
+            names = [name for name in properties if is_editable(field, name) and name not in NODE_PORTS]
             return {name: child(name) for name in names if name in schema.get("required", ()) or self.chance(share)}
         if schema.get("type") == "array":
             return [child(0)]
@@ -121,7 +125,7 @@ class Generator:
         for name in parent.schema.get("properties", ()):
             if name not in parent.value and is_editable(parent, name):
                 field = self.catalog.field(parent, name, None)
-                yield Mutation("add", field)
+                yield Mutation("add-node-port" if name in NODE_PORTS else "add", field)
                 yield Mutation("add-blank", field, (None, BLANKS.get(field.schema.get("type", ""), "")))
         if parent.schema.get("additionalProperties"):
             yield Mutation("add-key", self.catalog.field(parent, "added", None))

@@ -39,7 +39,7 @@ class Report:
                 counts[COLUMNS.get(outcome, OTHER)] += 1
                 counts["unanswered"] += outcome == Outcome.UNANSWERED
                 # Some fixed cases are about a code, a cause or a warning.
-                counts["faults"] += outcome != Outcome.WORDING if mode == "cases" else outcome.affects_storage
+                counts["faults"] += outcome <= Outcome.WARNINGS if mode == "cases" else outcome.affects_storage
                 self.seen[signature][mode] += 1
                 self.examples[signature] = min(self.examples.get(signature, result), result, key=size)
 

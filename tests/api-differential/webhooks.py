@@ -16,13 +16,13 @@ CALLED = "called the mock webhook"
 
 
 def convert(request: Object) -> Object:
-    """Like controller-runtime, refuses an object that does not say what it is."""
+    """Like controller-runtime, refuses an object that does not say what it is, and always returns metadata."""
     if not all("apiVersion" in one and "kind" in one for one in request["objects"]):
         return {"result": {"status": "Failure", "message": "an object has no apiVersion or kind"}}
     target = request["desiredAPIVersion"]
     names = RENAMED if target.endswith("/v2") else {new: old for old, new in RENAMED.items()}
     for one in request["objects"]:
-        one["apiVersion"] = target
+        one |= {"apiVersion": target, "metadata": one.get("metadata", {})}
         if isinstance(one.get("spec"), dict):
             one["spec"] = {names.get(name, name): value for name, value in one["spec"].items()}
     return {"convertedObjects": request["objects"], "result": {"status": "Success"}}

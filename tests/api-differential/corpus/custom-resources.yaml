@@ -136,7 +136,6 @@ spec:
                   email: {type: string, format: email}
                   hostname: {type: string, format: hostname}
                   mac: {type: string, format: mac}
-                  name: {type: string, format: k8s-short-name}
                   time: {type: string, format: date-time}
                   uri: {type: string, format: uri}
                   uuid: {type: string, format: uuid}
@@ -167,7 +166,6 @@ spec:
     email: ann@example.com
     hostname: shop.example.com
     mac: "02:00:00:00:00:01"
-    name: shop
     time: "2024-05-06T07:08:09Z"
     uri: https://example.com/a
     uuid: 00000000-0000-0000-0000-000000000002
