@@ -65,8 +65,9 @@ pub(super) fn stateful_set(object: &mut Object) {
     template(spec);
     for claim in objects_in(spec, "volumeClaimTemplates") {
         claim_of(claim);
-        default_text(claim, "apiVersion", "v1");
-        default_text(claim, "kind", "PersistentVolumeClaim");
+        // Upstream's conversion overwrites whatever the client sent.
+        claim.insert("apiVersion".into(), "v1".into());
+        claim.insert("kind".into(), "PersistentVolumeClaim".into());
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod core;
 mod limits;
+mod normalization;
 mod pods;
 mod updates;
 mod workloads;

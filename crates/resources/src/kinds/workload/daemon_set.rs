@@ -35,8 +35,8 @@ impl Strategy for DaemonSet {
                 && let Some(rolling) = object_at(strategy, "rollingUpdate")
             {
                 default_to(rolling, "maxUnavailable", 1);
-                default_to(rolling, "maxSurge", 0);
             }
+            super::zero_absent_limits(strategy);
         }
         if let Some(template) = object_at(spec, "template") {
             pod::defaults::template(template);

@@ -28,6 +28,7 @@ impl Strategy for Deployment {
                 default_to(rolling, "maxUnavailable", "25%");
                 default_to(rolling, "maxSurge", "25%");
             }
+            super::zero_absent_limits(strategy);
         }
         if let Some(template) = object_at(spec, "template") {
             pod::defaults::template(template);

@@ -9,7 +9,7 @@ mod replication_controller;
 mod stateful_set;
 
 use api::{ErrorList, Object, Path};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 pub(super) use controller_revision::{
     controller_revision, controller_revision_update, new_controller_revision,
@@ -21,6 +21,7 @@ pub(super) use replication_controller::{replication_controller, replication_cont
 pub(super) use stateful_set::{stateful_set, stateful_set_update};
 
 use super::pod::spec;
+use crate::fields::{default_to, object_in};
 use crate::kinds::selectors::label_selector;
 use crate::metadata;
 use crate::report::Report;
@@ -39,7 +40,7 @@ pub(super) fn selects(selector: &Value, labels: &Value) -> Option<bool> {
     }
     let typed: api::metav1::LabelSelector = serde_json::from_value(selector.clone()).ok()?;
     let parsed = api::LabelSelector::from_api(Some(&typed)).ok()?;
-    let none = serde_json::Map::new();
+    let none = Map::new();
     Some(parsed.matches(labels.as_object().unwrap_or(&none)))
 }
 
@@ -145,6 +146,14 @@ pub(super) fn at_most_all(value: &Value, path: &Path<'_>, errors: &mut ErrorList
     let percent = value.as_str().and_then(|text| text.strip_suffix('%')?.parse::<i64>().ok());
     if percent.is_some_and(|percent| percent > 100) {
         errors.invalid(path, value.clone(), "must not be greater than 100%");
+    }
+}
+
+/// Upstream's internal `rollingUpdate` has no pointers, so a limit without a default becomes 0.
+fn zero_absent_limits(strategy: &mut Map<String, Value>) {
+    if let Some(rolling) = object_in(strategy, "rollingUpdate") {
+        default_to(rolling, "maxUnavailable", 0);
+        default_to(rolling, "maxSurge", 0);
     }
 }
 

@@ -1,0 +1,35 @@
+//! What upstream's conversions and read-time defaults fill in or clear.
+
+use api::json::Fields as _;
+use resources::Part;
+use serde_json::json;
+
+use super::{made, updated};
+
+#[test]
+fn a_rolling_update_has_both_limits_whatever_the_strategy() {
+    for (resource, field, kind) in
+        [("apps/daemonsets", "updateStrategy", "OnDelete"), ("apps/deployments", "strategy", "Recreate")]
+    {
+        let with = json!({"spec": {field: {"type": kind, "rollingUpdate": {}}}});
+        assert_eq!(
+            made(resource, &with, json!({})).below(&["spec", field, "rollingUpdate"]),
+            &json!({"maxSurge": 0, "maxUnavailable": 0})
+        );
+        let without = made(resource, &json!({"spec": {field: {"type": kind}}}), json!({}));
+        assert!(!without.below(&["spec", field]).has("rollingUpdate"));
+    }
+}
+
+#[test]
+fn the_type_of_a_volume_claim_template_is_fixed() {
+    let with = |version: &str, kind: &str| {
+        let claim = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "data"}});
+        json!({"spec": {"volumeClaimTemplates": [claim]}})
+    };
+    let old = made("apps/statefulsets", &with("v2", "Other"), json!({}));
+    let claim = &old.field("spec").list("volumeClaimTemplates")[0];
+    assert_eq!([claim.text("apiVersion"), claim.text("kind")], ["v1", "PersistentVolumeClaim"]);
+    let (new, _) = updated("apps/statefulsets", Part::Main, &old, with("v3", "Third"));
+    assert_eq!((new.field("spec"), new.generation()), (old.field("spec"), 1));
+}
