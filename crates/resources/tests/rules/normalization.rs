@@ -33,3 +33,18 @@ fn the_type_of_a_volume_claim_template_is_fixed() {
     let (new, _) = updated("apps/statefulsets", Part::Main, &old, with("v3", "Third"));
     assert_eq!((new.field("spec"), new.generation()), (old.field("spec"), 1));
 }
+
+#[test]
+fn an_external_name_service_has_no_internal_traffic_policy() {
+    let external = json!({"spec": {"type": "ExternalName", "externalName": "example.com"}});
+    let policy = |value: &str| json!({"spec": {"internalTrafficPolicy": value}});
+    let created = made("services", &external, policy("Local"));
+    assert!(!created.field("spec").has("internalTrafficPolicy"));
+    let (patched, errors) = updated("services", Part::Main, &created, policy("Local"));
+    assert_eq!((patched.field("spec").has("internalTrafficPolicy"), errors.len()), (false, 0));
+    assert_eq!(updated("services", Part::Main, &created, policy("Other")).1.len(), 1);
+
+    let internal = made("services", &json!({"spec": {"ports": [{"port": 80}]}}), json!({}));
+    let (retyped, _) = updated("services", Part::Main, &internal, external);
+    assert!(!retyped.field("spec").has("internalTrafficPolicy"));
+}

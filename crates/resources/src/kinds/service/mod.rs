@@ -35,6 +35,17 @@ pub(crate) fn is_external(spec: &Value) -> bool {
     }
 }
 
+/// Upstream never shows the `internalTrafficPolicy` of an `ExternalName` Service. An unsupported
+/// value stays, for validation to refuse.
+fn drop_internal_traffic_policy(service: &mut Object) {
+    let spec = service.field("spec");
+    if spec.text("type") == "ExternalName"
+        && matches!(spec.text("internalTrafficPolicy"), "Cluster" | "Local")
+    {
+        service.remove_at(&["spec", "internalTrafficPolicy"]);
+    }
+}
+
 impl Strategy for Service {
     fn default(&self, object: &mut Object) {
         let Some(spec) = object_at(object.as_map_mut(), "spec") else { return };
@@ -85,6 +96,7 @@ impl Strategy for Service {
     fn prepare_create(&self, object: &mut Object) {
         object.set("status", json!({"loadBalancer": {}}));
         allocation::normalize(object, None);
+        drop_internal_traffic_policy(object);
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
@@ -93,6 +105,7 @@ impl Strategy for Service {
             allocation::keep(new, old);
             allocation::normalize(new, Some(old));
             allocation::drop_unneeded(new, old);
+            drop_internal_traffic_policy(new);
         }
     }
 
