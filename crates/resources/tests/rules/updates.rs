@@ -280,3 +280,13 @@ fn conditions_of_a_signing_request_get_their_times() {
         assert_eq!([condition.text("lastUpdateTime"), condition.text("lastTransitionTime")], [NOW, since]);
     }
 }
+
+#[test]
+fn a_csi_driver_gets_the_token_warning_only_when_its_requests_change() {
+    const DRIVERS: &str = "storage.k8s.io/csidrivers";
+    let with = |audience: &str| {
+        made(DRIVERS, &json!({"spec": {"tokenRequests": [{"audience": audience}]}}), json!({}))
+    };
+    let count = |old: Option<&Object>| kind(DRIVERS).strategy.warnings(&with("a"), old).len();
+    assert_eq!([count(None), count(Some(&with("a"))), count(Some(&with("b")))], [1, 0, 1]);
+}

@@ -58,7 +58,7 @@ pub(super) fn of(group: &str, resource: &str) -> Option<Advice> {
                 "scheduling.nodeSelector".into()
             })
         },
-        ("storage.k8s.io", "csidrivers") => |driver, _| on_driver(driver),
+        ("storage.k8s.io", "csidrivers") => on_driver,
         ("storage.k8s.io", "csistoragecapacities") => |capacity, _| {
             let selector = capacity.field("nodeTopology");
             labels::on_expressions(selector.list("matchExpressions"), false, "nodeTopology.matchExpressions")
@@ -288,9 +288,11 @@ fn on_network_policy(policy: &Object) -> Vec<String> {
     found
 }
 
-fn on_driver(driver: &Object) -> Vec<String> {
+fn on_driver(driver: &Object, old: Option<&Object>) -> Vec<String> {
     let spec = driver.field("spec");
-    let is_told = !spec.list("tokenRequests").is_empty() && !spec.has("serviceAccountTokenInSecrets");
+    let requests = spec.list("tokenRequests");
+    let is_changed = old.is_none_or(|old| old.field("spec").list("tokenRequests") != requests);
+    let is_told = is_changed && !requests.is_empty() && !spec.has("serviceAccountTokenInSecrets");
     let text = "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes";
     is_told.then(|| text.to_owned()).into_iter().collect()
 }
