@@ -5,6 +5,7 @@ mod core;
 mod limits;
 mod normalization;
 mod pods;
+mod status;
 mod updates;
 mod workloads;
 

@@ -137,10 +137,41 @@ fn retention(policy: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 
 /// Rules for a change of a stateful set.
 pub(in crate::kinds) fn stateful_set_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
-    let mut errors = ErrorList::new();
-    if part != Part::Main {
-        return errors;
+    match part {
+        Part::Main => spec_update(new, old),
+        Part::Status => status_update(new, old),
+        Part::Other(_) => ErrorList::new(),
     }
+}
+
+/// Upstream's `ValidateStatefulSetStatusUpdate`.
+fn status_update(new: &Object, old: &Object) -> ErrorList {
+    const MORE: &str = "cannot be greater than status.replicas";
+    let mut errors = super::counters(
+        new,
+        &[
+            "replicas",
+            "readyReplicas",
+            "currentReplicas",
+            "updatedReplicas",
+            "availableReplicas",
+            "observedGeneration",
+            "collisionCount",
+        ],
+        &[
+            ("readyReplicas", "replicas", MORE),
+            ("currentReplicas", "replicas", MORE),
+            ("updatedReplicas", "replicas", MORE),
+            ("availableReplicas", "replicas", MORE),
+            ("availableReplicas", "readyReplicas", "cannot be greater than status.readyReplicas"),
+        ],
+    );
+    super::collisions(new, old, &mut errors);
+    errors
+}
+
+fn spec_update(new: &Object, old: &Object) -> ErrorList {
+    let mut errors = ErrorList::new();
     let mut kept = new.field("spec").clone();
     for field in MAY_CHANGE {
         let before = old.field("spec").field(field).clone();
