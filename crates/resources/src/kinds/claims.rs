@@ -1,10 +1,10 @@
 //! Rules for persistent volume claims (`ValidatePersistentVolumeClaim`).
 
-use api::{ErrorList, Object, Path};
+use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
 
 use crate::fields::same;
-use crate::kinds::quantities::{quantity, value};
+use crate::kinds::quantities::{is_native, quantity, value};
 use crate::kinds::selectors::label_selector;
 use crate::report::Report;
 use crate::{Part, metadata};
@@ -12,6 +12,13 @@ use api::json::Fields;
 use api::names;
 
 const MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
+const RESIZE_STATUSES: [&str; 5] = [
+    "ControllerResizeInProgress",
+    "ControllerResizeInfeasible",
+    "NodeResizeInProgress",
+    "NodeResizeInfeasible",
+    "NodeResizePending",
+];
 const FROZEN: &str = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
 
 /// Rules for a claim by itself.
@@ -119,10 +126,10 @@ fn sources(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 /// Rules for a change of a claim: only a bound one may grow, or get another
 /// class of attributes.
 pub(super) fn claim_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
-    let mut errors = ErrorList::new();
-    if part != Part::Main {
-        return errors;
+    if part == Part::Status {
+        return status_update(new.field("status"), old.field("status"));
     }
+    let mut errors = ErrorList::new();
     let path = Path::new("spec");
     let (before, after) = (old.field("spec"), new.field("spec"));
     let mut kept = after.clone();
@@ -172,6 +179,52 @@ pub(super) fn claim_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorL
         let detail =
             format!("update to {to} is forbidden when status.currentVolumeAttributesClassName is not nil");
         errors.forbidden(&at, detail);
+    }
+    errors
+}
+
+/// Upstream's `ValidatePersistentVolumeClaimStatusUpdate`. Earlier releases stored the status
+/// unchecked, so an entry that did not change passes.
+fn status_update(new: &Value, old: &Value) -> ErrorList {
+    let (mut errors, path) = (ErrorList::new(), Path::new("status"));
+    let changed = |field: &str| -> Vec<(&String, &Value)> {
+        new.entries(field).filter(|(name, entry)| old.field(field).field(name) != *entry).collect()
+    };
+    let at = path.child("capacity");
+    for (name, amount) in changed("capacity") {
+        not_negative(amount, &at.key(name), &mut errors);
+    }
+    let at = path.child("allocatedResourceStatuses");
+    for (name, status) in changed("allocatedResourceStatuses") {
+        errors.extend(resource_key(name, &at));
+        if !RESIZE_STATUSES.contains(&status.as_str().unwrap_or_default()) {
+            errors.push(FieldError::not_supported(&at, name.as_str(), &RESIZE_STATUSES));
+        }
+    }
+    let at = path.child("allocatedResources");
+    for (name, amount) in changed("allocatedResources") {
+        let invalid = resource_key(name, &at);
+        if invalid.is_empty() {
+            not_negative(amount, &at.key(name), &mut errors);
+        }
+        errors.extend(invalid);
+    }
+    errors
+}
+
+fn not_negative(amount: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+    let amount = quantity(amount);
+    if amount.is_negative() {
+        errors.invalid(path, amount.units(), "must be a valid resource quantity");
+    }
+}
+
+/// Of Kubernetes' own resources, a claim has only `storage`.
+fn resource_key(name: &str, path: &Path<'_>) -> ErrorList {
+    let mut errors = ErrorList::new();
+    errors.invalid_all(path, name, names::qualified(name));
+    if errors.is_empty() && is_native(name) {
+        errors.one_of(path, name, &["storage"]);
     }
     errors
 }

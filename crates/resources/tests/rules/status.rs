@@ -34,3 +34,25 @@ fn counters_of_a_stateful_set() {
         ["status.collisionCount: Invalid value: 1: cannot be decremented"]
     );
 }
+
+#[test]
+fn resources_of_a_claim() {
+    let write = |status: Value| errors("persistentvolumeclaims", &json!({}), &status);
+    let valid = json!({
+        "capacity": {"storage": "1Gi"},
+        "allocatedResources": {"storage": "2Gi", "example.com/iops": "5"},
+        "allocatedResourceStatuses": {"storage": "NodeResizePending"},
+    });
+    assert_eq!(write(valid), NONE);
+    let unknown = json!({"allocatedResources": {"key": "1Gi"}});
+    assert_eq!(errors("persistentvolumeclaims", &unknown, &json!({"phase": "Bound"})), NONE);
+    assert_eq!(
+        write(unknown),
+        ["status.allocatedResources: Unsupported value: \"key\": supported values: \"storage\""]
+    );
+    assert_eq!(
+        write(json!({"capacity": {"storage": "-1"}})),
+        ["status.capacity[storage]: Invalid value: -1: must be a valid resource quantity"]
+    );
+    assert_eq!(write(json!({"allocatedResourceStatuses": {"storage": "Other"}})).len(), 1);
+}
