@@ -43,9 +43,9 @@ fn shown(spec: &Value) -> String {
     )
 }
 
-/// Rules for a change: the counters of a status.
-pub(super) fn budget_update(part: Part<'_>, new: &Object, _old: &Object) -> ErrorList {
-    let mut errors = ErrorList::new();
+/// Rules for a change: the conditions and counters of a status.
+pub(super) fn budget_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
+    let mut errors = super::conditions::status_update(part, new, old);
     if part == Part::Status {
         for field in COUNTERS {
             errors.not_negative(new.field("status"), field, &Path::new("status"));

@@ -11,6 +11,7 @@ mod cells;
 mod certificates;
 mod claims;
 mod classes;
+mod conditions;
 mod config;
 pub mod custom_resource_definition;
 mod defaults;

@@ -4,8 +4,9 @@
 use api::{ErrorList, Object};
 
 use super::{
-    addresses, admission, api_services, claims, classes, devices, disruption_budgets, flow_control,
-    ingresses, job, limits, network_policies, persistent_volumes, priority_class, storage, workload,
+    addresses, admission, api_services, claims, classes, conditions, devices, disruption_budgets,
+    flow_control, ingresses, job, limits, network_policies, persistent_volumes, priority_class, storage,
+    workload,
 };
 use crate::Part;
 
@@ -90,6 +91,12 @@ pub(super) fn when_changed(group: &str, resource: &str) -> Option<Changed> {
         ("storage.k8s.io", "volumeattachments") => storage::attachment_update,
         ("storage.k8s.io", "volumeattributesclasses") => storage::attributes_class_update,
         ("apps", "statefulsets") => workload::stateful_set_update,
+        ("admissionregistration.k8s.io", "validatingadmissionpolicies") => {
+            admission::validating_policy_update
+        }
+        ("scheduling.k8s.io", "podgroups") | ("storagemigration.k8s.io", "storageversionmigrations") => {
+            conditions::status_update
+        }
         ("", "resourcequotas") => limits::resource_quota_update,
         ("", "persistentvolumeclaims") => claims::claim_update,
         ("scheduling.k8s.io", "priorityclasses") => priority_class::validate_update,

@@ -56,3 +56,57 @@ fn resources_of_a_claim() {
     );
     assert_eq!(write(json!({"allocatedResourceStatuses": {"storage": "Other"}})).len(), 1);
 }
+
+#[test]
+fn conditions() {
+    let valid = json!({"type": "A", "status": "True", "reason": "a:B_", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+    let with = |field: &str, value: Value| {
+        let mut condition = valid.clone();
+        condition[field] = value;
+        json!({"conditions": [condition]})
+    };
+    for resource in
+        ["policy/poddisruptionbudgets", "admissionregistration.k8s.io/validatingadmissionpolicies"]
+    {
+        let write = |status: Value| errors(resource, &json!({}), &status);
+        assert_eq!(write(json!({"conditions": [valid]})), NONE);
+        assert_eq!(
+            write(json!({"conditions": [{"type": "x"}]})),
+            [
+                "status.conditions[0].status: Unsupported value: \"\": supported values: \"False\", \"True\", \"Unknown\"",
+                "status.conditions[0].lastTransitionTime: Required value",
+                "status.conditions[0].reason: Required value",
+            ]
+        );
+        assert_eq!(
+            write(json!({"conditions": [valid, valid]})),
+            ["status.conditions[1].type: Duplicate value: \"A\""]
+        );
+        for (field, value) in [
+            ("type", json!("a b")),
+            ("observedGeneration", json!(-1)),
+            ("reason", json!("1a")),
+            ("reason", json!("a,")),
+            ("reason", json!("a".repeat(1025))),
+            ("message", json!("a".repeat(32 * 1024 + 1))),
+        ] {
+            let invalid = with(field, value);
+            assert_eq!(errors(resource, &invalid, &json!({"observedGeneration": 2})), NONE, "{field}");
+            let found = write(invalid);
+            assert_eq!(found.len(), 1, "{found:?}");
+            assert!(found[0].starts_with(&format!("status.conditions[0].{field}: ")), "{found:?}");
+        }
+    }
+}
+
+#[test]
+fn type_checking_of_a_policy() {
+    let status = json!({"typeChecking": {"expressionWarnings": [{"fieldRef": " "}]}});
+    assert_eq!(
+        errors("admissionregistration.k8s.io/validatingadmissionpolicies", &json!({}), &status),
+        [
+            "status.typeChecking.expressionWarnings[0].warning: Required value",
+            "status.typeChecking.expressionWarnings[0].fieldRef: Required value",
+        ]
+    );
+}

@@ -13,6 +13,7 @@ use std::collections::HashSet;
 use api::{ErrorList, Object, Path};
 use serde_json::Value;
 
+use crate::Part;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;
@@ -28,6 +29,25 @@ const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
 const REINVOCATION_POLICIES: [&str; 2] = ["IfNeeded", "Never"];
 /// What a validation may say why it refuses.
 const REASONS: [&str; 3] = ["Forbidden", "Invalid", "RequestEntityTooLarge"];
+
+/// Upstream's `ValidateValidatingAdmissionPolicyStatusUpdate`.
+pub(super) fn validating_policy_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
+    const WARNINGS: [&str; 3] = ["status", "typeChecking", "expressionWarnings"];
+    let mut errors = ErrorList::new();
+    let warnings = new.below(&WARNINGS);
+    if part == Part::Status && warnings != old.below(&WARNINGS) {
+        let path = Path::new("status.typeChecking.expressionWarnings");
+        for (index, warning) in warnings.as_array().into_iter().flatten().enumerate() {
+            let at = path.index(index);
+            errors.required_text(warning, "warning", &at);
+            if warning.text("fieldRef").trim().is_empty() {
+                errors.required(&at.child("fieldRef"), "");
+            }
+        }
+    }
+    errors.extend(super::conditions::status_update(part, new, old));
+    errors
+}
 
 /// Rules for a policy that validates.
 pub(super) fn validating_policy(object: &Object) -> ErrorList {
