@@ -1,8 +1,9 @@
 //! Roles, cluster roles and their bindings.
 
+use api::schema::{Conformed, Schema, StructId, TypeMismatch};
 use api::{ErrorList, Object, Path};
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::cells;
 use crate::fields::{default_text, object_at, objects_in, same};
@@ -26,7 +27,38 @@ pub(super) struct Binding {
     pub(super) namespaced: bool,
 }
 
+/// The store does not tell `rules: []` from `rules: null`.
+fn drop_empty_rules(role: &mut Object) {
+    if role.field("rules").as_array().is_some_and(Vec::is_empty) {
+        role.set("rules", Value::Null);
+    }
+}
+
 impl Strategy for Role {
+    /// `rules` has no `omitempty`, so the field manager sees an empty list and gives it an owner.
+    fn conform(
+        &self,
+        schema: &Schema,
+        shape: StructId,
+        object: &mut Map<String, Value>,
+    ) -> Result<Conformed, TypeMismatch> {
+        let is_empty = object.get("rules").and_then(Value::as_array).is_some_and(Vec::is_empty);
+        let found = api::schema::conform(schema, shape, object)?;
+        if is_empty {
+            object.insert("rules".into(), Value::Array(Vec::new()));
+        }
+        Ok(found)
+    }
+
+    fn prepare_create(&self, object: &mut Object) {
+        drop_empty_rules(object);
+    }
+
+    fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
+        metadata::keep_other_parts(part, new, old);
+        drop_empty_rules(new);
+    }
+
     fn validate(&self, object: &Object) -> ErrorList {
         let mut errors = ErrorList::new();
         let rules = Path::new("rules");

@@ -1,30 +1,31 @@
 //! What upstream's conversions and read-time defaults fill in or clear.
 
+use api::Object;
 use api::json::Fields as _;
 use resources::Part;
 use serde_json::json;
 
-use super::{made, updated};
+use super::{kind, made, updated};
 
 #[test]
 fn a_rolling_update_has_both_limits_whatever_the_strategy() {
-    for (resource, field, kind) in
+    for (resource, field, strategy) in
         [("apps/daemonsets", "updateStrategy", "OnDelete"), ("apps/deployments", "strategy", "Recreate")]
     {
-        let with = json!({"spec": {field: {"type": kind, "rollingUpdate": {}}}});
+        let with = json!({"spec": {field: {"type": strategy, "rollingUpdate": {}}}});
         assert_eq!(
             made(resource, &with, json!({})).below(&["spec", field, "rollingUpdate"]),
             &json!({"maxSurge": 0, "maxUnavailable": 0})
         );
-        let without = made(resource, &json!({"spec": {field: {"type": kind}}}), json!({}));
+        let without = made(resource, &json!({"spec": {field: {"type": strategy}}}), json!({}));
         assert!(!without.below(&["spec", field]).has("rollingUpdate"));
     }
 }
 
 #[test]
 fn the_type_of_a_volume_claim_template_is_fixed() {
-    let with = |version: &str, kind: &str| {
-        let claim = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "data"}});
+    let with = |version: &str, name: &str| {
+        let claim = json!({"apiVersion": version, "kind": name, "metadata": {"name": "data"}});
         json!({"spec": {"volumeClaimTemplates": [claim]}})
     };
     let old = made("apps/statefulsets", &with("v2", "Other"), json!({}));
@@ -47,4 +48,18 @@ fn an_external_name_service_has_no_internal_traffic_policy() {
     let internal = made("services", &json!({"spec": {"ports": [{"port": 80}]}}), json!({}));
     let (retyped, _) = updated("services", Part::Main, &internal, external);
     assert!(!retyped.field("spec").has("internalTrafficPolicy"));
+}
+
+#[test]
+fn empty_rules_reach_the_field_manager_but_not_the_store() {
+    for resource in ["rbac.authorization.k8s.io/roles", "rbac.authorization.k8s.io/clusterroles"] {
+        let roles = kind(resource);
+        let mut created = Object::from_value(json!({"rules": []})).expect("an object");
+        roles.conform(&mut created).expect("conforms");
+        assert_eq!(created.get("rules"), Some(&json!([])));
+        let mut replaced = created.clone();
+        roles.strategy.prepare_create(&mut created);
+        roles.strategy.prepare_update(Part::Main, &mut replaced, &created);
+        assert_eq!([created.get("rules"), replaced.get("rules")], [Some(&json!(null)); 2]);
+    }
 }
