@@ -51,6 +51,7 @@ use api::schema::StructId;
 
 use crate::{Descriptor, Strategy};
 
+pub use job::{default_job_labels, release_job_labels};
 pub use status_timestamps::set_status_timestamps;
 
 /// The warnings that upstream's `PrepareForCreate` adds. Ask before [`Strategy::prepare_create`],

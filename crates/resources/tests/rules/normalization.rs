@@ -63,3 +63,22 @@ fn empty_rules_reach_the_field_manager_but_not_the_store() {
         assert_eq!([created.get("rules"), replaced.get("rules")], [Some(&json!(null)); 2]);
     }
 }
+
+#[test]
+fn a_job_without_labels_has_those_of_its_template() {
+    let (jobs, labels) = (kind("batch/jobs"), json!({"app": "a"}));
+    let base = json!({"spec": {"template": {"metadata": {"labels": labels}}}});
+    let mut job = Object::from_value(base.clone()).expect("an object");
+    assert!(!resources::kinds::default_job_labels(&kind("apps/deployments"), &mut job));
+    assert!(resources::kinds::default_job_labels(&jobs, &mut job));
+    assert_eq!(job.below(&["metadata", "labels"]), &labels);
+    assert!(!resources::kinds::default_job_labels(&jobs, &mut job));
+    resources::kinds::release_job_labels(&mut job);
+    jobs.strategy.prepare_create(&mut job);
+    assert!(job.below(&["metadata", "labels"]).has("job-name"));
+
+    let manual = made("batch/jobs", &base, json!({"spec": {"manualSelector": true}}));
+    assert_eq!(manual.below(&["metadata", "labels"]), &labels);
+    let (new, _) = updated("batch/jobs", Part::Status, &manual, json!({"metadata": {"labels": null}}));
+    assert_eq!(new.below(&["metadata", "labels"]), &labels);
+}

@@ -15,7 +15,7 @@ use super::{pod, warnings};
 use crate::fields::{default_text, default_to, object_at, object_in, objects_in};
 use crate::kinds::feature_gates::drop_disabled_fields;
 use crate::report::Report;
-use crate::{Part, Strategy, metadata};
+use crate::{Descriptor, Part, Strategy, metadata};
 use api::json::Fields;
 use api::names;
 
@@ -60,6 +60,29 @@ fn take_labels(object: &mut Object) {
     }
 }
 
+/// Gives a Job without labels those of its Pod template before the field manager and admission see
+/// it, as upstream's `SetDefaults_Job` does. Returns whether it did.
+///
+/// Upstream shares one map between both, so the labels that a create generates land in both. That
+/// cannot be told from the object, which is why this is no part of [`Strategy::default`]: after
+/// `true`, call [`release_job_labels`] before [`Strategy::prepare_create`].
+pub fn default_job_labels(kind: &Descriptor, object: &mut Object) -> bool {
+    let is_job = (kind.group.as_str(), kind.kind.as_str()) == ("batch", "Job");
+    if !is_job || object.labels().is_some_and(|labels| !labels.is_empty()) {
+        return false;
+    }
+    take_labels(object);
+    object.labels().is_some()
+}
+
+/// Undoes [`default_job_labels`] unless admission changed the labels, so that the Job takes them
+/// again together with the generated ones.
+pub fn release_job_labels(job: &mut Object) {
+    if job.at(&["metadata", "labels"]) == job.at(&["spec", "template", "metadata", "labels"]) {
+        job.remove_at(&["metadata", "labels"]);
+    }
+}
+
 impl Strategy for Job {
     /// As clients of the first versions rely on.
     fn orphans(&self) -> bool {
@@ -77,6 +100,7 @@ impl Strategy for Job {
         metadata::first_generation(object);
         object.set("status", json!({}));
         if object.field("spec").flag("manualSelector") {
+            take_labels(object);
             return;
         }
         let (name, uid) = (object.name().to_owned(), object.uid().to_owned());
@@ -99,8 +123,8 @@ impl Strategy for Job {
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
         metadata::keep_other_parts(part, new, old);
         drop_disabled_fields(new, Some(old));
+        take_labels(new);
         if part == Part::Main {
-            take_labels(new);
             metadata::raise_generation(new, old);
         }
     }
