@@ -129,6 +129,56 @@ pub fn validate_update(descriptor: &Descriptor, new: &Object, old: &Object) -> E
     errors
 }
 
+/// Validates a changed `generateName` on a write to the main resource, for the kinds whose update
+/// validation upstream repeats `ValidateObjectMeta`.
+#[must_use]
+pub fn validate_generate_name_update(descriptor: &Descriptor, new: &Object, old: &Object) -> ErrorList {
+    let mut errors = ErrorList::new();
+    let prefix = new.field("metadata").text("generateName");
+    if !prefix.is_empty()
+        && prefix != old.field("metadata").text("generateName")
+        && revalidates_name(descriptor)
+    {
+        let messages = descriptor.strategy.name_errors(prefix, true);
+        invalid_all(&Path::new("metadata").child("generateName"), prefix, messages, &mut errors);
+    }
+    errors
+}
+
+fn revalidates_name(descriptor: &Descriptor) -> bool {
+    let resources: &[&str] = match descriptor.group.as_str() {
+        "" => &[
+            "configmaps",
+            "endpoints",
+            "limitranges",
+            "namespaces",
+            "nodes",
+            "persistentvolumeclaims",
+            "persistentvolumes",
+            "pods",
+            "secrets",
+            "serviceaccounts",
+        ],
+        "admissionregistration.k8s.io" | "flowcontrol.apiserver.k8s.io" => return true,
+        "apps" => &["controllerrevisions", "statefulsets"],
+        "batch" => &["jobs"],
+        "discovery.k8s.io" => &["endpointslices"],
+        "networking.k8s.io" => &["ingressclasses", "ingresses", "ipaddresses"],
+        "node.k8s.io" => &["runtimeclasses"],
+        "resource.k8s.io" => &["deviceclasses", "resourceclaims", "resourceclaimtemplates"],
+        "storage.k8s.io" => &[
+            "csinodes",
+            "csistoragecapacities",
+            "storageclasses",
+            "volumeattachments",
+            "volumeattributesclasses",
+        ],
+        "storagemigration.k8s.io" => &["storageversionmigrations"],
+        _ => &[],
+    };
+    resources.contains(&descriptor.resource.as_str())
+}
+
 /// The errors in `generateName`, finalizers and managed fields that the old metadata does not have.
 /// Earlier releases stored them unchecked, and such an object must stay updatable and deletable.
 fn ratcheted(new: &Value, old: &Value, path: &Path<'_>) -> ErrorList {

@@ -290,3 +290,19 @@ fn a_csi_driver_gets_the_token_warning_only_when_its_requests_change() {
     let count = |old: Option<&Object>| kind(DRIVERS).strategy.warnings(&with("a"), old).len();
     assert_eq!([count(None), count(Some(&with("a"))), count(Some(&with("b")))], [1, 0, 1]);
 }
+
+#[test]
+fn some_kinds_validate_a_changed_generate_name() {
+    let with =
+        |prefix: &str| Object::from_value(json!({"metadata": {"generateName": prefix}})).expect("an object");
+    for (resource, old, new, errors) in [
+        ("pods", "", "Not_Valid-", 1),
+        ("pods", "", "valid-", 0),
+        ("pods", "Not_Valid-", "Not_Valid-", 0),
+        ("apps/deployments", "", "Not_Valid-", 0),
+    ] {
+        let found =
+            resources::metadata::validate_generate_name_update(&kind(resource), &with(new), &with(old));
+        assert_eq!(found.len(), errors, "{resource} {old} {new}");
+    }
+}
