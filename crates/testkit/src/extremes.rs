@@ -145,7 +145,11 @@ fn values(shape: &Shape, field: &str) -> Value {
         Shape::IntOrString => json!([i32::MIN, 65_535, i32::MAX, "9223372036854775807%"]),
         Shape::Quantity => json!(["-8Ei", "0", "1n", "8Ei"]),
         Shape::Time | Shape::MicroTime => {
-            json!(["0000-01-01T00:00:00+01:00", "0000-01-01T00:00:00Z", "9999-12-30T22:00:00Z"])
+            json!([
+                "0000-01-01T00:00:00.000000+01:00",
+                "0000-01-01T00:00:00.000000Z",
+                "9999-12-30T22:00:00.000000Z"
+            ])
         }
         Shape::Duration => json!(["-2562047h", "0s", "2562047h", "99999999999h"]),
         Shape::String if is_named(&["cidr", "cidrs", "CIDR", "CIDRs", "/except", "SourceRanges", "/ips"]) => {

@@ -217,7 +217,7 @@ impl<'s> Walk<'s> {
                 Ok(())
             }
             (Shape::Time, Value::String(text)) => timestamp(text, time::format, ""),
-            (Shape::MicroTime, Value::String(text)) => timestamp(text, time::format_micro, ".000000"),
+            (Shape::MicroTime, Value::String(text)) => micro_time(text),
             (Shape::Duration, Value::String(_)) => Ok(()),
             (_, other) => {
                 let found = match other {
@@ -360,6 +360,22 @@ fn timestamp(
     Ok(())
 }
 
+/// Go's layout for a `MicroTime` takes exactly six digits after the seconds.
+fn micro_time(text: &mut String) -> Result<(), TypeMismatch> {
+    let given = text.clone();
+    timestamp(text, time::format_micro, ".000000")?;
+    let fraction = given.split_once(['.', ',']).map_or("", |(_, fraction)| fraction);
+    let (rest, layout) = match fraction.bytes().take_while(u8::is_ascii_digit).count() {
+        6 => return Ok(()),
+        7.. => (fraction.get(6..), "Z07:00"),
+        _ => (given.get("2006-01-02T15:04:05".len()..), ".000000"),
+    };
+    Err(TypeMismatch(format!(
+        "parsing time {given:?} as \"2006-01-02T15:04:05.000000Z07:00\": cannot parse {:?} as {layout:?}",
+        rest.unwrap_or_default()
+    )))
+}
+
 /// Whether Go leaves the value out.
 fn is_omitted(field: &Field, value: &Value) -> bool {
     match value {
@@ -463,6 +479,20 @@ mod tests {
     #[test]
     fn empty_objects_get_what_go_writes() {
         assert_eq!(conformed(json!({})).expect("fits").0, json!({"spec": {"count": 0}, "must": null}));
+    }
+
+    #[test]
+    fn a_micro_time_has_six_fractional_digits() {
+        let mut text = "2024-05-06T08:08:09.000001+01:00".to_owned();
+        assert_eq!((micro_time(&mut text), text.as_str()), (Ok(()), "2024-05-06T07:08:09.000001Z"));
+        for (end, detail) in [
+            ("Z", r#"cannot parse "Z" as ".000000""#),
+            (".5Z", r#"cannot parse ".5Z" as ".000000""#),
+            (".123456789Z", r#"cannot parse "789Z" as "Z07:00""#),
+        ] {
+            let error = micro_time(&mut format!("2024-05-06T07:08:09{end}")).expect_err(end);
+            assert!(error.to_string().ends_with(detail), "{error}");
+        }
     }
 
     #[test]

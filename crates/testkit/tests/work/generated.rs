@@ -166,7 +166,7 @@ fn item(schema: &Schema, shape: &Shape, number: usize) -> Value {
         Shape::Bool => true.into(),
         Shape::Bytes => "AAAA".into(),
         Shape::Duration => "1s".into(),
-        Shape::Time | Shape::MicroTime => "2026-01-01T00:00:00Z".into(),
+        Shape::Time | Shape::MicroTime => "2026-01-01T00:00:00.000000Z".into(),
         Shape::Any | Shape::Fields | Shape::Map(_) => json!({}),
         Shape::List(of) => Value::Array(vec![item(schema, of, number)]),
         Shape::Struct(id) if schema.get(*id).short_name() == "ManagedFieldsEntry" => json!({
