@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::schema::{Field, ListType, MapType, Schema, Shape, Struct};
+use crate::schema::{Field, ListType, MapType, Schema, Shape, Struct, StructId};
 
 /// A place in a schema.
 #[derive(Clone, Copy)]
@@ -27,6 +27,9 @@ pub(super) enum Atom<'s> {
     Set,
 }
 
+/// The place and the key fields of a list's items; `None` for a set.
+pub(super) type Keys<'s> = Option<(Place<'s>, &'s [String])>;
+
 /// A list element that cannot be told apart from others.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -42,19 +45,26 @@ impl<'s> Place<'s> {
     }
 
     fn field(field: &'s Field) -> Self {
-        Self { shape: &field.shape, list_type: &field.list_type, map_type: field.map_type }
+        let is_raw = field.shape == Shape::Any && field.go_type.ends_with("RawExtension");
+        let map_type = if is_raw { MapType::Atomic } else { field.map_type };
+        Self { shape: &field.shape, list_type: &field.list_type, map_type }
     }
 
+    /// How the value is owned. The marker of a field overrides that of its struct.
     pub(super) fn atom(self, schema: &'s Schema) -> Atom<'s> {
-        if self.map_type == MapType::Atomic {
-            return Atom::Leaf;
+        match self.map_type {
+            MapType::Atomic => Atom::Leaf,
+            MapType::Unset if matches!(self.shape, Shape::Struct(id) if schema.get(*id).atomic) => Atom::Leaf,
+            MapType::Unset | MapType::Granular => self.granular(schema),
         }
+    }
+
+    /// What the value consists of, even if it is an atomic map or struct.
+    pub(super) fn granular(self, schema: &'s Schema) -> Atom<'s> {
         match (self.shape, self.list_type) {
-            (Shape::Struct(id), _) => match schema.get(*id) {
-                of if of.atomic => Atom::Leaf,
-                of => Atom::Struct(of),
-            },
-            (Shape::Map(of), _) => Atom::Map(Self::of(of)),
+            (Shape::Struct(id), _) => Atom::Struct(schema.get(*id)),
+            // A map has no list type of its own: that of its field is for its values.
+            (Shape::Map(of), list_type) => Atom::Map(Self { list_type, ..Self::of(of) }),
             (Shape::Any, _) => Atom::Map(Self::of(&ANY)),
             (Shape::List(of), ListType::Map(keys)) => Atom::Keyed(Self::of(of), keys),
             (Shape::List(_), ListType::Set) => Atom::Set,
@@ -63,7 +73,24 @@ impl<'s> Place<'s> {
     }
 }
 
-impl Atom<'_> {
+impl<'s> Atom<'s> {
+    /// The place of a field of a struct, or of an entry of a map.
+    pub(super) fn entry(&self, name: &str) -> Place<'s> {
+        match self {
+            Self::Struct(of) => place_of(of, name),
+            Self::Map(of) => *of,
+            _ => Place::of(&ANY),
+        }
+    }
+
+    /// The place and the keys of the items of a keyed list.
+    pub(super) const fn keys(&self) -> Keys<'s> {
+        match self {
+            Self::Keyed(of, keys) => Some((*of, keys)),
+            _ => None,
+        }
+    }
+
     /// Whether the value is owned by its parts: a list or map of the right form.
     pub(super) fn splits(&self, value: &Value) -> bool {
         match self {
@@ -91,24 +118,23 @@ pub(super) fn field_element(name: &str) -> String {
 }
 
 /// The element of a list: `k:{...}` or `v:...`.
-pub(super) fn list_element(
-    schema: &Schema,
-    place: Option<(Place<'_>, &[String])>,
-    item: &Value,
-) -> Result<String, Nameless> {
-    let Some((place, keys)) = place else { return Ok(format!("v:{item}")) };
-    let Value::Object(map) = item else {
-        return Err(Nameless("associative list with keys may not have non-map elements".to_owned()));
+pub(super) fn list_element(schema: &Schema, keys: Keys<'_>, item: &Value) -> Result<String, Nameless> {
+    let refused = |why: &str| Err(Nameless(format!("associative list {why}")));
+    let (place, keys, map) = match (keys, item) {
+        (None, Value::Null) => return refused("without keys has an element that's an explicit null"),
+        (None, _) => return Ok(format!("v:{item}")),
+        (Some(_), Value::Null) => return refused("with keys may not have a null element"),
+        (Some((place, keys)), Value::Object(map)) => (place, keys, map),
+        (Some(_), _) => return refused("with keys may not have non-map elements"),
     };
     let default = |key: &str| match place.shape {
-        Shape::Struct(id) => schema.get(*id).fields.get(key)?.default.as_deref().and_then(from_text),
+        Shape::Struct(id) => default_key(schema, *id, key),
         _ => None,
     };
     let mut named = Map::new();
     for key in keys {
-        let value = map.get(key).filter(|value| !value.is_null()).cloned().or_else(|| default(key));
         // A key may be optional, as `shareID` is in a ResourceClaim's status.
-        named.extend(value.map(|value| (key.clone(), value)));
+        named.extend(map.get(key).cloned().or_else(|| default(key)).map(|value| (key.clone(), value)));
     }
     if named.is_empty() && !keys.is_empty() {
         let keys = keys.iter().map(|key| format!("{key:?}")).collect::<Vec<_>>().join(" ");
@@ -119,8 +145,16 @@ pub(super) fn list_element(
     Ok(format!("k:{}", Value::Object(sorted(named))))
 }
 
-fn from_text(text: &str) -> Option<Value> {
-    Some(serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)))
+/// The default of a key field. Upstream's OpenAPI gives the zero value to a field that Go always writes.
+fn default_key(schema: &Schema, of: StructId, key: &str) -> Option<Value> {
+    let field = schema.get(of).fields.get(key)?;
+    match (&field.default, &field.shape) {
+        (Some(text), _) => Some(serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()))),
+        _ if field.pointer || field.omit_empty => None,
+        (None, Shape::String) => Some("".into()),
+        (None, Shape::Int32 | Shape::Int64) => Some(0.into()),
+        _ => None,
+    }
 }
 
 /// Keys in alphabetical order, whatever order the map keeps.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::atom::{Atom, Nameless, Place, field_element, list_element, place_of};
+use super::atom::{Atom, Keys, Nameless, Place, field_element, list_element, place_of};
 use super::set::{FieldSet, Node};
 use crate::schema::{Schema, StructId};
 
@@ -31,15 +31,8 @@ impl Comparison {
         set.difference(&self.added).difference(&self.modified).difference(&self.removed)
     }
 
-    pub(super) fn without_trees(self, set: &FieldSet) -> Self {
-        if set.is_empty() {
-            return self;
-        }
-        Self {
-            added: self.added.without_trees(set),
-            modified: self.modified.without_trees(set),
-            removed: self.removed.without_trees(set),
-        }
+    pub(super) fn filtered(self, filter: impl Fn(FieldSet) -> FieldSet) -> Self {
+        Self { added: filter(self.added), modified: filter(self.modified), removed: filter(self.removed) }
     }
 }
 
@@ -132,8 +125,6 @@ fn maps<'s>(
     Ok(found)
 }
 
-type Keys<'s> = Option<(Place<'s>, &'s [String])>;
-
 /// The items of a list by element; several may share one.
 fn by_element<'v>(
     schema: &Schema,
@@ -196,9 +187,24 @@ fn lists(
     Ok(found)
 }
 
-/// All fields of a value at a place.
-pub(super) fn fields_of(schema: &Schema, place: Place<'_>, value: &Value) -> Result<FieldSet, Nameless> {
-    Ok(node_of(schema, place, value)?.below)
+/// All fields of an object.
+pub(super) fn fields_of(
+    schema: &Schema,
+    root: StructId,
+    object: &Map<String, Value>,
+) -> Result<FieldSet, Nameless> {
+    entries_of(schema, &Atom::Struct(schema.get(root)), object)
+}
+
+fn entries_of(schema: &Schema, atom: &Atom<'_>, entries: &Map<String, Value>) -> Result<FieldSet, Nameless> {
+    let mut fields = FieldSet::default();
+    for (key, value) in entries {
+        let is_declared = matches!(atom, Atom::Struct(of) if of.fields.contains_key(key));
+        let mut node = node_of(schema, atom.entry(key), value)?;
+        node.is_member |= !is_declared || value.is_null() || value.as_object().is_some_and(Map::is_empty);
+        fields.put(field_element(key), node);
+    }
+    Ok(fields)
 }
 
 fn node_of(schema: &Schema, place: Place<'_>, value: &Value) -> Result<Node, Nameless> {
@@ -211,19 +217,7 @@ fn node_of(schema: &Schema, place: Place<'_>, value: &Value) -> Result<Node, Nam
     }
     let mut node = Node::default();
     match (&atom, value) {
-        (Atom::Struct(_) | Atom::Map(_), Value::Object(map)) => {
-            for (key, value) in map {
-                let (place, is_named) = match &atom {
-                    Atom::Struct(of) => (place_of(of, key), of.fields.contains_key(key)),
-                    Atom::Map(of) => (*of, false),
-                    _ => continue,
-                };
-                let mut below = node_of(schema, place, value)?;
-                let is_empty = value.is_null() || value.as_object().is_some_and(Map::is_empty);
-                below.is_member |= is_empty || !is_named;
-                node.below.put(field_element(key), below);
-            }
-        }
+        (_, Value::Object(entries)) => node.below = entries_of(schema, &atom, entries)?,
         (Atom::Keyed(of, keys), Value::Array(items)) => {
             for (element, item) in by_element(schema, Some((*of, keys)), Some(value))? {
                 let below = match item.as_slice() {

@@ -3,8 +3,11 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::FieldSet;
+use super::{ApplyError, FieldSet};
 use crate::{Object, time};
+
+/// Where an object has its entries.
+pub(super) const MANAGED_FIELDS: [&str; 2] = ["metadata", "managedFields"];
 
 /// How fields came to be owned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,21 +45,81 @@ pub struct Entry {
 impl Identity {
     /// Whether two entries are one: an applier's version may change.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        self.manager == other.manager
-            && self.operation == other.operation
-            && self.subresource == other.subresource
-            && (self.operation == Operation::Apply || self.api_version == other.api_version)
+        self.key() == other.key()
     }
+
+    fn key(&self) -> (&str, Operation, &str, &str) {
+        let version = if self.operation == Operation::Apply { "" } else { &self.api_version };
+        (&self.manager, self.operation, &self.subresource, version)
+    }
+}
+
+/// Why upstream cannot decode an entry, if it cannot.
+fn problem(index: usize, entry: &Value) -> Option<String> {
+    let text = |name: &str| entry[name].as_str().unwrap_or_default();
+    Some(match (text("operation"), text("apiVersion"), text("fieldsType")) {
+        ("Apply" | "Update", "", _) => "apiVersion must not be empty".to_owned(),
+        ("Apply" | "Update", _, "FieldsV1") => return None,
+        ("Apply" | "Update", _, "") => format!("missing fieldsType in managed fields entry {index}"),
+        ("Apply" | "Update", _, other) => {
+            format!("invalid fieldsType {other:?} in managed fields entry {index}")
+        }
+        _ => "operation must be `Apply` or `Update`".to_owned(),
+    })
+}
+
+/// Why an object's `managedFields` cannot be decoded, if they cannot.
+#[must_use]
+pub fn decoding_error(object: &Object) -> Option<String> {
+    let entries = object.at(&MANAGED_FIELDS)?.as_array()?;
+    entries.iter().enumerate().find_map(|(index, entry)| problem(index, entry))
+}
+
+/// Gives `new` the `managedFields` of `old` if the objects differ only in the times of their entries.
+/// Otherwise each repeated apply of a value that defaulting or admission changes would be a write.
+pub fn ignore_timestamps(new: &mut Object, old: &Object) {
+    let (Some(Value::Array(ours)), Some(Value::Array(theirs))) =
+        (new.at(&MANAGED_FIELDS), old.at(&MANAGED_FIELDS))
+    else {
+        return;
+    };
+    let is_same_entry = |one: &Value, other: &Value| {
+        one.as_object().zip(other.as_object()).is_some_and(|(one, other)| is_same_except(one, other, "time"))
+    };
+    let metadata =
+        new.get("metadata").and_then(Value::as_object).zip(old.get("metadata").and_then(Value::as_object));
+    // A new time also changes the order of the entries.
+    let is_same = ours.len() == theirs.len()
+        && is_same_except(new.as_map(), old.as_map(), "metadata")
+        && metadata.is_some_and(|(new, old)| is_same_except(new, old, "managedFields"))
+        && by_identity(ours)
+            .into_iter()
+            .zip(by_identity(theirs))
+            .all(|(one, other)| is_same_entry(one, other));
+    if is_same {
+        new.set_at(&MANAGED_FIELDS, theirs.clone());
+    }
+}
+
+fn is_same_except(one: &Map<String, Value>, other: &Map<String, Value>, ignored: &str) -> bool {
+    one.iter().filter(|(name, _)| *name != ignored).eq(other.iter().filter(|(name, _)| *name != ignored))
+}
+
+fn by_identity(entries: &[Value]) -> Vec<&Value> {
+    let mut entries: Vec<&Value> = entries.iter().collect();
+    entries.sort_by_key(|&entry| {
+        ["manager", "operation", "apiVersion", "subresource"].map(|name| entry[name].as_str())
+    });
+    entries
 }
 
 impl Entry {
     fn read(mut value: Value) -> Option<Self> {
+        if problem(0, &value).is_some() {
+            return None;
+        }
         let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let operation = match text("operation").as_str() {
-            "Apply" => Operation::Apply,
-            "Update" => Operation::Update,
-            _ => return None,
-        };
+        let operation = if value["operation"] == "Apply" { Operation::Apply } else { Operation::Update };
         let time = match value.get("time").and_then(Value::as_str) {
             Some(text) => Some(time::parse(text)?),
             None => None,
@@ -94,13 +157,22 @@ impl Entry {
 
 /// An object's entries; `None` where one cannot be read.
 pub(super) fn read(object: &Object) -> Option<Vec<Entry>> {
-    read_list(object.at(&["metadata", "managedFields"]).cloned())
+    read_list(object.at(&MANAGED_FIELDS).cloned())
+}
+
+/// An object's entries, for a write that must not lose them.
+pub(super) fn try_read(object: &Object) -> Result<Vec<Entry>, ApplyError> {
+    read(object).ok_or_else(|| ApplyError::Unreadable("metadata.managedFields".to_owned()))
 }
 
 /// The entries of a list that an object has, or had.
 pub(super) fn read_list(list: Option<Value>) -> Option<Vec<Entry>> {
     let Some(Value::Array(entries)) = list else { return Some(Vec::new()) };
-    entries.into_iter().map(Entry::read).collect()
+    let mut entries: Vec<Entry> = entries.into_iter().rev().map(Entry::read).collect::<Option<_>>()?;
+    // Of entries with one identity, the last one counts.
+    entries.sort_by(|one, other| one.identity.key().cmp(&other.identity.key()));
+    entries.dedup_by(|one, other| one.identity.is_same(&other.identity));
+    Some(entries)
 }
 
 /// Whether a list asks to forget all owners.
@@ -126,9 +198,9 @@ pub(super) fn write(object: &mut Object, mut entries: Vec<Entry>) {
         key(one).cmp(&key(other)).then_with(|| text(one).cmp(&text(other)))
     });
     if entries.is_empty() {
-        object.remove_at(&["metadata", "managedFields"]);
+        object.remove_at(&MANAGED_FIELDS);
     } else {
         let list: Vec<Value> = entries.into_iter().map(Entry::into_value).collect();
-        object.set_at(&["metadata", "managedFields"], list);
+        object.set_at(&MANAGED_FIELDS, list);
     }
 }

@@ -19,7 +19,8 @@ pub enum ApplyError {
     /// Others own fields that it would change.
     #[error("{}", conflict_message(.0))]
     Conflicts(Vec<Conflict>),
-    /// A list in it, or in the live object, has elements that cannot be told apart.
+    /// It cannot be merged: it does not fit the schema, a list has elements that cannot be told apart,
+    /// or a conversion between versions has failed.
     #[error("{0}")]
     Ambiguous(String),
     /// The live object's owners cannot be read.

@@ -6,10 +6,9 @@
 use serde_json::Value;
 
 use super::FieldSet;
-use super::atom::Place;
 use super::compare::{compare, fields_of};
 use crate::Object;
-use crate::schema::{Schema, Shape, StructId};
+use crate::schema::{Schema, StructId};
 
 pub(super) const MANAGER: &str = "kubectl";
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -22,7 +21,7 @@ pub(super) fn unchanged_fields(schema: &Schema, root: StructId, live: &Object) -
     if applied["apiVersion"] != live.api_version() {
         return None;
     }
-    let fields = fields_of(schema, Place::of(&Shape::Struct(root)), &applied).ok()?;
+    let fields = fields_of(schema, root, applied.as_object()?).ok()?;
     Some(compare(schema, root, applied.as_object()?, live.as_map()).ok()?.taken_from(fields))
 }
 

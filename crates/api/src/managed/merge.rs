@@ -4,7 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::atom::{Atom, Nameless, Place, list_element, place_of};
+use super::atom::{Atom, Keys, Nameless, Place, list_element, place_of};
+use super::set::shown;
 use crate::schema::Schema;
 
 /// Lays `config` over `live`: leaves are taken from the configuration where it
@@ -42,15 +43,10 @@ pub(super) fn restore_nulls(schema: &Schema, place: Place<'_>, pruned: &mut Valu
     let atom = place.atom(schema);
     match (&atom, pruned, config) {
         (_, pruned, Value::Null) if !atom.has_parts(pruned) => *pruned = Value::Null,
-        (_, Value::Object(pruned), Value::Object(config)) => {
+        (Atom::Struct(_) | Atom::Map(_), Value::Object(pruned), Value::Object(config)) => {
             for (key, wanted) in config {
-                let place = match &atom {
-                    Atom::Struct(of) => place_of(of, key),
-                    Atom::Map(of) => *of,
-                    _ => return,
-                };
                 if let Some(value) = pruned.get_mut(key) {
-                    restore_nulls(schema, place, value, wanted);
+                    restore_nulls(schema, atom.entry(key), value, wanted);
                 } else if wanted.is_null() {
                     pruned.insert(key.clone(), Value::Null);
                 }
@@ -76,7 +72,8 @@ fn maps<'s>(
     config: &Map<String, Value>,
     place: impl Fn(&str) -> Place<'s>,
 ) -> Result<Value, Nameless> {
-    let mut merged = live.clone();
+    let kept = live.iter().filter(|(key, _)| !config.contains_key(*key));
+    let mut merged: Map<String, Value> = kept.map(|(key, value)| (key.clone(), value.clone())).collect();
     for (key, wanted) in config {
         let value = match live.get(key) {
             Some(live) => merge(schema, place(key), live, wanted)?,
@@ -86,8 +83,6 @@ fn maps<'s>(
     }
     Ok(Value::Object(merged))
 }
-
-type Keys<'s> = Option<(Place<'s>, &'s [String])>;
 
 fn elements(schema: &Schema, keys: Keys<'_>, items: &[Value]) -> Result<Vec<String>, Nameless> {
     items
@@ -104,8 +99,7 @@ fn lists(schema: &Schema, keys: Keys<'_>, live: &[Value], config: &[Value]) -> R
     let config_elements = elements(schema, keys, config)?;
     let in_config: HashSet<&String> = config_elements.iter().collect();
     if let Some(twice) = repeated(&config_elements) {
-        let shown = twice.split_once(':').map_or(twice.as_str(), |(_, rest)| rest);
-        return Err(Nameless(format!("duplicate entries for key [{shown}]")));
+        return Err(Nameless(format!("duplicate entries for key {}", shown(twice))));
     }
     // Elements of the live list that share a key have no position: they are replaced, not merged.
     let mut in_live: HashMap<&String, Option<usize>> = HashMap::new();

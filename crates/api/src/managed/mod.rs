@@ -13,14 +13,20 @@ mod last_applied;
 mod merge;
 mod overlay;
 mod ownership;
-mod remove;
+mod prune;
+mod scale;
 mod set;
 #[cfg(test)]
 mod tests;
+mod validate;
+mod versions;
 
 pub use apply::Applied;
-pub use entry::{Entry, Identity, Operation};
+pub use entry::{Entry, Identity, Operation, decoding_error, ignore_timestamps};
 pub use error::{ApplyError, Conflict};
 pub use overlay::{OverlayError, overlay};
-pub use ownership::{Ownership, Typed};
+pub use ownership::Ownership;
+pub use scale::{managers_from_scale, managers_to_scale};
 pub use set::FieldSet;
+pub use validate::validate_config;
+pub use versions::{Converted, Typed};

@@ -1,36 +1,24 @@
 //! What a write does to the owners of an object's fields.
 
-use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use jiff::Timestamp;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::atom::{Nameless, Place};
 use super::compare::{Comparison, compare};
-use super::entry::{self, Entry, Identity, Operation};
-use super::{ApplyError, FieldSet};
+use super::entry::{self, Entry, Identity, MANAGED_FIELDS, Operation};
+use super::versions::Versions;
+use super::{ApplyError, FieldSet, Typed};
 use crate::Object;
-use crate::schema::{Schema, Shape, StructId};
+use crate::schema::{Shape, conform};
 
 /// Owners by plain writes that are told apart; the oldest beyond that are joined.
 const MAX_UPDATERS: usize = 10;
-/// Where an object says who owns what.
-const OWNERS: [&str; 2] = ["metadata", "managedFields"];
 /// Who owns what the oldest writers owned.
 const ANCIENT: &str = "ancient-changes";
 /// Who owns what was there before anything was owned.
-pub(super) const BEFORE_FIRST_APPLY: &str = "before-first-apply";
-
-/// A kind's shape, and how to see an object in another version of it.
-pub trait Typed {
-    /// The structs, and the one of the kind's objects.
-    fn shape(&self) -> (&Schema, StructId);
-
-    /// An object of this version as one of another, with that version's shape;
-    /// `None` where that version is not served.
-    fn convert(&self, object: &Object, api_version: &str) -> Option<(Object, Box<dyn Typed + '_>)>;
-}
+const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
 /// Keeps the owners of the objects of one kind, as written through one of its parts.
 pub struct Ownership<'a> {
@@ -42,63 +30,65 @@ pub struct Ownership<'a> {
     pub now: Timestamp,
 }
 
-impl Ownership<'_> {
+impl<'a> Ownership<'a> {
     /// Brings `new`'s owners up to date after a write that is not an apply. `live`
     /// is what was there: for a create, an empty object of the kind.
     ///
-    /// What cannot be compared leaves the object without owners, as upstream does:
-    /// a write is never refused for that.
+    /// A write is never refused here. What cannot be compared leaves the object without owners, as
+    /// upstream does. The managers of a version that cannot be converted to keep their fields.
     pub fn update(&self, live: &Object, new: &mut Object, identity: &Identity, is_create: bool) {
-        let (given, kept) = (new.remove_at(&OWNERS), live.at(&OWNERS));
-        let own = self.compare(live, new);
+        let (given, kept) = (new.remove_at(&MANAGED_FIELDS), live.at(&MANAGED_FIELDS));
+        let Ok(mut own) = self.compare(self.kind, live, new) else { return };
+        own.removed = own.removed.difference(&SYSTEM_FIELDS);
         if let Some(kept) = kept
-            && own.as_ref().is_ok_and(Comparison::is_same)
+            && own.is_same()
             && given.as_ref().is_none_or(|given| given == kept)
         {
             // It changes neither fields nor owners.
-            new.set_at(&OWNERS, given.unwrap_or_else(|| kept.clone()));
+            new.set_at(&MANAGED_FIELDS, given.unwrap_or_else(|| kept.clone()));
             return;
         }
         let mut entries = starting_entries(live, given, identity);
-        self.fit(&mut entries, new.api_version());
         if entries.is_empty() && !is_create {
             // Nobody owned anything before: that begins with the first apply.
             return;
         }
-        if own.and_then(|own| self.take_over(own, live, new, identity, &mut entries)).is_ok() {
-            cap(&mut entries);
-            entry::write(new, entries);
+        let versions = self.reconcile(&identity.api_version, live, &mut entries);
+        for version in versions.others() {
+            if let Ok(changed) = self.compare_in(&versions, version, new) {
+                take(&mut entries, version, &changed);
+            }
         }
+        self.take_over(own, identity, &mut entries);
+        cap(&mut entries);
+        entry::write(new, entries);
     }
 
-    /// Brings entries to what the schema says today: what became one thing since is owned
-    /// as a whole by those who owned parts of it.
-    pub(super) fn fit(&self, entries: &mut [Entry], api_version: &str) {
-        let (schema, of) = self.kind.shape();
-        let shape = Shape::Struct(of);
-        for entry in entries.iter_mut().filter(|entry| entry.identity.api_version == api_version) {
-            entry.fields.fit(schema, Place::of(&shape));
-        }
-    }
-
-    /// The writer becomes the owner of what it changed: `own`, in its version.
-    fn take_over(
+    /// Loads the versions of the entries, and brings each entry to what its schema says today: what
+    /// has become atomic is owned whole by those who owned parts of it.
+    pub(super) fn reconcile<'v>(
         &self,
-        own: Comparison,
-        live: &Object,
-        new: &Object,
-        identity: &Identity,
+        version: &'v str,
+        live: &'v Object,
         entries: &mut Vec<Entry>,
-    ) -> Result<(), Nameless> {
-        let known = HashMap::from([(new.api_version().to_owned(), own)]);
-        let mut comparisons = self.comparisons(known, live, new, entries)?;
-        entries.retain(|entry| comparisons.contains_key(&entry.identity.api_version));
-        for entry in entries.iter_mut() {
-            let changed = &comparisons[&entry.identity.api_version];
-            entry.fields = changed.taken_from(std::mem::take(&mut entry.fields));
+    ) -> Versions<'v>
+    where
+        'a: 'v,
+    {
+        let versions = Versions::load(self.kind, version, live, entries);
+        for entry in entries {
+            if let Some((_, kind)) = versions.get(&entry.identity.api_version) {
+                let (schema, root) = kind.shape();
+                entry.fields.fit(schema, Place::of(&Shape::Struct(root)));
+            }
         }
-        let own = comparisons.remove(new.api_version()).unwrap_or_default();
-        let written = own.added.union(own.modified).difference(&SYSTEM_FIELDS);
+        versions
+    }
+
+    /// Makes the writer the only owner, in its version, of what it has changed.
+    fn take_over(&self, changed: Comparison, identity: &Identity, entries: &mut Vec<Entry>) {
+        take(entries, &identity.api_version, &changed);
+        let written = changed.added.union(changed.modified).difference(&SYSTEM_FIELDS);
         if !written.is_empty() {
             match entries.iter_mut().find(|entry| entry.identity.is_same(identity)) {
                 Some(entry) => {
@@ -111,48 +101,39 @@ impl Ownership<'_> {
             }
         }
         entries.retain(|entry| !entry.fields.is_empty());
-        Ok(())
+    }
+
+    /// Leaves out the fields that nobody can own through this write.
+    pub(super) fn writable(&self, kind: &dyn Typed, fields: FieldSet) -> FieldSet {
+        kind.without_reset_fields(fields).without_trees(&self.reset)
     }
 
     /// What a write changes that somebody can own.
-    fn compare(&self, live: &Object, new: &Object) -> Result<Comparison, Nameless> {
-        let (schema, of) = self.kind.shape();
-        let mut comparison = compare(schema, of, live.as_map(), new.as_map())?.without_trees(&self.reset);
-        comparison.removed = comparison.removed.difference(&SYSTEM_FIELDS);
-        Ok(comparison)
-    }
-
-    /// The differences as each version that somebody owns fields in names them;
-    /// `all` has those that are known.
-    pub(super) fn comparisons(
+    pub(super) fn compare(
         &self,
-        mut all: HashMap<String, Comparison>,
+        kind: &dyn Typed,
         live: &Object,
         new: &Object,
-        entries: &[Entry],
-    ) -> Result<HashMap<String, Comparison>, Nameless> {
-        for version in entries.iter().map(|entry| &entry.identity.api_version) {
-            if all.contains_key(version) {
-                continue;
-            }
-            if version == new.api_version() {
-                all.insert(version.clone(), self.compare(live, new)?);
-                continue;
-            }
-            let converted = self.kind.convert(live, version).zip(self.kind.convert(new, version));
-            if let Some(((live, kind), (new, _))) = converted {
-                let (schema, of) = kind.shape();
-                let comparison = compare(schema, of, live.as_map(), new.as_map())?;
-                all.insert(version.clone(), comparison.without_trees(&self.reset));
-            }
-        }
-        Ok(all)
+    ) -> Result<Comparison, Nameless> {
+        let (schema, root) = kind.shape();
+        Ok(compare(schema, root, live.as_map(), new.as_map())?.filtered(|fields| self.writable(kind, fields)))
+    }
+
+    /// The same, as another version names the fields.
+    pub(super) fn compare_in(
+        &self,
+        versions: &Versions<'_>,
+        version: &str,
+        new: &Object,
+    ) -> Result<Comparison, ApplyError> {
+        let new = versions.convert(new.clone(), versions.own_name, version)?;
+        let (live, kind) = versions.loaded(version)?;
+        Ok(self.compare(kind, live, &new)?)
     }
 
     /// The entries of a live object to which something is applied.
     pub(super) fn entries_before_apply(&self, live: &Object) -> Result<Vec<Entry>, ApplyError> {
-        let unreadable = || ApplyError::Unreadable("metadata.managedFields".to_owned());
-        let mut entries = entry::read(live).ok_or_else(unreadable)?;
+        let mut entries = entry::try_read(live)?;
         if entries.is_empty() && !live.uid().is_empty() {
             let identity = Identity {
                 manager: BEFORE_FIRST_APPLY.to_owned(),
@@ -160,11 +141,19 @@ impl Ownership<'_> {
                 api_version: live.api_version().to_owned(),
                 subresource: String::new(),
             };
-            let nothing = Object::from_value(Value::Object(Map::new())).unwrap_or_default();
-            let own = self.compare(&nothing, live)?;
-            self.take_over(own, &nothing, live, &identity, &mut entries)?;
+            let (mut empty, (schema, root)) = (Object::default(), self.kind.shape());
+            conform(schema, root, empty.as_map_mut())
+                .map_err(|error| ApplyError::Ambiguous(error.to_string()))?;
+            self.take_over(self.compare(self.kind, &empty, live)?, &identity, &mut entries);
         }
         Ok(entries)
+    }
+}
+
+/// Takes from the managers of one version the fields that were changed.
+fn take(entries: &mut [Entry], version: &str, changed: &Comparison) {
+    for entry in entries.iter_mut().filter(|entry| entry.identity.api_version == version) {
+        entry.fields = changed.taken_from(std::mem::take(&mut entry.fields));
     }
 }
 
@@ -183,7 +172,7 @@ pub(super) static SYSTEM_FIELDS: LazyLock<FieldSet> = LazyLock::new(|| {
 /// The owners before a write that gives these.
 fn starting_entries(live: &Object, given: Option<Value>, identity: &Identity) -> Vec<Entry> {
     // A subresource cannot set owners, but reusing an unchanged list saves a copy.
-    if identity.subresource.is_empty() || given.as_ref() == live.at(&OWNERS) {
+    if identity.subresource.is_empty() || given.as_ref() == live.at(&MANAGED_FIELDS) {
         if entry::is_reset(given.as_ref()) {
             return Vec::new();
         }
@@ -224,5 +213,17 @@ fn cap(entries: &mut Vec<Entry>) {
             None => kept.push(entry),
         }
     }
+    // An older `ancient-changes` may have been too recent to be joined.
+    kept.sort_by_key(|entry| {
+        let Identity { manager, operation, api_version, subresource } = &entry.identity;
+        (manager != ANCIENT, *operation, subresource.clone(), api_version.clone())
+    });
+    kept.dedup_by(|later, first| {
+        let is_same = later.identity.is_same(&first.identity);
+        if is_same {
+            first.fields = std::mem::take(&mut first.fields).union(std::mem::take(&mut later.fields));
+        }
+        is_same
+    });
     *entries = kept;
 }

@@ -4,12 +4,12 @@
 
 use serde_json::{Map, Value};
 
-use super::atom::{Atom, Place, place_of};
+use super::atom::{Atom, Place, field_element, place_of};
 use crate::field::shortened;
 use crate::schema::Schema;
 
 /// Says that the element with children is a member too.
-const SELF: &str = ".";
+pub(super) const SELF: &str = ".";
 
 /// A set of fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,17 +37,9 @@ impl Node {
         }
         Value::Object(self.below.0)
     }
-
-    /// Reads an element's value. What is no object is read as a member.
-    fn of(value: &Value) -> Self {
-        let Value::Object(map) = value else { return Self::member() };
-        let mut below = map.clone();
-        let is_member = below.remove(SELF).is_some() || below.is_empty();
-        Self { is_member, below: FieldSet(below) }
-    }
 }
 
-fn is_member(value: &Value) -> bool {
+pub(super) fn is_member(value: &Value) -> bool {
     value.as_object().is_none_or(|map| map.is_empty() || map.contains_key(SELF))
 }
 
@@ -99,14 +91,25 @@ impl FieldSet {
         }
     }
 
-    /// Whether the element itself is a member.
-    pub(super) fn has(&self, element: &str) -> bool {
-        self.0.get(element).is_some_and(is_member)
+    /// The set that has one field.
+    pub(super) fn of_path(path: &[impl AsRef<str>]) -> Self {
+        let below =
+            |below, name: &_| Map::from_iter([(field_element(AsRef::as_ref(name)), Value::Object(below))]);
+        Self(path.iter().rev().fold(Map::new(), below))
     }
 
-    /// What is in the set below an element.
-    pub(super) fn below(&self, element: &str) -> Self {
-        self.0.get(element).map(|value| Node::of(value).below).unwrap_or_default()
+    /// Whether the set has all members of another.
+    pub(super) fn contains(&self, other: &Self) -> bool {
+        other.clone().difference(self).is_empty()
+    }
+
+    /// Without the fields at these paths and everything below them. A path has dots between its fields.
+    #[must_use]
+    pub fn excluding(self, paths: &[&str]) -> Self {
+        paths.iter().fold(self, |set, path| match set.is_empty() {
+            true => set,
+            false => set.without_trees(&Self::of_path(&path.split('.').collect::<Vec<_>>())),
+        })
     }
 
     /// Takes away what is below a member of which the schema says that it is one thing.
@@ -235,20 +238,21 @@ fn keep_outside(ours: &mut Value, theirs: &Value) -> bool {
     settle(below, is_member)
 }
 
+/// Lists the members of a level before those below it, as upstream's messages do.
 fn collect(map: &Map<String, Value>, prefix: &str, all: &mut Vec<String>) {
-    for (key, value) in map.iter().filter(|(key, _)| *key != SELF) {
-        let path = format!("{prefix}{}", shortened(&shown(key)));
-        if is_member(value) {
-            all.push(path.clone());
-        }
+    let elements = map.iter().filter(|(key, _)| *key != SELF);
+    let elements: Vec<_> =
+        elements.map(|(key, value)| (format!("{prefix}{}", shortened(&shown(key))), value)).collect();
+    all.extend(elements.iter().filter(|(_, value)| is_member(value)).map(|(path, _)| path.clone()));
+    for (path, value) in &elements {
         if let Value::Object(below) = value {
-            collect(below, &path, all);
+            collect(below, path, all);
         }
     }
 }
 
 /// An element as paths write it.
-fn shown(element: &str) -> String {
+pub(super) fn shown(element: &str) -> String {
     let Some((kind, rest)) = element.split_once(':') else { return element.to_owned() };
     match kind {
         "f" => format!(".{rest}"),

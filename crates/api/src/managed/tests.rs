@@ -1,5 +1,7 @@
 //! Upstream's behaviour, on a kind with every sort of list and map.
 
+mod versions;
+
 use serde_json::{Value, json};
 
 use super::atom::Place;
@@ -202,7 +204,7 @@ fn applies_merge_conflict_and_give_up() {
     let refused = apply(&kind, &live, second.clone(), "two", false).expect_err("conflicts");
     assert_eq!(
         refused.to_string(),
-        "Apply failed with 2 conflicts: conflicts with \"one\":\n- .spec.containers[name=\"c\"].image\n- .spec.replicas"
+        "Apply failed with 2 conflicts: conflicts with \"one\":\n- .spec.replicas\n- .spec.containers[name=\"c\"].image"
     );
     let live = apply(&kind, &live, second, "two", true).expect("forced");
     assert_eq!(live.at(&["spec", "replicas"]), Some(&json!(2)));

@@ -9,7 +9,7 @@ mod conform;
 pub mod format;
 pub mod structural;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 pub use conform::{Conformed, TypeMismatch, conform, conform_dropping_invalid};
 
@@ -22,6 +22,7 @@ pub struct StructId(u32);
 pub struct Schema {
     structs: Vec<Struct>,
     by_name: HashMap<String, StructId>,
+    open: HashSet<StructId>,
 }
 
 /// The type of a value.
@@ -221,6 +222,15 @@ impl Schema {
     /// A struct by id, to fill.
     pub fn get_mut(&mut self, id: StructId) -> &mut Struct {
         &mut self.structs[id.0 as usize]
+    }
+
+    /// Lets server-side apply take fields that a struct does not declare.
+    pub fn open(&mut self, id: StructId) {
+        self.open.insert(id);
+    }
+
+    pub(crate) fn is_open(&self, id: StructId) -> bool {
+        self.open.contains(&id)
     }
 
     /// A struct by name: `core/v1.Pod`.

@@ -180,6 +180,8 @@ impl Reader {
             map_type: match row.map_type {
                 "atomic" => MapType::Atomic,
                 "granular" => MapType::Granular,
+                // A field can make a struct granular that is atomic elsewhere.
+                _ if row.struct_type == "granular" => MapType::Granular,
                 _ => MapType::Unset,
             },
             default: (!row.default.is_empty() && !row.default.starts_with("ref("))
