@@ -34,18 +34,23 @@ struct Index {
     by_path: HashMap<Path, Arc<Descriptor>>,
     /// The versions of the same objects.
     by_storage: HashMap<(String, String), Vec<Arc<Descriptor>>>,
+    /// Versions of CRDs with `served: false`, by storage.
+    unserved: HashMap<(String, String), Vec<Arc<Descriptor>>>,
     crds: CrdStates,
 }
 
 impl Index {
-    fn new(in_order: Vec<Arc<Descriptor>>, crds: CrdStates) -> Self {
+    fn new(in_order: Vec<Arc<Descriptor>>, unserved: &[Arc<Descriptor>], crds: CrdStates) -> Self {
         let path = |kind: &Arc<Descriptor>| (kind.group.clone(), kind.version.clone(), kind.resource.clone());
         let by_path = in_order.iter().map(|kind| (path(kind), Arc::clone(kind))).collect();
-        let mut by_storage = HashMap::<_, Vec<_>>::new();
-        for kind in &in_order {
-            by_storage.entry(kind.storage.clone()).or_default().push(Arc::clone(kind));
-        }
-        Self { in_order, by_path, by_storage, crds }
+        let by_storage = |kinds: &[Arc<Descriptor>]| {
+            let mut versions = HashMap::<_, Vec<_>>::new();
+            for kind in kinds {
+                versions.entry(kind.storage.clone()).or_default().push(Arc::clone(kind));
+            }
+            versions
+        };
+        Self { by_path, by_storage: by_storage(&in_order), unserved: by_storage(unserved), in_order, crds }
     }
 }
 
@@ -54,20 +59,26 @@ impl Kinds {
     #[must_use]
     pub fn new(catalogue: &Catalogue) -> Self {
         let built_in: Vec<_> = catalogue.iter().cloned().collect();
-        let index = ArcSwap::from_pointee(Index::new(built_in.clone(), CrdStates::new()));
+        let index = ArcSwap::from_pointee(Index::new(built_in.clone(), &[], CrdStates::new()));
         Self { built_in, index, loaded: latest::Sender::new(u64::MAX) }
     }
 
     /// Replaces the kinds that were added at run time.
     pub fn set_custom(&self, custom: Vec<Arc<Descriptor>>) {
-        self.set_crds(custom, CrdStates::new(), u64::MAX);
+        self.set_crds(custom, &[], CrdStates::new(), u64::MAX);
     }
 
     /// Replaces the custom kinds with those of the CRDs at `revision`.
-    pub(crate) fn set_crds(&self, custom: Vec<Arc<Descriptor>>, crds: CrdStates, revision: u64) {
+    pub(crate) fn set_crds(
+        &self,
+        custom: Vec<Arc<Descriptor>>,
+        unserved: &[Arc<Descriptor>],
+        crds: CrdStates,
+        revision: u64,
+    ) {
         let mut all = self.built_in.clone();
         all.extend(custom);
-        self.index.store(Arc::new(Index::new(all, crds)));
+        self.index.store(Arc::new(Index::new(all, unserved, crds)));
         self.loaded.send_replace(revision);
     }
 
@@ -111,6 +122,19 @@ impl Kinds {
         let index = self.index.load();
         let all = index.by_storage.get(&kind.storage).into_iter().flatten();
         all.filter(|other| (&other.group, &other.version) != (&kind.group, &kind.version)).cloned().collect()
+    }
+
+    /// The descriptor of a kind's objects in `api_version`, whether that is served or not.
+    pub(crate) fn version_of(&self, kind: &Descriptor, api_version: &str) -> Option<Arc<Descriptor>> {
+        let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
+        let index = self.index.load();
+        let versions = [&index.by_storage, &index.unserved].map(|versions| versions.get(&kind.storage));
+        versions
+            .into_iter()
+            .flatten()
+            .flatten()
+            .find(|other| other.group == group && other.version == version)
+            .cloned()
     }
 
     /// All kinds, in discovery order.

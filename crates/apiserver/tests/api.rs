@@ -425,7 +425,7 @@ async fn what_is_said_twice_is_told() {
         ["299 - \"unknown field \\\"metadata.nope\\\"\"", "299 - \"duplicate field \\\"data.a\\\"\""]
     );
     let apply = [("content-type", "application/apply-patch+yaml")];
-    let config = "apiVersion: v1\nkind: ConfigMap\ndata:\n  b: one\n  b: two\n";
+    let config = "apiVersion: v1\nkind: ConfigMap\ndata:\n  b: one\n  b: two\nmetadata: {name: \"n\"}\n";
     let at = format!("{MAPS}/n?fieldManager=f&fieldValidation=Strict");
     let refused = rest.send(Method::PATCH, &at, &apply, config).await.expect("answers");
     assert_eq!(

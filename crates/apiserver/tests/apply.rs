@@ -208,7 +208,7 @@ async fn bad_applies_say_why() {
     let unknown = apply(&rest, &web, "one", &unknown).await;
     assert_eq!(
         unknown.json()["message"],
-        "failed to create typed patch object (default/web; apps/v1, Kind=Deployment): .spec.replica: field not declared in schema"
+        "failed to create typed patch object (/web; apps/v1, Kind=Deployment): .spec.replica: field not declared in schema"
     );
     let mut other = deployment(1, "i");
     other["kind"] = json!("StatefulSet");

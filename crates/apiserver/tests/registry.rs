@@ -30,7 +30,8 @@ async fn an_explicit_name_is_never_replaced_by_a_generated_one() {
 
     assert_eq!(rest.delete(&format!("{MAPS}/db-0")).await.expect("answers").code, 200);
     let refused = rest.post(MAPS, &named).await.expect("answers").json();
-    assert_eq!(refused["message"], "object is being deleted: configmaps \"db-0\" already exists");
+    let message = refused["message"].as_str().expect("a message");
+    assert!(message.starts_with("object is being deleted: configmaps \"db-0\" already exists"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -131,6 +131,7 @@ impl Request<'_> {
     /// Prunes and defaults an object that a webhook or a policy has changed; returns the unknown
     /// fields. A Scale, a Binding or an Eviction is not of the resource's kind, and stays as it is.
     fn normalize(&self, object: &mut Object) -> Result<Vec<String>, String> {
+        self.restore_managed_fields(object);
         let part = self.kind.subresource(self.subresource);
         if part.is_some_and(|part| part.group_version.is_some() || part.kind != self.kind.kind) {
             return Ok(Vec::new());
@@ -138,6 +139,20 @@ impl Request<'_> {
         let conformed = self.kind.conform(object).map_err(|error| error.to_string())?;
         self.kind.strategy.default(object);
         Ok(conformed.unknown)
+    }
+
+    /// Undoes a change that has left the `managedFields` of `changed` undecodable.
+    fn restore_managed_fields(&self, changed: &mut Object) {
+        const PATH: &[&str] = &["metadata", "managedFields"];
+        let Some(error) = api::managed::decoding_error(changed) else { return };
+        changed.remove_at(PATH);
+        if let Some(before) = self.object.as_ref().and_then(|before| before.at(PATH)) {
+            changed.set_at(PATH, before.clone());
+        }
+        warnings::add(&[format!(
+            ".metadata.managedFields was in an invalid state after admission; this could be caused by an \
+             outdated mutating admission controller; please fix your requests: {error}"
+        )]);
     }
 
     /// The status for a refusal. An object that has no name yet is named by its `generateName`.

@@ -70,8 +70,9 @@ fn is_in(object: &Stored, api_version: &str) -> bool {
     serde_json::from_slice::<Head<'_>>(&object.json).is_ok_and(|head| head.api_version == api_version)
 }
 
-fn key(object: &Stored, api_version: &str) -> cache::Key {
-    (object.uid().to_owned(), object.revision, api_version.to_owned())
+/// A conversion is pruned by the schemas of both versions, so it ends with them.
+fn key(object: &Stored, kind: &Descriptor) -> cache::Key {
+    (object.uid().to_owned(), object.revision, kind.strategy.form().unwrap_or(&kind.version).to_owned())
 }
 
 impl Converter {
@@ -99,14 +100,24 @@ impl Converter {
     /// when the conversion fails, or where no thread is to be had.
     #[must_use]
     pub fn object_now(&self, kind: &Descriptor, object: Object, wanted: &str) -> Option<Object> {
+        self.object_blocking(kind, object, wanted).ok()
+    }
+
+    /// [`Converter::object`] for a caller that is not async.
+    pub(crate) fn object_blocking(
+        &self,
+        kind: &Descriptor,
+        object: Object,
+        wanted: &str,
+    ) -> Result<Object, Status> {
         if kind.conversion.is_none() || object.api_version() == wanted {
-            return Some(object);
+            return Ok(object);
         }
-        let runtime = tokio::runtime::Handle::try_current().ok()?;
+        let runtime = tokio::runtime::Handle::try_current().map_err(Status::internal)?;
         if runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::CurrentThread {
-            return None;
+            return Err(Status::internal("a conversion webhook needs a multi-threaded runtime"));
         }
-        tokio::task::block_in_place(|| runtime.block_on(self.object(kind, object, wanted))).ok()
+        tokio::task::block_in_place(|| runtime.block_on(self.object(kind, object, wanted)))
     }
 
     /// Stored objects in the kind's version.
@@ -122,20 +133,25 @@ impl Converter {
         let wanted = kind.api_version();
         let mut others = Vec::new();
         for (at, object) in objects.iter_mut().enumerate().filter(|(_, object)| !is_in(object, &wanted)) {
-            match self.remembered.get(&key(object, &wanted)) {
+            match self.remembered.get(&key(object, kind)) {
                 Some(known) => *object = known,
                 None => others.push(at),
             }
         }
         for batch in others.chunks(BATCH) {
-            let decoded = batch.iter().map(|at| objects[*at].object().map_err(Status::internal));
+            let decoded = batch.iter().map(|at| {
+                let mut object = objects[*at].object().map_err(Status::internal)?;
+                kind.strategy.default_stored(&mut object);
+                Ok::<_, Status>(object)
+            });
             let made = Box::pin(self.ask(kind, webhook, decoded.collect::<Result<_, _>>()?, &wanted)).await?;
-            for (at, made) in batch.iter().zip(made) {
+            for (at, mut made) in batch.iter().zip(made) {
                 let object = &mut objects[*at];
-                let value = stored::encode(&made, &kind.strategy.selectable(&made));
+                kind.strategy.from_stored(&mut made);
+                let value = stored::encode_current(kind, &made);
                 let converted = Stored::read(object.name().as_bytes(), &value, object.revision);
                 let converted = converted.map_err(Status::internal)?;
-                self.remembered.put(key(object, &wanted), Arc::clone(&converted));
+                self.remembered.put(key(object, kind), Arc::clone(&converted));
                 *object = converted;
             }
         }

@@ -89,6 +89,10 @@ impl Record {
         change.content_expired = before.is_none() && self.kind != WriteKind::Create
             || after.is_none() && self.kind != WriteKind::Delete;
         let [was_deleted, is_deleted] = [&before, &after].map(|side| metadata(side, "deletionTimestamp"));
+        // The kubelet ends a Pod's grace period just before it removes the Pod.
+        if self.kind == WriteKind::Terminate && was_deleted.is_some() && !change.by_person && !query.all {
+            return None;
+        }
         change.terminating = self.kind == WriteKind::Terminate
             || before.is_some() && is_deleted.is_some() && was_deleted != is_deleted;
         change.operation = match self.kind {

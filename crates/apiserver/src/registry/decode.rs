@@ -94,6 +94,9 @@ pub fn decode(
         let warnings = judge(body_kind, repeated, validation)?;
         return Ok(Decoded { object, warnings });
     };
+    if body_kind.shape.is_some() && kind.is_stored() {
+        super::field_manager::keep_reset(&mut object);
+    }
     let conformed = match body_kind.shape {
         Some(_) => kind.conform(&mut object),
         None => conform(schema, shape, object.as_map_mut()),

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
-use super::ATTEMPTS;
-use super::{ListQuery, Registry, Written};
+use super::write::put;
+use super::{ATTEMPTS, Companions, ListQuery, Registry, Written, corrupt};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
@@ -88,14 +88,16 @@ impl DeleteOptions {
     /// The Conflict for an object that does not meet the preconditions.
     pub(crate) fn unmet_precondition(&self, address: &Address, uid: &str, revision: u64) -> Option<Status> {
         let preconditions = self.preconditions.as_ref()?;
+        let conflict =
+            |why: &str| Status::conflict(&address.kind.group, &address.kind.kind, &address.name, why);
         if let Some(wanted) = preconditions.uid.as_deref().filter(|wanted| *wanted != uid) {
-            return Some(address.conflict(&format!(
+            return Some(conflict(&format!(
                 "the UID in the precondition ({wanted}) does not match the UID in record ({uid}). The object might have been deleted and then recreated"
             )));
         }
         let wanted = preconditions.resource_version.as_deref()?;
         (wanted != revision.to_string()).then(|| {
-            address.conflict(&format!(
+            conflict(&format!(
                 "the ResourceVersion in the precondition ({wanted}) does not match the ResourceVersion in record ({revision}). The object might have been modified"
             ))
         })
@@ -167,18 +169,20 @@ impl Registry {
         is_admitted: bool,
     ) -> Result<Deleted, Status> {
         options.check()?;
-        let mut current = self.current(address).await?.ok_or_else(|| address.not_found())?;
+        let mut current = self.current(address).await?;
         for _ in 0..ATTEMPTS {
-            let refusal = match self.try_delete(caller, address, options, &current, is_admitted).await {
+            let seen = current.ok_or_else(|| address.not_found())?;
+            let refusal = match self.try_delete(caller, address, options, &seen, is_admitted).await {
                 Ok(Some(deleted)) => return Ok(deleted),
                 Ok(None) => None,
                 Err(status) => Some(status),
             };
-            current = self.look_again(address, &current, refusal).await?;
+            current = self.read_again(address, Some(&seen), refusal).await?;
         }
         Err(address.conflict(Status::MODIFIED))
     }
 
+    /// The steps of the write pipeline that a deletion has. `None` if `current` is stale.
     async fn try_delete(
         &self,
         caller: &Caller,
@@ -194,7 +198,7 @@ impl Registry {
         let old = self.decode_stored(kind, current).await?;
         // A Namespace that is being emptied keeps the propagation policy of its first deletion.
         if is_grace_pending(&old, options) || (old.is_terminating() && kind.strategy.is_held(&old)) {
-            return self.unchanged(address, current).await;
+            return Ok(self.unchanged(address, current).await?.map(Deleted::Later));
         }
         let (old, warnings) = match is_admitted {
             true => (old, Vec::new()),
@@ -202,32 +206,38 @@ impl Registry {
         };
         let mut new = old.clone();
         begin_deletion(kind, &mut new, options, self.clock.now());
-        if is_finished(kind, &new) {
-            let removed = self.remove(caller, address, current, &old, options.is_dry_run()).await?;
-            return Ok(removed.map(|revision| gone(address, current, old, revision)));
+        let later = |json, revision| {
+            Deleted::Later(Written { json, revision, warnings: warnings.clone(), created: false })
+        };
+        // Watchers see a graceful deletion begin, even if its grace period is zero.
+        let is_graceful = kind.strategy.grace(&old, options.grace_period_seconds) != Grace::None;
+        if is_finished(kind, &new) && (!is_graceful || new == old) {
+            let removed = self.remove(caller, address, current, options.is_dry_run()).await?;
+            return Ok(removed.map(|revision| gone(address, old, revision, warnings)));
         }
         if options.is_dry_run() {
-            let json = new.to_vec().into();
-            return Ok(Some(Deleted::Later(Written { json, revision: 0, warnings, created: false })));
+            return Ok(Some(later(new.to_vec().into(), 0)));
         }
         let value = self.encode_value(kind, &new).await?;
         if current.is_same(&value) {
-            return self.unchanged(address, current).await;
+            return Ok(self.unchanged(address, current).await?.map(|same| later(same.json, same.revision)));
         }
         let key = address.key();
-        let txn = Txn {
-            compare: vec![Compare::unchanged(key.clone(), current.revision)],
-            success: vec![Operation::put(key.clone(), value.clone())],
-            failure: Vec::new(),
-        };
+        let txn = put(&key, &value, Compare::unchanged(key.clone(), current.revision), Companions::default());
         let write =
             Write { kind: WriteKind::Terminate, caller, address, before: Some(current), after: Some(&value) };
         let outcome = self.commit(write, txn).await?;
         if !outcome.succeeded {
             return Ok(None);
         }
-        let json = self.show(kind, &key, &value, outcome.revision).await?;
-        Ok(Some(Deleted::Later(Written { json, revision: outcome.revision, warnings, created: false })))
+        let marked =
+            Stored::read(key.as_bytes(), &value, outcome.revision).map_err(|error| corrupt(&error))?;
+        if !is_finished(kind, &new) {
+            return Ok(Some(later(self.show_stored(kind, &marked).await?, marked.revision)));
+        }
+        // If an update comes first, it removes the object itself.
+        let revision = self.remove(caller, address, &marked, false).await?.unwrap_or(marked.revision);
+        Ok(Some(gone(address, new, revision, warnings)))
     }
 
     /// Returns the object, and the warnings of admission.
@@ -261,45 +271,19 @@ impl Registry {
         Ok((old, request.warnings))
     }
 
-    /// Answers a deletion that changes nothing. `None` if `current` is stale: the name may belong
-    /// to a new object by now, which must be deleted.
-    async fn unchanged(&self, address: &Address, current: &Stored) -> Result<Option<Deleted>, Status> {
-        if self.fresh(address).await?.is_none_or(|fresh| fresh.revision != current.revision) {
-            return Ok(None);
-        }
-        let json = self.show_stored(&address.kind, current).await?;
-        let written = Written { json, revision: current.revision, warnings: Vec::new(), created: false };
-        Ok(Some(Deleted::Later(written)))
-    }
-
-    /// Ends an object whose last update removed what held it.
-    pub(super) async fn finish_deletion(
-        &self,
-        caller: &Caller,
-        address: &Address,
-        current: &Stored,
-        last: Object,
-        dry_run: bool,
-        warnings: Vec<String>,
-    ) -> Result<Option<Written>, Status> {
-        let Some(revision) = self.remove(caller, address, current, &last, dry_run).await? else {
-            return Ok(None);
-        };
-        let mut last = last;
-        last.set_at(&["metadata", "resourceVersion"], revision.to_string());
-        Ok(Some(Written { json: Bytes::from(last.to_vec()), revision, warnings, created: false }))
-    }
-
     /// Removes the object if nobody changed it since; the revision, if so.
-    async fn remove(
+    pub(super) async fn remove(
         &self,
         caller: &Caller,
         address: &Address,
         current: &Stored,
-        old: &Object,
         dry_run: bool,
     ) -> Result<Option<u64>, Status> {
-        let companions = self.companions(&address.kind, Some(old), None, 0).await?;
+        let mut companions = Companions::default();
+        if self.has_companions(&address.kind) {
+            let old = self.decode_stored(&address.kind, current).await?;
+            companions = self.companions(&address.kind, Some(&old), None, 0).await?;
+        }
         if dry_run {
             return Ok(Some(current.revision));
         }
@@ -413,22 +397,15 @@ fn shorten_grace_period(object: &mut Object, asked: i64, now: Timestamp) {
 }
 
 /// What is said of an object that is removed: some kinds' are shown once more.
-fn gone(address: &Address, current: &Stored, mut old: Object, revision: u64) -> Deleted {
-    if !address.kind.shows_deleted() {
-        return Deleted::Gone(success(address, current));
+fn gone(address: &Address, mut last: Object, revision: u64, warnings: Vec<String>) -> Deleted {
+    let Address { kind, name, .. } = address;
+    if !kind.shows_deleted() {
+        let (name, group, kind, uid) =
+            (name.clone(), kind.group.clone(), kind.resource.clone(), last.uid().to_owned());
+        return Deleted::Gone(Status::success(Details { name, group, kind, uid, ..Details::default() }));
     }
-    old.set_at(&["metadata", "resourceVersion"], revision.to_string());
-    Deleted::Later(Written { json: old.to_vec().into(), revision, warnings: Vec::new(), created: false })
-}
-
-fn success(address: &Address, current: &Stored) -> Status {
-    Status::success(Details {
-        name: address.name.clone(),
-        group: address.kind.group.clone(),
-        kind: address.kind.resource.clone(),
-        uid: current.uid().to_owned(),
-        ..Details::default()
-    })
+    last.set_at(&["metadata", "resourceVersion"], revision.to_string());
+    Deleted::Later(Written { json: last.to_vec().into(), revision, warnings, created: false })
 }
 
 #[cfg(test)]

@@ -1,22 +1,19 @@
-//! Field managers and server-side apply: connects a kind to [`api::managed`].
+//! Field managers and server-side apply: connects a kind and its versions to [`api::managed`].
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 
-use api::managed::{ApplyError, FieldSet, Identity, Operation, Ownership, Typed};
+use api::managed::{ApplyError, Converted, FieldSet, Identity, Operation, Ownership, Typed};
 use api::schema::{Schema, StructId};
 use api::{Object, Reason, Status};
 use parking_lot::RwLock;
 use resources::{Descriptor, Part};
-use serde_json::{Map, Value, json};
 
-use crate::conversion::Converter;
+use super::Registry;
+use super::write::WriteRequest;
 
-use super::{FieldValidation, Registry};
-use crate::kinds::Kinds;
-use crate::request::{Address, Caller};
-
-/// The longest name of a manager, as upstream.
+pub(super) const MANAGED_FIELDS: [&str; 2] = ["metadata", "managedFields"];
+/// The longest name of a manager in bytes, as upstream.
 const MAX_MANAGER: usize = 128;
 
 /// What a write does to the owners.
@@ -33,50 +30,147 @@ pub enum FieldManagement {
     Keep,
 }
 
-/// Which way a write comes.
-pub(super) struct Through<'a> {
-    /// What it writes.
-    pub(super) part: Part<'a>,
-    /// Under which subresource that counts.
-    pub(super) subresource: &'a str,
-}
-
-impl<'a> Through<'a> {
-    pub(super) fn of(part: Part<'a>, owners: FieldManagement) -> Self {
-        let subresource = match (owners, part) {
-            (FieldManagement::TrackAs(name), _) => name,
-            (_, Part::Main) => "",
-            (_, Part::Status) => "status",
-            (_, Part::Other(name)) => name,
-        };
-        Self { part, subresource }
-    }
-}
-
-/// A kind as ownership sees it.
-struct Form<'a> {
+/// One version of the kind that is written.
+struct Version<'a> {
+    registry: &'a Registry,
     kind: Arc<Descriptor>,
-    kinds: &'a Kinds,
-    converter: &'a Converter,
+    /// The part whose reset fields apply in this version, if any do.
+    part: Option<Part<'a>>,
 }
 
-impl Typed for Form<'_> {
+impl Typed for Version<'_> {
     fn shape(&self) -> (&Schema, StructId) {
         (&self.kind.shape.0, self.kind.shape.1)
     }
 
-    fn convert(&self, object: &Object, api_version: &str) -> Option<(Object, Box<dyn Typed + '_>)> {
-        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        let other = self.kinds.find(group, version, &self.kind.resource)?;
-        if other.storage != self.kind.storage {
-            return None;
-        }
-        let mut object = self.converter.object_now(&self.kind, object.clone(), api_version)?;
-        self.kind.strategy.to_stored(&mut object);
-        other.strategy.from_stored(&mut object);
-        object.set("apiVersion", api_version);
-        Some((object, Box::new(Form { kind: other, kinds: self.kinds, converter: self.converter })))
+    fn convert(&self, object: &Object, api_version: &str) -> Option<Converted<'_>> {
+        self.try_convert(object, api_version).unwrap_or_default()
     }
+
+    fn try_convert(&self, object: &Object, api_version: &str) -> Result<Option<Converted<'_>>, String> {
+        // For upstream's field manager, the Events of the other group are a version that does not exist.
+        let other = self.registry.kinds.version_of(&self.kind, api_version);
+        let Some(other) = other.filter(|other| other.group == self.kind.group) else { return Ok(None) };
+        let is_custom = other.strategy.document().is_some();
+        let mut object = object.clone();
+        if is_custom {
+            if object.get("metadata").is_none() {
+                // Pruning has removed it, and a webhook expects it.
+                object.set("metadata", serde_json::Map::new());
+            }
+            let converted = self.registry.converter.object_blocking(&self.kind, object, api_version);
+            object = converted.map_err(|status| status.message)?;
+        } else {
+            self.kind.conform(&mut object).map_err(|error| error.to_string())?;
+            self.kind.strategy.to_stored(&mut object);
+            other.strategy.from_stored(&mut object);
+            other.conform(&mut object).map_err(|error| error.to_string())?;
+        }
+        object.set("apiVersion", api_version);
+        // Upstream gives the main resource of a CRD the reset fields of the request's version only.
+        let part = self.part.filter(|part| !is_custom || *part != Part::Main);
+        Ok(Some((object, Box::new(Version { registry: self.registry, kind: other, part }))))
+    }
+
+    fn restores_nulls(&self) -> bool {
+        self.kind.strategy.document().is_none()
+    }
+
+    fn without_reset_fields(&self, fields: FieldSet) -> FieldSet {
+        fields.excluding(self.part.map_or(&[], |part| self.kind.strategy.reset_fields(part)))
+    }
+}
+
+impl Registry {
+    /// Makes the writer the manager of the fields that it changes. Without an old object it is a create.
+    pub(super) fn manage_fields(
+        &self,
+        write: WriteRequest<'_>,
+        kind: &Arc<Descriptor>,
+        old: Option<&Object>,
+        new: &mut Object,
+    ) {
+        match (write.options.owners, old) {
+            (FieldManagement::Settled, _) => {}
+            (FieldManagement::Keep, Some(old)) => match old.at(&MANAGED_FIELDS) {
+                kept if kept == new.at(&MANAGED_FIELDS) => {}
+                Some(kept) => new.set_at(&MANAGED_FIELDS, kept.clone()),
+                None => drop(new.remove_at(&MANAGED_FIELDS)),
+            },
+            _ => self.with_ownership(write, kind, old, |ownership, live| {
+                ownership.update(live, new, &identity(write, kind, Operation::Update), old.is_none());
+            }),
+        }
+    }
+
+    /// The object that applying a configuration leads to, with its managers.
+    ///
+    /// # Errors
+    /// Conflicts, unless they are forced; what cannot be merged or converted.
+    pub(super) fn apply(
+        &self,
+        write: WriteRequest<'_>,
+        kind: &Arc<Descriptor>,
+        old: Option<&Object>,
+        config: &Object,
+        force: bool,
+    ) -> Result<Object, Status> {
+        let identity = identity(write, kind, Operation::Apply);
+        let applied = self.with_ownership(write, kind, old, |ownership, live| {
+            ownership.apply(live, config, &identity, force)
+        });
+        applied.map(|applied| applied.object).map_err(|error| refused(&error))
+    }
+
+    fn with_ownership<T>(
+        &self,
+        write: WriteRequest<'_>,
+        kind: &Arc<Descriptor>,
+        old: Option<&Object>,
+        action: impl FnOnce(Ownership<'_>, &Object) -> T,
+    ) -> T {
+        let version = Version { registry: self, kind: Arc::clone(kind), part: Some(write.part) };
+        let ownership = Ownership { kind: &version, reset: FieldSet::default(), now: self.clock.now() };
+        match old {
+            Some(old) => action(ownership, old),
+            None => action(ownership, &self.empty_objects.get(kind)),
+        }
+    }
+}
+
+/// Spells `managedFields: []`, which resets the managers, so that decoding does not drop it as empty.
+pub(super) fn keep_reset(object: &mut Object) {
+    if object.at(&MANAGED_FIELDS).and_then(serde_json::Value::as_array).is_some_and(Vec::is_empty) {
+        object.set_at(&MANAGED_FIELDS, serde_json::json!([{}]));
+    }
+}
+
+fn identity(write: WriteRequest<'_>, kind: &Descriptor, operation: Operation) -> Identity {
+    // A name from the User-Agent has not been validated.
+    let mut manager: String = write.caller.field_manager.chars().filter(|one| !one.is_control()).collect();
+    manager.truncate(manager.floor_char_boundary(MAX_MANAGER));
+    if manager.is_empty() {
+        manager.push_str("unknown");
+    }
+    let subresource = match write.options.owners {
+        FieldManagement::TrackAs(name) => name,
+        _ => write.subresource(),
+    };
+    Identity { manager, operation, api_version: kind.api_version(), subresource: subresource.to_owned() }
+}
+
+pub(super) fn refused(error: &ApplyError) -> Status {
+    let ApplyError::Conflicts(conflicts) = error else {
+        return Status::new(Reason::Unknown, error.to_string());
+    };
+    let cause = |one: &api::managed::Conflict| api::status::Cause {
+        reason: "FieldManagerConflict".to_owned(),
+        message: format!("conflict with {}", one.owner),
+        field: one.field.clone(),
+    };
+    let details =
+        api::status::Details { causes: conflicts.iter().map(cause).collect(), ..Default::default() };
+    Status::new(Reason::Conflict, error.to_string()).with_details(details)
 }
 
 /// The [`empty`] object of each kind, with which every create is compared.
@@ -106,198 +200,12 @@ impl EmptyObjects {
 }
 
 /// An object of a kind in which nothing is said.
-pub(super) fn empty(kind: &Descriptor) -> Object {
-    let mut map = Map::new();
-    map.insert("apiVersion".to_owned(), kind.api_version().into());
-    map.insert("kind".to_owned(), kind.kind.as_str().into());
-    let mut object = Object::from_value(Value::Object(map)).unwrap_or_default();
+fn empty(kind: &Descriptor) -> Object {
+    let mut object = Object::default();
+    object.set("apiVersion", kind.api_version());
+    object.set("kind", kind.kind.as_str());
     // What is empty fits every struct.
     let filled = kind.conform(&mut object);
     debug_assert!(filled.is_ok(), "{filled:?}");
     object
-}
-
-/// A configuration that nobody can own through a part of an object.
-fn reset(kind: &Descriptor, part: Part<'_>) -> FieldSet {
-    static STATUS: LazyLock<FieldSet> = LazyLock::new(|| FieldSet::from_value(&json!({"f:status": {}})));
-    let others = |kept: &[&str]| -> Value {
-        let fields = kind.shape.0.get(kind.shape.1).fields.keys();
-        let dropped = fields.filter(|name| !kept.contains(&name.as_str()));
-        Value::Object(dropped.map(|name| (format!("f:{name}"), json!({}))).collect())
-    };
-    match part {
-        Part::Main if kind.subresource("status").is_some() => STATUS.clone(),
-        Part::Status => FieldSet::from_value(&others(&["apiVersion", "kind", "metadata", "status"])),
-        Part::Main | Part::Other(_) => FieldSet::default(),
-    }
-}
-
-fn identity(kind: &Descriptor, caller: &Caller, subresource: &str, operation: Operation) -> Identity {
-    let name = match caller.field_manager.as_str() {
-        "" => "unknown",
-        name => name,
-    };
-    Identity {
-        manager: name.chars().take(MAX_MANAGER).collect(),
-        operation,
-        api_version: kind.api_version(),
-        subresource: subresource.to_owned(),
-    }
-}
-
-impl Registry {
-    fn form(&self, kind: &Arc<Descriptor>) -> Form<'_> {
-        Form { kind: Arc::clone(kind), kinds: &self.kinds, converter: &self.converter }
-    }
-
-    fn ownership<'a>(&self, form: &'a Form<'_>, reset: FieldSet) -> Ownership<'a> {
-        Ownership { kind: form, reset, now: self.clock.now() }
-    }
-
-    /// Makes the writer the owner of what it changes. Without an old object it is
-    /// a create.
-    pub(super) fn track(
-        &self,
-        kind: &Arc<Descriptor>,
-        caller: &Caller,
-        subresource: &str,
-        old: Option<&Object>,
-        new: &mut Object,
-    ) {
-        let form = self.form(kind);
-        let identity = identity(kind, caller, subresource, Operation::Update);
-        match old {
-            Some(old) => self.ownership(&form, FieldSet::default()).update(old, new, &identity, false),
-            // A first status is the server's.
-            None => {
-                let live = self.empty_objects.get(kind);
-                self.ownership(&form, reset(kind, Part::Main)).update(&live, new, &identity, true);
-            }
-        }
-    }
-
-    /// The object that applying a configuration leads to, with its owners.
-    ///
-    /// # Errors
-    /// Conflicts, unless they are forced; what cannot be merged.
-    pub(super) fn applied(
-        &self,
-        address: &Address,
-        caller: &Caller,
-        written: &Through<'_>,
-        live: &Object,
-        (config, force): (&Object, bool),
-    ) -> Result<Object, Status> {
-        let kind = &address.kind;
-        let &Through { part, subresource } = written;
-        let form = self.form(kind);
-        let identity = identity(kind, caller, subresource, Operation::Apply);
-        let ownership = self.ownership(&form, reset(kind, part));
-        let applied = ownership.apply(live, config, &identity, force);
-        applied.map(|applied| applied.object).map_err(|error| refused(address, &error))
-    }
-}
-
-fn refused(address: &Address, error: &ApplyError) -> Status {
-    let kind = &address.kind;
-    match error {
-        ApplyError::Conflicts(conflicts) => {
-            let mut status = Status::new(Reason::Conflict, error.to_string());
-            let cause = |one: &api::managed::Conflict| api::status::Cause {
-                reason: "FieldManagerConflict".to_owned(),
-                message: format!("conflict with {}", one.owner),
-                field: one.field.clone(),
-            };
-            status.details = Some(Box::new(api::status::Details {
-                causes: conflicts.iter().map(cause).collect(),
-                ..Default::default()
-            }));
-            status
-        }
-        ApplyError::Ambiguous(why) => Status::new(
-            Reason::Unknown,
-            format!(
-                "failed to create typed patch object ({}/{}; {}, Kind={}): {why}",
-                address.namespace,
-                address.name,
-                kind.api_version(),
-                kind.kind
-            ),
-        ),
-        ApplyError::Unreadable(_) => Status::internal(error),
-    }
-}
-
-/// What an applied configuration says twice, as a warning or a refusal.
-///
-/// # Errors
-/// It is not to say anything twice.
-pub(super) fn repeated(bytes: &[u8], validation: FieldValidation) -> Result<Option<String>, Status> {
-    if validation == FieldValidation::Ignore {
-        return Ok(None);
-    }
-    let found = std::str::from_utf8(bytes).ok().and_then(api::yaml::repeated);
-    let text = found.map(|why| format!("error converting YAML to JSON: yaml: unmarshal errors:\n  {why}"));
-    match text {
-        Some(text) if validation == FieldValidation::Strict => {
-            Err(Status::bad_request(format!("error strict decoding YAML: {text}")))
-        }
-        text => Ok(text),
-    }
-}
-
-/// Reads an applied configuration: it is not filled in, since what it does not
-/// say is nobody's.
-///
-/// # Errors
-/// What is no object of the kind, or has fields that the kind does not have.
-pub(super) fn read_config(address: &Address, bytes: &[u8]) -> Result<Object, Status> {
-    let kind = &address.kind;
-    let text = std::str::from_utf8(bytes)
-        .map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
-    let value = api::yaml::parse(text)
-        .map_err(|error| Status::bad_request(format!("error decoding YAML: {}", api::text::chain(&error))))?;
-    let mut config = Object::from_value(value)
-        .map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
-    if (config.api_version(), config.kind()) != (kind.api_version().as_str(), kind.kind.as_str()) {
-        return Err(Status::bad_request(format!(
-            "invalid object type: {}, Kind={}: the request is for {}, Kind={}",
-            config.api_version(),
-            config.kind(),
-            kind.api_version(),
-            kind.kind
-        )));
-    }
-    if config.at(&["metadata", "managedFields"]).is_some_and(|value| !value.is_null()) {
-        return Err(Status::bad_request("metadata.managedFields must be nil"));
-    }
-    if config.name().is_empty() {
-        config.set_at(&["metadata", "name"], address.name.as_str());
-    } else if config.name() != address.name {
-        return Err(Status::bad_request(format!(
-            "the name of the object ({}) does not match the name on the URL ({})",
-            config.name(),
-            address.name
-        )));
-    }
-    if kind.namespaced && config.namespace().is_empty() {
-        config.set_at(&["metadata", "namespace"], address.namespace.as_str());
-    } else if config.namespace() != address.namespace {
-        return Err(Status::bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request",
-        ));
-    }
-    if kind.strategy.document().is_some() {
-        // Or `1.0` would count as a change of the stored `1`.
-        resources::custom::normalize_numbers(config.as_map_mut());
-    }
-    let mut checked = config.clone();
-    let unfit = match kind.conform(&mut checked) {
-        Err(error) => Some(error.to_string()),
-        Ok(found) => found.unknown.first().map(|path| format!(".{path}: field not declared in schema")),
-    };
-    match unfit {
-        None => Ok(config),
-        Some(why) => Err(refused(address, &ApplyError::Ambiguous(why))),
-    }
 }

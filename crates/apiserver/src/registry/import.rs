@@ -5,7 +5,7 @@ use api::{Object, Status};
 use resources::metadata;
 use store::{Compare, Operation, Txn};
 
-use super::create::settle_namespace;
+use super::write::check_namespace;
 use super::{Decoded, Registry, Written, limits};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
@@ -20,7 +20,7 @@ impl Registry {
         dry_run: bool,
     ) -> Result<Written, Status> {
         let Decoded { mut object, warnings } = decoded;
-        settle_namespace(&address, &mut object)?;
+        check_namespace(&address, &mut object)?;
         let kind = &address.kind;
         object.remove_at(&["metadata", "resourceVersion"]);
         kind.strategy.default(&mut object);

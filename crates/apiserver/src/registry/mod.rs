@@ -1,7 +1,7 @@
 //! The generic registry: create, read, update and delete, implemented once for every kind.
 //!
-//! A write: decode, mutate (defaults, admission), validate, encode once, one
-//! transaction of the store. A read: bytes from the watch cache. What differs
+//! A write goes through the pipeline of the module `write`, and is one transaction
+//! of the store. A read: bytes from the watch cache. What differs
 //! between kinds is in the kind's descriptor, never here.
 
 mod companions;
@@ -17,6 +17,7 @@ mod masked;
 mod owners;
 mod paced;
 mod past;
+mod patch;
 mod quota;
 mod read;
 pub(crate) mod scale;
@@ -24,16 +25,17 @@ pub mod service_allocator;
 mod store_quota;
 mod table;
 mod update;
+pub(crate) mod versions;
 mod view;
 mod virtual_resource;
 mod watch;
+mod write;
 
 use std::sync::Arc;
 
 use api::{Object, Status};
 use bytes::Bytes;
 use daemon::Clock;
-use resources::Descriptor;
 use store::{Store, Txn, TxnResponse};
 
 use crate::admission::{Chain, Late, Operation, Request};
@@ -62,9 +64,6 @@ pub use watch::{Watch, WatchBatch, WatchItem, WatchQuery};
 /// success, so this many concurrent writers of one object all succeed.
 const ATTEMPTS: u32 = 1024;
 
-/// Where the form of a stored object is kept, among its fields; no selector has it.
-const FORM: &str = "/form";
-
 /// An object that was written.
 #[derive(Clone, Debug)]
 pub struct Written {
@@ -79,6 +78,12 @@ pub struct Written {
 }
 
 impl Written {
+    /// Puts the warnings of an earlier step first.
+    fn after_warnings(mut self, earlier: Vec<String>) -> Self {
+        self.warnings.splice(0..0, earlier);
+        self
+    }
+
     /// What is answered where nothing is made but a success: a binding, an eviction.
     pub(crate) fn done(warnings: Vec<String>) -> Self {
         let status = Status { code: 201, details: None, ..Status::success(api::status::Details::default()) };
@@ -195,46 +200,6 @@ impl Registry {
         self.cache.resource(group, resource).get(&address.namespace, &address.name)
     }
 
-    /// The object's stored form for a change, decoded into the kind's version.
-    async fn decode_stored(&self, kind: &Descriptor, stored: &Stored) -> Result<Object, Status> {
-        let object = stored.object().map_err(|error| corrupt(&error))?;
-        let mut object = self.converter.object(kind, object, &kind.api_version()).await?;
-        if kind.strategy.converts() {
-            kind.strategy.from_stored(&mut object);
-        }
-        limits::repair_timestamps(kind, &mut object);
-        Ok(object)
-    }
-
-    /// The value for the store: the one encoding of a write.
-    async fn encode_value(&self, kind: &Descriptor, object: &Object) -> Result<Bytes, Status> {
-        let mut fields = kind.strategy.selectable(object);
-        if !kind.strategy.converts() {
-            return Ok(crate::storage::stored::encode(object, &fields));
-        }
-        if kind.api_version() == kind.stored_version
-            && let Some(form) = kind.strategy.form()
-        {
-            fields.push((FORM, form.to_owned()));
-        }
-        let mut stored = self.converter.object(kind, object.clone(), &kind.stored_version).await?;
-        kind.strategy.to_stored(&mut stored);
-        let others = self.kinds.other_versions(kind);
-        let mut values = Vec::new();
-        for other in others.iter().filter(|other| !other.strategy.selectable_names().is_empty()) {
-            let mut object = self.converter.object(other, stored.clone(), &other.api_version()).await?;
-            other.strategy.from_stored(&mut object);
-            let found = other.strategy.selectable(&object);
-            values.extend(found.into_iter().map(|(name, value)| (name.to_owned(), value)));
-        }
-        for (name, value) in &values {
-            if fields.iter().all(|(known, _)| known != name) {
-                fields.push((name.as_str(), value.clone()));
-            }
-        }
-        Ok(crate::storage::stored::encode(&stored, &fields))
-    }
-
     /// Asks admission about a connection.
     ///
     /// # Errors
@@ -297,46 +262,6 @@ impl Registry {
         let body = request.object.take().ok_or_else(|| Status::internal("admission returned no object"))?;
         Ok((body, request.warnings))
     }
-
-    /// The bytes to show for a value just written.
-    async fn show(
-        &self,
-        kind: &Descriptor,
-        key: &str,
-        value: &Bytes,
-        revision: u64,
-    ) -> Result<Bytes, Status> {
-        let stored = Stored::read(key.as_bytes(), value, revision).map_err(|error| corrupt(&error))?;
-        self.show_stored(kind, &stored).await
-    }
-
-    /// The bytes to show for an object as the store has it.
-    async fn show_stored(&self, kind: &Descriptor, stored: &Stored) -> Result<Bytes, Status> {
-        if needs_conversion(kind, stored) {
-            return Ok(self.decode_stored(kind, stored).await?.to_vec().into());
-        }
-        Ok(stored.json.clone())
-    }
-
-    /// The bytes to show for an object that [`Registry::get`], [`Registry::list`] or
-    /// a watch gave, in the kind's version.
-    ///
-    /// # Errors
-    /// An object that cannot be read.
-    pub fn present(&self, kind: &Descriptor, stored: &Stored) -> Result<Bytes, Status> {
-        if needs_conversion(kind, stored) {
-            let mut object = stored.object().map_err(|error| corrupt(&error))?;
-            kind.strategy.from_stored(&mut object);
-            return Ok(object.to_vec().into());
-        }
-        Ok(stored.json.clone())
-    }
-}
-
-/// Whether an object has to be shown otherwise than it is stored.
-fn needs_conversion(kind: &Descriptor, stored: &Stored) -> bool {
-    let is_current = kind.strategy.form().is_some_and(|form| stored.field(FORM) == Some(form));
-    kind.strategy.converts() && !is_current
 }
 
 fn corrupt(error: &Corrupt) -> Status {

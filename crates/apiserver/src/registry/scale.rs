@@ -1,63 +1,156 @@
 //! The `scale` subresource: a view of any kind that has replicas.
 
-use api::patch::{json_patch, merge_patch};
-use api::{Object, Status};
-use resources::Part;
-use resources::descriptor::{ScalePaths, Subresource};
+use std::sync::{Arc, LazyLock};
+
+use api::managed::{managers_from_scale, managers_to_scale};
+use api::{FieldError, Object, Path, Status};
+use resources::descriptor::ScalePaths;
+use resources::{Descriptor, Strategy, metadata};
 use serde_json::{Value, json};
 
+use super::field_manager::refused;
+use super::write::{Input, WriteRequest, objects};
+use super::{Registry, Written, update};
 use crate::admission::Request;
-use crate::registry::PatchKind;
 use crate::request::Address;
 
-/// A write of the main resource that admission sees as an update of a Scale.
-pub(crate) const PART: Part<'static> = Part::Other("scale");
+/// The replicas in the Scale of a custom resource that has none, as upstream.
+const NO_REPLICAS: i32 = i32::MIN;
 
-/// The objects of a request, while admission sees their Scales.
-pub(crate) struct Hidden<'a> {
-    new: Object,
-    old: Object,
-    paths: &'a ScalePaths,
-}
-
-/// Replaces the objects of an update through `scale` by their Scales.
-pub(crate) fn show_to_admission<'a>(request: &mut Request<'a>) -> Option<Hidden<'a>> {
-    let kind = request.kind;
-    let paths = kind.subresource(request.subresource)?.scale.as_ref()?;
-    let (new, old) = (request.object.take()?, request.old.take()?);
-    (request.object, request.old) = (Some(of(&new, paths)), Some(of(&old, paths)));
-    Some(Hidden { new, old, paths })
-}
-
-impl Hidden<'_> {
-    /// Puts the objects back, with the replicas that admission left in the Scale.
-    pub(crate) fn restore(mut self, request: &mut Request<'_>) {
-        let admitted = request.object.as_ref().and_then(|scale| scale.integer(&["spec", "replicas"]));
-        let requested = at(&self.new, &self.paths.spec_replicas).and_then(Value::as_i64);
-        if admitted.unwrap_or(0) != requested.unwrap_or(0) {
-            let path: Vec<&str> = self.paths.spec_replicas.iter().map(String::as_str).collect();
-            self.new.set_at(&path, admitted.unwrap_or(0));
+/// `autoscaling/v1` `Scale`, which is no resource of its own.
+pub(crate) static KIND: LazyLock<Arc<Descriptor>> = LazyLock::new(|| {
+    struct Scale;
+    impl Strategy for Scale {
+        fn name_errors(&self, _name: &str, _prefix: bool) -> Vec<String> {
+            Vec::new()
         }
-        (request.object, request.old) = (Some(self.new), Some(self.old));
+    }
+    let shape = || {
+        let schema = resources::schema();
+        let scale = schema.find("autoscaling/v1.Scale").expect("the API tables have it");
+        (Arc::clone(&schema), scale)
+    };
+    Arc::new(Descriptor {
+        group: "autoscaling".to_owned(),
+        version: "v1".to_owned(),
+        resource: "scale".to_owned(),
+        kind: "Scale".to_owned(),
+        singular: String::new(),
+        short_names: Vec::new(),
+        categories: Vec::new(),
+        namespaced: true,
+        verbs: Vec::new(),
+        subresources: Vec::new(),
+        columns: Vec::new(),
+        shape: Arc::new(LazyLock::new(Box::new(shape))),
+        storage: Default::default(),
+        stored_version: String::new(),
+        conversion: None,
+        strategy: Arc::new(Scale),
+    })
+});
+
+/// An object whose `scale` is written.
+pub(super) struct ScaleView<'a> {
+    address: &'a Address,
+    paths: &'a ScalePaths,
+    parent: Object,
+}
+
+impl Registry {
+    /// For a write to `scale`, replaces the old object by its Scale.
+    pub(super) fn scale_view<'a>(
+        &self,
+        write: WriteRequest<'a>,
+        input: &Input<'_>,
+        old: &mut Option<Object>,
+    ) -> Result<Option<ScaleView<'a>>, Status> {
+        let address = write.address;
+        let paths = address.kind.subresource(write.subresource()).and_then(|one| one.scale.as_ref());
+        let (Some(paths), Some(old), false) = (paths, old, matches!(input, Input::Transform(_))) else {
+            return Ok(None);
+        };
+        let mut scale = of(old, paths);
+        if at(old, &paths.spec_replicas).is_none() {
+            scale.set_at(&["spec", "replicas"], NO_REPLICAS);
+        }
+        managers_to_scale(old, &mut scale, &|version| self.replicas_path(&address.kind, version))
+            .map_err(|error| refused(&error))?;
+        Ok(Some(ScaleView { address, paths, parent: std::mem::replace(old, scale) }))
+    }
+
+    fn replicas_path(&self, kind: &Descriptor, api_version: &str) -> Option<Vec<String>> {
+        let kind = self.kinds.version_of(kind, api_version)?;
+        Some(kind.subresource("scale")?.scale.as_ref()?.spec_replicas.clone())
     }
 }
 
-/// Runs `track` without the replicas if they were just scaled to zero. Upstream's Scale omits a zero,
-/// which leaves the field without a manager, so that the next apply has no conflict.
-pub(crate) fn without_new_zero(
-    subresource: Option<&Subresource>,
-    old: &Object,
-    new: &mut Object,
-    track: impl FnOnce(&mut Object),
-) {
-    let Some(paths) = subresource.and_then(|one| one.scale.as_ref()) else { return track(new) };
-    let path: Vec<&str> = paths.spec_replicas.iter().map(String::as_str).collect();
-    if new.integer(&path) != Some(0) || old.integer(&path) == Some(0) {
-        return track(new);
+impl ScaleView<'_> {
+    pub(super) fn kind(&self) -> &Arc<Descriptor> {
+        &KIND
     }
-    new.remove_at(&path);
-    track(new);
-    new.set_at(&path, 0);
+
+    /// Replaces the Scales of a request by the object before and after scaling.
+    pub(super) fn write_to_parent(
+        &self,
+        registry: &Registry,
+        request: &mut Request<'_>,
+    ) -> Result<(), Status> {
+        let (scale, _) = objects(request)?;
+        // A webhook may have left replicas of another type, which must not count as zero.
+        KIND.conform(scale).map_err(Status::internal)?;
+        let replicas = scale.integer(&["spec", "replicas"]).unwrap_or(0);
+        self.validate(scale, replicas)?;
+        let mut new = self.parent.clone();
+        new.set_at(&self.paths.spec_replicas.iter().map(String::as_str).collect::<Vec<_>>(), replicas);
+        if !scale.resource_version().is_empty() {
+            new.set_at(&["metadata", "resourceVersion"], scale.resource_version());
+        }
+        managers_from_scale(&mut new, scale, &|version| registry.replicas_path(&self.address.kind, version))
+            .map_err(|error| refused(&error))?;
+        (request.object, request.old) = (Some(new), Some(self.parent.clone()));
+        Ok(())
+    }
+
+    fn validate(&self, scale: &Object, replicas: i64) -> Result<(), Status> {
+        update::check_uid(self.address, scale, Some(&self.parent))?;
+        if self.address.kind.strategy.document().is_some() {
+            // The strategy of a custom resource checks the value at its path.
+            let field = self.paths.spec_replicas.join(".");
+            return match replicas == i64::from(NO_REPLICAS) {
+                true => {
+                    Err(Status::bad_request(format!("the spec replicas field \".{field}\" cannot be empty")))
+                }
+                false => Ok(()),
+            };
+        }
+        let mut errors = metadata::validate(&KIND, scale);
+        if replicas < 0 {
+            errors.push(FieldError::invalid(
+                &Path::new("spec").child("replicas"),
+                replicas,
+                metadata::NOT_NEGATIVE,
+            ));
+        }
+        if errors.is_empty() { Ok(()) } else { Err(KIND.invalid(&self.address.name, &errors)) }
+    }
+
+    /// Replaces the objects of a request by their Scales, and returns them.
+    pub(super) fn show_to_admission(&self, request: &mut Request<'_>) -> (Option<Object>, Option<Object>) {
+        let show = |slot: &mut Option<Object>| {
+            let parent = slot.take();
+            *slot = parent.as_ref().map(|parent| of(parent, self.paths));
+            parent
+        };
+        (show(&mut request.object), show(&mut request.old))
+    }
+
+    /// The response to a write: the Scale of what was stored, if a Scale was written.
+    pub(super) fn response(view: Option<Self>, written: Written) -> Result<Written, Status> {
+        let Some(view) = view else { return Ok(written) };
+        let object = Object::from_slice(&written.json).map_err(Status::internal)?;
+        Ok(Written { json: of(&object, view.paths).to_vec().into(), ..written })
+    }
 }
 
 /// The response to a read of the subresource.
@@ -78,8 +171,7 @@ fn at<'a>(object: &'a Object, path: &[String]) -> Option<&'a Value> {
 }
 
 /// `autoscaling/v1` `Scale` of an object.
-#[must_use]
-pub(crate) fn of(object: &Object, paths: &ScalePaths) -> Object {
+fn of(object: &Object, paths: &ScalePaths) -> Object {
     let number = |path: &[String]| at(object, path).and_then(Value::as_i64).unwrap_or(0);
     let selector = match at(object, &paths.selector) {
         Some(Value::String(text)) => text.clone(),
@@ -113,93 +205,11 @@ pub(crate) fn of(object: &Object, paths: &ScalePaths) -> Object {
     scale.set("apiVersion", "autoscaling/v1");
     scale.set("kind", "Scale");
     scale.set("metadata", metadata);
-    scale.set("spec", json!({"replicas": number(&paths.spec_replicas)}));
+    let replicas = number(&paths.spec_replicas);
+    // Upstream's Scale omits a zero. So it has no manager, and the next apply has no conflict.
+    scale.set("spec", if replicas == 0 { json!({}) } else { json!({"replicas": replicas}) });
     scale.set("status", status);
     scale
-}
-
-/// What applying a scale applies to the object itself.
-///
-/// # Errors
-/// A configuration that is no scale, or of another object.
-pub(crate) fn config(address: &Address, scale: &[u8], paths: &ScalePaths) -> Result<Object, Status> {
-    let bad = |error: String| Status::bad_request(format!("error decoding YAML: {error}"));
-    let text = std::str::from_utf8(scale).map_err(|error| bad(error.to_string()))?;
-    let value = api::yaml::parse(text).map_err(|error| bad(api::text::chain(&error)))?;
-    let scale = Object::from_value(value).map_err(|error| bad(error.to_string()))?;
-    if (scale.api_version(), scale.kind()) != ("autoscaling/v1", "Scale") {
-        return Err(Status::bad_request(format!(
-            "invalid object type: {}, Kind={}: the request is for autoscaling/v1, Kind=Scale",
-            scale.api_version(),
-            scale.kind()
-        )));
-    }
-    let mut config = Object::default();
-    config.set("apiVersion", address.kind.api_version());
-    config.set("kind", address.kind.kind.as_str());
-    config.set("metadata", json!({"name": address.name}));
-    for field in ["name", "resourceVersion", "uid"] {
-        if let Some(value) = scale.at(&["metadata", field]) {
-            config.set_at(&["metadata", field], value.clone());
-        }
-    }
-    if let Some(replicas) = scale.at(&["spec", "replicas"]) {
-        let path: Vec<&str> = paths.spec_replicas.iter().map(String::as_str).collect();
-        config.set_at(&path, replicas.clone());
-    }
-    Ok(config)
-}
-
-/// The object with the replicas that a scale wants.
-///
-/// # Errors
-/// A negative number, a stale resource version, or the UID of another object.
-pub(crate) fn apply(
-    address: &Address,
-    object: &Object,
-    wanted: &Object,
-    paths: &ScalePaths,
-) -> Result<Object, Status> {
-    let version = wanted.resource_version();
-    if !version.is_empty() && version != object.resource_version() {
-        return Err(address.conflict(Status::MODIFIED));
-    }
-    if !wanted.uid().is_empty() && wanted.uid() != object.uid() {
-        return Err(address.conflict(&format!(
-            "Precondition failed: UID in precondition: {}, UID in object meta: {}",
-            wanted.uid(),
-            object.uid()
-        )));
-    }
-    let replicas = wanted.integer(&["spec", "replicas"]).unwrap_or(0);
-    if replicas < 0 {
-        let spec = api::Path::new("spec");
-        let error =
-            api::FieldError::invalid(&spec.child("replicas"), replicas, "must be greater than or equal to 0");
-        return Err(Status::invalid("autoscaling", "Scale", &address.name, &[error]));
-    }
-    let mut object = object.clone();
-    let path: Vec<&str> = paths.spec_replicas.iter().map(String::as_str).collect();
-    object.set_at(&path, replicas);
-    Ok(object)
-}
-
-/// A scale after a patch.
-///
-/// # Errors
-/// A patch that does not apply.
-pub(crate) fn patched(scale: Object, kind: PatchKind, patch: &[u8]) -> Result<Object, Status> {
-    let mut value = scale.into_value();
-    let bad = |error: String| Status::bad_request(error);
-    match kind {
-        PatchKind::Apply { .. } => return Err(Status::internal("server-side apply is not supported here")),
-        PatchKind::Json => json_patch(&mut value, patch).map_err(|error| bad(error.to_string()))?,
-        // A scale has no lists: strategic and plain merge are the same.
-        PatchKind::Merge | PatchKind::Strategic => {
-            merge_patch(&mut value, serde_json::from_slice(patch).map_err(|error| bad(error.to_string()))?);
-        }
-    }
-    Object::from_value(value).map_err(|error| bad(error.to_string()))
 }
 
 #[cfg(test)]
@@ -212,14 +222,9 @@ mod tests {
     }
 
     #[test]
-    fn a_new_zero_gets_no_manager_and_missing_replicas_are_an_error() {
+    fn missing_replicas_are_an_error() {
         let catalogue = resources::Catalogue::built_in();
         let scale = catalogue.find("apps", "v1", "deployments").unwrap().subresource("scale");
-        for (old, wanted, tracked) in [(1, 0, None), (0, 0, Some(0)), (0, 1, Some(1))] {
-            let mut new = sized(Some(wanted));
-            without_new_zero(scale, &sized(Some(old)), &mut new, |new| assert_eq!(*new, sized(tracked)));
-            assert_eq!(new, sized(Some(wanted)));
-        }
         let paths = scale.unwrap().scale.as_ref().unwrap();
         assert_eq!(read(&sized(None), paths).unwrap_err().code, 500);
         assert!(read(&sized(Some(0)), paths).is_ok());

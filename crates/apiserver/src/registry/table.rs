@@ -64,13 +64,14 @@ pub(super) struct Tables<'a> {
 impl Tables<'_> {
     /// A Table up to its first row; `]}` closes it. Later events of a watch have no `headings`.
     pub(super) fn head(&self, metadata: &Value, headings: bool) -> Vec<u8> {
-        let column = |column: &resources::Column| {
+        let column = |(index, column): (usize, &resources::Column)| {
             json!({
                 "name": column.name, "type": column.kind, "format": column.format,
-                "description": "", "priority": column.priority,
+                "description": self.kind.strategy.column_description(index), "priority": column.priority,
             })
         };
-        let columns = if headings { self.kind.columns.iter().map(column).collect() } else { Value::Null };
+        let columns =
+            if headings { self.kind.columns.iter().enumerate().map(column).collect() } else { Value::Null };
         let version = self.version.api_version();
         format!(r#"{{"kind":"Table","apiVersion":"{version}","metadata":{metadata},"columnDefinitions":{columns},"rows":["#).into_bytes()
     }
@@ -96,9 +97,8 @@ impl Tables<'_> {
     }
 
     pub(super) fn append_row(&self, out: &mut Vec<u8>, stored: &Stored) -> Result<(), Status> {
-        if super::needs_conversion(self.kind, stored) {
-            let mut object = stored.object().map_err(Status::internal)?;
-            self.kind.strategy.from_stored(&mut object);
+        if super::versions::needs_conversion(self.kind, stored) {
+            let object = super::versions::decode_listed(self.kind, stored)?;
             return serde_json::to_writer(out, &self.row(object)).map_err(Status::internal);
         }
         out.extend_from_slice(b"{\"cells\":");

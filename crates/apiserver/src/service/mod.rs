@@ -16,7 +16,6 @@ use std::sync::Arc;
 use api::{Object, Status};
 use bytes::Bytes;
 use change_history::TERMINATION_SUBRESOURCE;
-use resources::descriptor::ScalePaths;
 use resources::{Descriptor, Part, Subresource};
 
 use crate::filters::audit;
@@ -27,8 +26,8 @@ use crate::filters::flow_control::Reading;
 use crate::filters::limits::RequestFilters;
 use crate::registry::scale;
 use crate::registry::{
-    BodyKind, CreateOptions, Decoded, DeleteOptions, Deleted, FieldManagement, FieldValidation, ListQuery,
-    Listed, MediaType, PatchKind, Registry, UpdateOptions, Watch, WatchQuery, Written, decode,
+    BodyKind, CreateOptions, Decoded, DeleteOptions, Deleted, FieldValidation, ListQuery, Listed, MediaType,
+    PatchKind, Registry, UpdateOptions, Watch, WatchQuery, Written, decode,
 };
 use crate::request::{Address, Caller, RequestAttributes, Target, is_collection_verb};
 use crate::service::subresources::verdicts::{self, Verdicts};
@@ -90,7 +89,11 @@ impl AuthorizedRequest {
 
     /// Decodes a request's body, and records it for the audit log.
     fn decode_body(&self, body: Body<'_>) -> Result<Decoded, Status> {
-        let decoded = decode(&self.address.kind, &self.body_kind(), body.media, body.bytes, body.validation)?;
+        let (kind, body_kind) = match self.is_scale() {
+            true => (&**scale::KIND, BodyKind::of(&scale::KIND)),
+            false => (&*self.address.kind, self.body_kind()),
+        };
+        let decoded = decode(kind, &body_kind, body.media, body.bytes, body.validation)?;
         audit::request_object(&decoded.object);
         Ok(decoded)
     }
@@ -468,10 +471,6 @@ impl ApiService {
             authorizer,
             ..UpdateOptions::default()
         };
-        if allowed.is_scale() {
-            let wanted = |_: Object| Ok(decoded.object.clone());
-            return self.update_scale(caller, allowed, &wanted, &options).await;
-        }
         self.refresh_roles(&caller.user, &allowed.address).await?;
         self.guard_escalation(&caller.user, &allowed.address, &decoded.object)?;
         let part = allowed.part();
@@ -509,45 +508,9 @@ impl ApiService {
     ) -> Result<Written, Status> {
         audit::request_patch(patch);
         self.refresh_roles(&caller.user, &allowed.address).await?;
-        if let Some(paths) = allowed.subresource.as_ref().and_then(|one| one.scale.as_ref()) {
-            let address = &allowed.address;
-            if matches!(kind, PatchKind::Apply { .. }) {
-                let config = scale::config(address, patch, paths)?.to_vec();
-                let options = UpdateOptions { owners: FieldManagement::TrackAs("scale"), ..options.clone() };
-                let patch = (kind, config.as_slice());
-                let part = Part::Main;
-                let written =
-                    self.registry.patch(caller, address.clone(), part, patch, &options, &|_| Ok(())).await?;
-                return scale_of(written, paths);
-            }
-            let patched = |scale: Object| scale::patched(scale, kind, patch);
-            return self.update_scale(caller, allowed, &patched, options).await;
-        }
         let guard = |object: &Object| self.guard_escalation(&caller.user, &allowed.address, object);
         let part = allowed.part();
         self.registry.patch(caller, allowed.address.clone(), part, (kind, patch), options, &guard).await
-    }
-
-    /// Scales an object; `wanted` makes the new scale of the current one, again
-    /// whenever somebody was quicker.
-    async fn update_scale(
-        &self,
-        caller: &Caller,
-        allowed: &AuthorizedRequest,
-        wanted: &(dyn Fn(Object) -> Result<Object, Status> + Sync),
-        options: &UpdateOptions,
-    ) -> Result<Written, Status> {
-        let Some(paths) = allowed.subresource.as_ref().and_then(|one| one.scale.as_ref()) else {
-            return Err(Status::no_such_resource());
-        };
-        let transform = |object: &Object| {
-            let wanted = wanted(scale::of(object, paths))?;
-            scale::apply(&allowed.address, object, &wanted, paths).map(|new| (new, Vec::new()))
-        };
-        let options = UpdateOptions { owners: FieldManagement::TrackAs("scale"), ..options.clone() };
-        let written =
-            self.registry.change(caller, &allowed.address, scale::PART, &options, &transform).await?;
-        scale_of(written, paths)
     }
 
     /// Deletes an object.
@@ -562,6 +525,7 @@ impl ApiService {
     ) -> Result<Deleted, Status> {
         let allowed = self.allow(&caller.user, "delete", target).await?;
         audit::request_options(options);
+        warn_of_orphans(&allowed.address.kind, options);
         let write = Box::pin(self.registry.delete(caller, &allowed.address, options));
         let request = WriteRequest { caller, verb: "delete", target, address: &allowed.address };
         Ok(match self.run_write(request, 0, write).await? {
@@ -587,16 +551,27 @@ impl ApiService {
         let attributes = target.selects("deletecollection", &query.labels, &query.fields);
         let allowed = self.allow_as(&caller.user, &attributes, target).await?;
         audit::request_options(options);
+        warn_of_orphans(&allowed.address.kind, options);
         self.check_past(&caller.user, &allowed.address, &attributes, query.exact_revision()).await?;
         let items = self.registry.delete_collection(caller, &allowed.address, query, options).await?;
         Ok((allowed.address.kind, items))
     }
 }
 
+/// A Job is the one kind in common use whose deletion leaves its Pods by default.
+fn warn_of_orphans(kind: &Descriptor, options: &DeleteOptions) {
+    let has_policy = options.propagation_policy.is_some() || options.orphan_dependents.is_some();
+    if kind.group == "batch" && kind.resource == "jobs" && !has_policy {
+        let text = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background \
+                    to remove them or set propagationPolicy=Orphan to suppress this warning";
+        crate::request::warnings::add(&[text.to_owned()]);
+    }
+}
+
 /// A list for the record.
 fn list_json(kind: &Descriptor, listed: &Listed<Entry>) -> Bytes {
     let head = serde_json::json!({
-        "kind": format!("{}List", kind.kind), "apiVersion": kind.api_version(),
+        "kind": kind.list_kind(), "apiVersion": kind.api_version(),
         "metadata": {"resourceVersion": listed.revision.to_string()},
     });
     let mut json = head.to_string().into_bytes();
@@ -617,10 +592,4 @@ fn finish(mut written: Written) -> Written {
     crate::request::warnings::limit(&mut written.warnings);
     audit::response_object(if written.created { 201 } else { 200 }, || written.json.clone());
     written
-}
-
-/// What was written, as its scale.
-fn scale_of(written: Written, paths: &ScalePaths) -> Result<Written, Status> {
-    let object = Object::from_slice(&written.json).map_err(Status::internal)?;
-    Ok(Written { json: scale::of(&object, paths).to_vec().into(), ..written })
 }

@@ -261,3 +261,29 @@ async fn authorizer_checks_count_against_the_cost_limits() {
         assert_eq!(rest.delete(&format!("{VALIDATING}/v")).await.expect("answers").code, 200);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mutating_webhooks_run_before_the_server_sets_its_fields() {
+    let server = Server::start(|_, _| {
+        patch(json!([
+            {"op": "add", "path": "/metadata/generateName", "value": "changed-"},
+            {"op": "add", "path": "/metadata/creationTimestamp", "value": "2020-01-01T00:00:00Z"},
+            {"op": "add", "path": "/metadata/managedFields/0/apiVersion", "value": ""},
+        ]))
+    })
+    .await;
+    let (_plane, rest) = plane().await;
+    register(&rest, MUTATING, "m", vec![webhook(&server, "m", "/m", json!({}))]).await;
+    let body = json!({"metadata": {"generateName": "m-", "uid": "given"}, "data": {"a": "b"}});
+    let answer = rest.post(MAPS, &body).await.expect("answers");
+    let (metadata, seen) = (&answer.json()["metadata"], server.hook.asked.lock()[0].1.clone());
+    for field in ["name", "uid", "creationTimestamp"] {
+        assert!(seen["object"]["metadata"][field].is_null(), "{field}: {seen}");
+    }
+    assert!(metadata["name"].as_str().expect("a name").starts_with("changed-"), "{metadata}");
+    assert_ne!(metadata["creationTimestamp"], "2020-01-01T00:00:00Z");
+    assert_eq!(metadata["managedFields"][0]["apiVersion"], "v1");
+    assert!(
+        answer.headers["warning"].to_str().expect("text").contains("managedFields was in an invalid state")
+    );
+}

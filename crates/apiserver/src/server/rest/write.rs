@@ -1,8 +1,11 @@
 //! POST, PUT, PATCH, DELETE.
 
+use std::sync::Arc;
+
 use api::{FieldError, Path, Reason, Status};
 use bytes::Bytes;
 use http::{Method, Request, Response, header};
+use resources::Descriptor;
 use serde_json::{Map, Value};
 
 use super::negotiate::{body_media, content_type};
@@ -72,21 +75,30 @@ impl Rest {
                     let query = asked.query.list()?;
                     let (kind, items) =
                         self.api_service.delete_collection(&caller, &target, &query, &options).await?;
-                    let list = self.deleted_list(&View::new(kind, asked.shape()), asked.shape(), &items)?;
+                    let list = self.deleted_list(kind, asked.shape(), &items)?;
                     return Ok(encoded(200, &asked.accept, list));
                 }
                 match self.api_service.delete(&caller, &target, &options).await? {
                     Deleted::Gone(status) => {
                         Ok(response::object(200, &asked.accept, status.to_bytes().into()))
                     }
-                    Deleted::Later(written) => self.show_written(&asked, &target, &written),
+                    Deleted::Later(written) => {
+                        let mut response = self.show_written(&asked, &target, &written)?;
+                        // Upstream says that an object stays only to clients of this deprecated option.
+                        if options.orphan_dependents == Some(false) && is_held(&written.json) {
+                            *response.status_mut() = http::StatusCode::ACCEPTED;
+                        }
+                        Ok(response)
+                    }
                 }
             }
         }
     }
 
     /// The result of a `deletecollection`: a list or a Table.
-    fn deleted_list(&self, view: &View, shape: Shape, items: &[Bytes]) -> Result<Bytes, Status> {
+    fn deleted_list(&self, kind: Arc<Descriptor>, shape: Shape, items: &[Bytes]) -> Result<Bytes, Status> {
+        let is_built_in = kind.strategy.document().is_none();
+        let view = View::new(kind, shape);
         let registry = self.api_service.registry();
         let mut list = view.list_head(registry, &Value::Object(Map::new()));
         for (index, item) in items.iter().enumerate() {
@@ -97,6 +109,8 @@ impl Rest {
             if matches!(shape, Shape::Table(..)) {
                 let table = api::nesting::decode(&shown).map_err(Status::internal)?;
                 list.extend_from_slice(table["rows"][0].to_string().as_bytes());
+            } else if is_built_in && matches!(shape, Shape::Object) {
+                super::list_items::append_without_type_meta(&mut list, &shown);
             } else {
                 list.extend_from_slice(&shown);
             }
@@ -133,6 +147,14 @@ impl Rest {
         warn(&mut response, &written.warnings);
         Ok(response)
     }
+}
+
+/// Whether finalizers or a grace period keep a deleted object.
+fn is_held(json: &[u8]) -> bool {
+    api::Object::from_slice(json).is_ok_and(|object| {
+        let seconds = object.integer(&["metadata", "deletionGracePeriodSeconds"]);
+        object.is_terminating() && (seconds != Some(0) || object.finalizers().next().is_some())
+    })
 }
 
 fn patch_kind(media: &str, query: &Query) -> Result<PatchKind, Status> {

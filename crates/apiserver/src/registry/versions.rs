@@ -1,0 +1,105 @@
+//! Conversion between the stored form of an object and the version that a request names.
+
+use api::{Object, Status};
+use bytes::Bytes;
+use resources::Descriptor;
+
+use super::{Registry, corrupt, limits};
+use crate::storage::stored::{self, FORM, Stored};
+
+impl Registry {
+    /// The object's stored form for a change, decoded into the kind's version.
+    pub(super) async fn decode_stored(&self, kind: &Descriptor, stored: &Stored) -> Result<Object, Status> {
+        let mut object = stored.object().map_err(|error| corrupt(&error))?;
+        kind.strategy.default_stored(&mut object);
+        let mut object = self.converter.object(kind, object, &kind.api_version()).await?;
+        if kind.strategy.converts() {
+            kind.strategy.from_stored(&mut object);
+        }
+        limits::repair_timestamps(kind, &mut object);
+        Ok(object)
+    }
+
+    /// The value for the store: the one encoding of a write.
+    pub(super) async fn encode_value(&self, kind: &Descriptor, object: &Object) -> Result<Bytes, Status> {
+        if !kind.strategy.converts() {
+            return Ok(stored::encode_current(kind, object));
+        }
+        let mut converted = self.converter.object(kind, object.clone(), &kind.stored_version).await?;
+        kind.strategy.to_stored(&mut converted);
+        let mut fields;
+        if kind.api_version() == kind.stored_version {
+            // A value with a form is shown as it is, so it needs what reading would do to it.
+            kind.strategy.default_stored(&mut converted);
+            fields = kind.strategy.selectable(&converted);
+            fields.extend(kind.strategy.form().map(|form| (FORM, form.to_owned())));
+        } else {
+            if let Some(storage_version) = self.kinds.version_of(kind, &kind.stored_version) {
+                storage_version.strategy.from_stored(&mut converted);
+            }
+            fields = kind.strategy.selectable(object);
+        }
+        // A list in any version selects by these, without reading the object.
+        let others = self.kinds.other_versions(kind);
+        for other in others.iter().filter(|other| !other.strategy.selectable_names().is_empty()) {
+            let mut read = converted.clone();
+            other.strategy.default_stored(&mut read);
+            let mut read = self.converter.object(other, read, &other.api_version()).await?;
+            other.strategy.from_stored(&mut read);
+            for (name, value) in other.strategy.selectable(&read) {
+                if fields.iter().all(|(known, _)| *known != name) {
+                    fields.push((name, value));
+                }
+            }
+        }
+        Ok(stored::encode(&converted, &fields))
+    }
+
+    /// The bytes to show for a value just written.
+    pub(super) async fn show(
+        &self,
+        kind: &Descriptor,
+        key: &str,
+        value: &Bytes,
+        revision: u64,
+    ) -> Result<Bytes, Status> {
+        let stored = Stored::read(key.as_bytes(), value, revision).map_err(|error| corrupt(&error))?;
+        self.show_stored(kind, &stored).await
+    }
+
+    /// The bytes to show for an object as the store has it.
+    pub(super) async fn show_stored(&self, kind: &Descriptor, stored: &Stored) -> Result<Bytes, Status> {
+        if needs_conversion(kind, stored) {
+            return Ok(self.decode_stored(kind, stored).await?.to_vec().into());
+        }
+        Ok(stored.json.clone())
+    }
+
+    /// The bytes to show for an object that [`Registry::get`], [`Registry::list`] or
+    /// a watch gave, in the kind's version.
+    ///
+    /// # Errors
+    /// An object that cannot be read.
+    pub fn present(&self, kind: &Descriptor, stored: &Stored) -> Result<Bytes, Status> {
+        if needs_conversion(kind, stored) {
+            return Ok(decode_listed(kind, stored)?.to_vec().into());
+        }
+        Ok(stored.json.clone())
+    }
+}
+
+/// Decodes into the kind's version an object that any conversion webhook has converted already.
+pub(crate) fn decode_listed(kind: &Descriptor, stored: &Stored) -> Result<Object, Status> {
+    let mut object = stored.object().map_err(|error| corrupt(&error))?;
+    if needs_conversion(kind, stored) {
+        kind.strategy.default_stored(&mut object);
+        kind.strategy.from_stored(&mut object);
+    }
+    Ok(object)
+}
+
+/// Whether an object has to be shown otherwise than it is stored.
+pub(super) fn needs_conversion(kind: &Descriptor, stored: &Stored) -> bool {
+    let is_current = kind.strategy.form().is_some_and(|form| stored.field(FORM) == Some(form));
+    kind.strategy.converts() && !is_current
+}
