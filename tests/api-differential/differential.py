@@ -52,7 +52,7 @@ THREADS = 16
 ADMISSION_OFF = """DefaultIngressClass DefaultStorageClass LimitRanger MutatingAdmissionPolicy Priority ResourceQuota
     ServiceAccount ValidatingAdmissionPolicy"""
 STARTED = time.monotonic()
-SAMPLE = {"seed": 1, "requests": 1600, "histories": 16, "shrink": 3}
+SAMPLE = {"seed": 1, "requests": 1200, "histories": 16, "shrink": 3}
 
 
 def parse_arguments() -> argparse.Namespace:

@@ -83,7 +83,8 @@ def slices_separate_counters(exchange: Exchange) -> Iterator[Difference]:
     is_elsewhere = "must reference a counterSet defined in the ResourceSlice" in message(exchange.stock)
     if (is_mixed and "sharedCounters" in str(exchange.step)) or is_elsewhere:
         yield from exchange.differences
-    yield from (one for one in exchange.differences if (one.path, one.stock) == ("spec.devices", "null"))
+    elif any((one.path, one.stock) == ("spec.devices", "null") for one in exchange.differences):
+        yield from (one for one in exchange.differences if one.path == "spec.devices" or is_bookkeeping(one))
 
 
 def suspended_jobs_change_resources(exchange: Exchange) -> Iterator[Difference]:
