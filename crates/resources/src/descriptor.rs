@@ -97,6 +97,12 @@ impl Descriptor {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
+    /// The kind of a list of the kind's objects: `PodList`, or a CRD's `listKind`.
+    #[must_use]
+    pub fn list_kind(&self) -> String {
+        self.strategy.list_kind().map_or_else(|| format!("{}List", self.kind), str::to_owned)
+    }
+
     /// `deployments.apps`, as messages name the resource.
     #[must_use]
     pub fn qualified_resource(&self) -> String {

@@ -73,6 +73,14 @@ pub fn definition_of(kind: &Descriptor) -> String {
     format!("{}.{}.{}", reversed.join("."), kind.version, kind.kind)
 }
 
+/// The name of the definition of a list of a kind's objects.
+#[must_use]
+pub fn definition_of_list(kind: &Descriptor) -> String {
+    let definition = definition_of(kind);
+    let package = definition.rsplit_once('.').map_or("", |(package, _)| package);
+    format!("{package}.{}", kind.list_kind())
+}
+
 /// The name of the type of a subresource's bodies, as the schema has it.
 fn type_of(kind: &Descriptor, sub: &Subresource) -> String {
     let package = match &sub.group_version {
@@ -162,7 +170,7 @@ impl Walk<'_> {
                 described(of_every_object("metadata"), json!({"allOf": [metadata]}));
         }
         let list_meta = meta(self, "ListMeta").unwrap_or_default();
-        let list = json!({
+        let mut list = json!({
             "type": "object", "required": ["items"],
             "properties": {
                 "apiVersion": text("apiVersion"),
@@ -171,11 +179,17 @@ impl Walk<'_> {
                 "items": {"type": "array", "items": reference(&name)},
             },
         });
-        let list_name = format!("{name}List");
+        let selectable = kind.strategy.selectable_names();
+        if !selectable.is_empty() {
+            let fields: Value = selectable.iter().map(|name| json!({"fieldPath": name})).collect();
+            own["x-kubernetes-selectable-fields"] = fields.clone();
+            list["x-kubernetes-selectable-fields"] = fields;
+        }
+        let list_name = definition_of_list(kind);
         self.schemas.insert(name.clone(), own);
         self.schemas.insert(list_name.clone(), list);
         self.tag(&name, &kind.group, &kind.version, &kind.kind);
-        self.tag(&list_name, &kind.group, &kind.version, &format!("{}List", kind.kind));
+        self.tag(&list_name, &kind.group, &kind.version, &kind.list_kind());
     }
 
     /// Says which kind a definition is.

@@ -10,6 +10,7 @@ use api::json::Fields;
 /// A column and where its cells come from.
 pub(super) struct Printed {
     pub(super) heading: Column,
+    pub(super) description: String,
     source: Source,
 }
 
@@ -18,17 +19,24 @@ enum Source {
     Path(Template),
 }
 
-/// The name, then what the version asks for, or else the age.
-pub(super) fn of(version: &Value) -> Result<Vec<Printed>, String> {
+/// The name, then what the version asks for, or else the age. As upstream, columns end before the
+/// first whose path cannot be parsed.
+pub(super) fn of(version: &Value) -> Vec<Printed> {
     let heading = |name: &str, kind: &str, format: &str, priority: i64| Column {
         name: name.to_owned(),
         kind: kind.to_owned(),
         format: format.to_owned(),
         priority: i32::try_from(priority).unwrap_or_default(),
     };
-    let mut columns = vec![Printed { heading: heading("Name", "string", "name", 0), source: Source::Name }];
+    let name = heading("Name", "string", "name", 0);
+    let mut columns = vec![Printed {
+        heading: name,
+        description: "The name of the object.".to_owned(),
+        source: Source::Name,
+    }];
     let wanted = version.list("additionalPrinterColumns");
     for one in wanted {
+        let Ok(path) = super::path(one.text("jsonPath")) else { break };
         columns.push(Printed {
             heading: heading(
                 one.text("name"),
@@ -36,14 +44,27 @@ pub(super) fn of(version: &Value) -> Result<Vec<Printed>, String> {
                 one.text("format"),
                 one.int("priority").unwrap_or(0),
             ),
-            source: Source::Path(super::path(one.text("jsonPath"))?),
+            description: match one.text("description") {
+                "" => format!(
+                    "Custom resource definition column (in JSONPath format): {}",
+                    one.text("jsonPath")
+                ),
+                given => given.to_owned(),
+            },
+            source: Source::Path(path),
         });
     }
-    if wanted.is_empty() {
-        let source = Source::Path(super::path(".metadata.creationTimestamp")?);
-        columns.push(Printed { heading: heading("Age", "date", "", 0), source });
+    if wanted.is_empty()
+        && let Ok(path) = super::path(".metadata.creationTimestamp")
+    {
+        let source = Source::Path(path);
+        columns.push(Printed {
+            heading: heading("Age", "date", "", 0),
+            description: "The time since the object was created.".to_owned(),
+            source,
+        });
     }
-    Ok(columns)
+    columns
 }
 
 impl Printed {

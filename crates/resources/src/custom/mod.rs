@@ -4,6 +4,7 @@
 //! Start reading in [`descriptors`], then [`api::schema::structural`] for what a schema is.
 
 mod columns;
+mod compiled;
 mod correlate;
 mod default;
 mod numbers;
@@ -14,6 +15,7 @@ mod rules;
 mod strategy;
 mod validate;
 
+pub(crate) use compiled::{default_errors, embedded_default_error};
 pub use numbers::normalize_numbers;
 pub(crate) use paths::{FieldPath, can_be_selected, field_path};
 pub(crate) use rules::{Measured, measure as measure_rules};
@@ -28,8 +30,8 @@ use serde_json::Value;
 use crate::descriptor::ScalePaths;
 use crate::{Descriptor, Subresource};
 use api::json::Fields;
-use api::schema::structural::Structural;
-use strategy::{Compiled, Custom, Read, Selectable};
+use compiled::VersionSchema;
+use strategy::{Custom, Schemas, Selectable};
 
 /// What clients may do to custom resources.
 const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -41,24 +43,60 @@ fn words(list: &[&str]) -> Vec<String> {
     list.iter().map(|word| (*word).to_owned()).collect()
 }
 
+/// The versions of a definition, the preferred one first.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Versions {
+    /// Those with `served: true`.
+    pub served: Vec<Descriptor>,
+    /// The others. Stored objects and their field managers may still be in one.
+    pub unserved: Vec<Descriptor>,
+}
+
 /// The served versions of a definition, with the names that it was accepted with.
 ///
 /// # Errors
 /// A schema that cannot be used, though it was accepted.
 pub fn descriptors(definition: &Object) -> Result<Vec<Descriptor>, String> {
+    versions(definition).map(|versions| versions.served)
+}
+
+/// All versions of a definition, with the names that it was accepted with.
+///
+/// # Errors
+/// As [`descriptors`].
+pub fn versions(definition: &Object) -> Result<Versions, String> {
     let spec = definition.field("spec");
     let names = definition.field("status").field("acceptedNames");
-    let group = spec.text("group");
-    let versions = spec.list("versions");
+    let api_version = |version: &Value| format!("{}/{}", spec.text("group"), version.text("name"));
+    let mut versions: Vec<&Value> = spec.list("versions").iter().collect();
     let stored = versions.iter().find(|version| version.flag("storage"));
-    let stored = stored.ok_or("no version is the stored one")?.text("name");
-    let mut served: Vec<&Value> = versions.iter().filter(|version| version.flag("served")).collect();
-    served.sort_by_key(|version| std::cmp::Reverse(priority(version.text("name"))));
-    let mut found = Vec::new();
-    for version in served {
-        found.push(descriptor(spec, names, version, &format!("{group}/{stored}"))?);
+    let stored = api_version(stored.ok_or("no version is the stored one")?);
+    versions.sort_by_key(|version| std::cmp::Reverse(priority(version.text("name"))));
+    let schema =
+        |version: &Value| Arc::new(VersionSchema::new(version.below(&["schema", "openAPIV3Schema"])));
+    let schemas: Schemas =
+        Arc::new(versions.iter().map(|version| (api_version(version), schema(version))).collect());
+    let (mut found, mut successor) = (Versions::default(), None);
+    for version in versions {
+        let descriptor = descriptor(spec, names, version, &stored, &schemas, successor)?;
+        if !version.flag("served") {
+            found.unserved.push(descriptor);
+            continue;
+        }
+        found.served.push(descriptor);
+        successor = successor.or(Some(version.text("name")).filter(|_| !version.flag("deprecated")));
     }
     Ok(found)
+}
+
+/// The errors of the `labels` or `annotations`, as `field` says, that a conversion webhook returned.
+#[must_use]
+pub fn converted_metadata_errors(field: &str, values: &Value) -> api::ErrorList {
+    let validate = if field == "labels" { crate::metadata::labels } else { crate::metadata::annotations };
+    let mut errors = api::ErrorList::new();
+    validate(values, &api::Path::new("metadata").child(field), &mut errors);
+    errors
 }
 
 /// How much clients prefer a version: `v10` before `v2` before `v2beta1` before
@@ -89,58 +127,27 @@ fn path(text: &str) -> Result<Template, String> {
     Ok(template.limited_to(MOST_VISITED))
 }
 
-/// Checks a value of an object against a schema.
-pub(crate) fn check(map: &serde_json::Map<String, Value>, of: &Structural) -> api::ErrorList {
-    validate::validate(map, of)
-}
-
-/// Asks the rules of a schema about a default, as it is added and as it stays.
-pub(crate) fn check_default(of: &Structural, map: &serde_json::Map<String, Value>) -> api::ErrorList {
-    let Some(checks) = rules::Checks::of(of) else { return api::ErrorList::new() };
-    let value = Value::Object(map.clone());
-    let found = checks.check_value(&value, Some(value.clone()), of);
-    if found.is_empty() { checks.check_value(&value, None, of) } else { found }
-}
-
-/// The fields in an object that a schema does not have.
-pub(crate) fn unknown_in(map: &mut serde_json::Map<String, Value>, of: &Structural) -> Vec<String> {
-    let mut found = prune::Pruned::default();
-    prune::prune(map, of, false, "", &mut found);
-    found.unknown
-}
-
+/// `successor` is the best version that is served, not deprecated, and preferred to this one.
 fn descriptor(
     spec: &Value,
     names: &Value,
     version: &Value,
     stored_version: &str,
+    schemas: &Schemas,
+    successor: Option<&str>,
 ) -> Result<Descriptor, String> {
     let (group, name, kind) = (spec.text("group"), version.text("name"), names.text("kind"));
-    let document = version.below(&["schema", "openAPIV3Schema"]);
+    let api_version = format!("{group}/{name}");
+    let schema = Arc::clone(&schemas[&api_version]);
     let subresources = version.field("subresources");
     let has_status = subresources.has("status");
     let scale = scale_paths(subresources.field("scale"));
-    let columns = columns::of(version)?;
-    let converts = spec.list("versions").len() > 1;
-    let mut selectable = Vec::new();
-    for field in version.list("selectableFields") {
-        let text = field.text("jsonPath");
-        let shown = text.trim_start_matches('.').to_owned();
-        // Versions may mean different things by one name.
-        let stored = if converts { format!("{name}/{shown}") } else { shown.clone() };
-        selectable.push(Selectable { shown, stored, path: path(text)? });
-    }
-    let text: Arc<str> = document.to_string().into();
-    let schema: Arc<Read> = Arc::new(LazyLock::new({
-        let text = Arc::clone(&text);
-        // It was written from a value just now.
-        Box::new(move || Compiled::of(&serde_json::from_str(&text).unwrap_or_default()))
-    }));
+    let columns = columns::of(version);
+    let selectable = selectable_fields(version, spec.list("versions").len() > 1)?;
     let shape = LazyLock::new({
         let (schema, name) = (Arc::clone(&schema), format!("{group}/{name}.{kind}"));
-        Box::new(move || ownership::schema(&name, &schema.structural)) as Box<_>
+        Box::new(move || ownership::schema(&name, schema.structural())) as Box<_>
     });
-    let api_version = format!("{group}/{name}");
     let headings = columns.iter().map(|column| column.heading.clone()).collect();
     let main = |name: &str| Subresource {
         name: name.to_owned(),
@@ -153,7 +160,7 @@ fn descriptor(
     if has_status {
         parts.push(main("status"));
     }
-    if let Some(paths) = scale {
+    if let Some(paths) = scale.clone() {
         parts.push(Subresource {
             kind: "Scale".to_owned(),
             group_version: Some(("autoscaling".to_owned(), "v1".to_owned())),
@@ -162,17 +169,23 @@ fn descriptor(
         });
     }
     let mut hasher = DefaultHasher::new();
-    text.hash(&mut hasher);
+    schema.document.hash(&mut hasher);
+    // What is read in another version has the defaults of the storage version.
+    if api_version != stored_version {
+        schemas[stored_version].document.hash(&mut hasher);
+    }
     let form = format!("{name}/{:x}", hasher.finish());
     let strategy = Custom {
         schema,
-        document: text,
+        schemas: Arc::clone(schemas),
+        list_kind: names.text("listKind").to_owned(),
+        scale,
         columns,
         selectable,
         has_status,
         stored_version: stored_version.to_owned(),
         api_version,
-        deprecation: deprecation(version, &format!("{group}/{name} {kind}")),
+        deprecation: deprecation(version, group, kind, successor),
         form,
     };
     let conversion = spec.field("conversion");
@@ -198,11 +211,27 @@ fn descriptor(
     })
 }
 
-/// What is said to whoever asks for a version that will go.
-fn deprecation(version: &Value, of: &str) -> Option<String> {
-    let warning = version.text("deprecationWarning");
-    let text = if warning.is_empty() { format!("{of} is deprecated") } else { warning.to_owned() };
-    version.flag("deprecated").then_some(text)
+fn selectable_fields(version: &Value, has_other_versions: bool) -> Result<Vec<Selectable>, String> {
+    let field = |field: &Value| {
+        let text = field.text("jsonPath");
+        let shown = text.trim_start_matches('.').to_owned();
+        // Versions may mean different things by one name.
+        let stored =
+            if has_other_versions { format!("{}/{shown}", version.text("name")) } else { shown.clone() };
+        Ok(Selectable { shown, stored, path: path(text)? })
+    };
+    version.list("selectableFields").iter().filter(|_| version.flag("served")).map(field).collect()
+}
+
+/// The warning for requests to a deprecated version.
+fn deprecation(version: &Value, group: &str, kind: &str, successor: Option<&str>) -> Option<String> {
+    version.flag("deprecated").then(|| match version.text("deprecationWarning") {
+        "" => {
+            let advice = successor.map(|name| format!("; use {group}/{name} {kind}")).unwrap_or_default();
+            format!("{group}/{} {kind} is deprecated{advice}", version.text("name"))
+        }
+        warning => warning.to_owned(),
+    })
 }
 
 fn scale_paths(scale: &Value) -> Option<ScalePaths> {

@@ -72,7 +72,17 @@ fn quoted(rest: &str) -> Result<(String, &str), String> {
                     Some(other) => format!("expected ] but got {other}"),
                 });
             }
-            '\\' => name.extend(chars.next().map(|(_, c)| c)),
+            '\\' => name.push(match chars.next().ok_or_else(end)?.1 {
+                'a' => '\u{7}',
+                'b' => '\u{8}',
+                'f' => '\u{c}',
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                'v' => '\u{b}',
+                c @ ('\'' | '\\') => c,
+                c => return Err(format!("invalid string literal: invalid escape char \\{c}")),
+            }),
             c => name.push(c),
         }
     }
@@ -102,6 +112,7 @@ mod tests {
             (".a['b.c']", Ok("a.b.c")),
             (".m.k.x", Ok("m[k].x")),
             (".m['it\\'s'].x", Ok("m[it's].x")),
+            (".m['a\\tb'].x", Ok("m[a\tb].x")),
             ("a.d", Err("expected [ or . but got: a")),
             (".a.z", Err("does not refer to a valid field")),
             (".a.d.e", Err("does not refer to a valid field")),

@@ -2,8 +2,8 @@
 //! `k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel`.
 //!
 //! Rules are compiled with the schema and asked after the schema's other rules.
-//! What an update leaves as it was is not judged again ("ratcheting"), unless a
-//! rule looks at the old value itself.
+//! A rule that fails for a value that an update leaves as it was gives only a warning ("ratcheting"),
+//! unless it is a transition rule.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,11 @@ use api::field::ErrorKind;
 use api::{ErrorList, FieldError, Object, Path};
 use serde_json::Value;
 
-use super::correlate::{key_of, olds_by_key};
+use super::correlate::{is_unchanged, key_of, olds_by_key};
 use super::paths::field_path;
-use crate::report::Report;
 use api::json::Fields;
 use api::schema::structural::Structural;
-use cel::{Bounds, Budget, Error, Extent, Program, Type};
+use cel::{Bounds, Budget, Error, Extent, ListTypes, Program, Type, Variables};
 
 /// The longest message that an expression may make.
 const MAX_MESSAGE: usize = 5 * 1024;
@@ -46,6 +45,27 @@ pub(super) struct Checks {
     items: Option<Box<Checks>>,
     /// Rules of `allOf`, about values of the same schema.
     all_of: Vec<Checks>,
+}
+
+/// The rules that an object fails.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    pub(super) errors: ErrorList,
+    /// Those about values that did not change.
+    pub(super) ratcheted: ErrorList,
+}
+
+/// Asks the rules of a schema about its default, as that stays and as it is added.
+pub(super) fn check_default(default: &Value, schema: &Structural, path: &Path<'_>) -> ErrorList {
+    let Some(checks) = Checks::read(schema, schema, schema.is_embedded) else { return ErrorList::new() };
+    let failures = |old| {
+        let here =
+            Here { schema, at: path.to_string(), old, is_unchanged: false, is_resource: schema.is_embedded };
+        let Failures { errors, ratcheted } = checks.check_value(default, &here);
+        [errors, ratcheted].concat()
+    };
+    let found = failures(Some(default));
+    if found.is_empty() { failures(None) } else { found }
 }
 
 /// Whether an error is of the sort that keeps expressions from being asked.
@@ -224,18 +244,18 @@ impl Checks {
     }
 
     /// Asks all rules about an object.
-    pub(super) fn check(&self, new: &Object, old: Option<&Object>, schema: &Structural) -> ErrorList {
+    pub(super) fn check(&self, new: &Object, old: Option<&Object>, schema: &Structural) -> Failures {
         let whole = |object: &Object| Value::Object(object.as_map().clone());
-        self.check_value(&whole(new), old.map(whole), schema)
-    }
-
-    /// Asks all rules about a value.
-    pub(super) fn check_value(&self, new: &Value, old: Option<Value>, schema: &Structural) -> ErrorList {
-        let mut walk = Walk { budget: Budget::default(), errors: ErrorList::new(), is_over: false };
+        let old = old.map(whole);
         let here =
             Here { schema, at: String::new(), old: old.as_ref(), is_unchanged: false, is_resource: true };
-        walk.node(self, new, &here);
-        walk.errors
+        self.check_value(&whole(new), &here)
+    }
+
+    fn check_value(&self, value: &Value, here: &Here<'_>) -> Failures {
+        let mut walk = Walk { budget: Budget::default(), failures: Failures::default(), is_over: false };
+        walk.node(self, value, here);
+        walk.failures
     }
 }
 
@@ -250,9 +270,30 @@ struct Here<'h> {
     is_resource: bool,
 }
 
+/// The variables of a rule.
+struct Activation<'a> {
+    own: &'a cel::Value,
+    old: Option<cel::Value>,
+    lists: &'a ListTypes,
+}
+
+impl Variables for Activation<'_> {
+    fn get(&self, name: &str) -> Option<Result<cel::Value, Error>> {
+        match name {
+            "self" => Some(Ok(self.own.clone())),
+            "oldSelf" => self.old.clone().map(Ok),
+            _ => None,
+        }
+    }
+
+    fn list_types(&self) -> Option<&ListTypes> {
+        Some(self.lists)
+    }
+}
+
 struct Walk {
     budget: Budget,
-    errors: ErrorList,
+    failures: Failures,
     /// Whether no further rules are asked.
     is_over: bool,
 }
@@ -262,7 +303,9 @@ impl Walk {
         if value.is_null() || self.is_over {
             return;
         }
-        let is_unchanged = here.old.map_or(here.is_unchanged, |old| value == old);
+        // Conversion has changed `apiVersion` in the old object.
+        let is_unchanged = !matches!(here.at.as_str(), "apiVersion" | "kind")
+            && here.old.map_or(here.is_unchanged, |old| is_unchanged(value, old, here.schema));
         if !checks.rules.is_empty() {
             self.rules(&checks.rules, value, here, is_unchanged);
         }
@@ -304,45 +347,46 @@ impl Walk {
     }
 
     fn rules(&mut self, rules: &[Rule], value: &Value, here: &Here<'_>, is_unchanged: bool) {
-        let own = cel::value_of(value, here.schema, here.is_resource);
+        let lists = ListTypes::default();
+        let own = lists.value_of(value, here.schema, here.is_resource);
         if !self.budget.pays_for(&own) {
             self.is_over = true;
             return self.trouble(here, SPENT.to_owned());
         }
-        let old = here.old.filter(|old| !old.is_null());
-        let old = old.map(|old| cel::value_of(old, here.schema, here.is_resource));
+        let old = here.old.filter(|old| !old.is_null() && rules.iter().any(|rule| rule.uses_old));
+        let old = old.map(|old| lists.value_of(old, here.schema, here.is_resource));
         for rule in rules {
-            let is_skipped =
-                if rule.uses_old { old.is_none() && !rule.is_old_optional } else { is_unchanged };
-            if is_skipped || self.is_over {
+            if self.is_over || rule.uses_old && old.is_none() && !rule.is_old_optional {
                 continue;
             }
-            let mut variables = vec![("self", own.clone())];
-            match (&old, rule.is_old_optional) {
-                (old, true) => variables.push(("oldSelf", cel::Value::optional(old.clone()))),
-                (Some(old), false) => variables.push(("oldSelf", old.clone())),
-                (None, false) => {}
+            let old =
+                if rule.is_old_optional { Some(cel::Value::optional(old.clone())) } else { old.clone() };
+            let variables = Activation { own: &own, old, lists: &lists };
+            match self.rule(rule, &variables, value, here) {
+                Some(failure) if is_unchanged && !rule.uses_old => self.failures.ratcheted.push(failure),
+                failure => self.failures.errors.extend(failure),
             }
-            self.rule(rule, &variables, value, here);
         }
     }
 
     /// An error of an evaluation, not of the value.
     fn trouble(&mut self, here: &Here<'_>, why: String) {
         let kind = here.schema.kind.map_or("", api::schema::structural::JsonType::name);
-        self.report(&here.at, |path| FieldError::invalid(path, kind, why.clone()));
+        self.failures.errors.push(FieldError::invalid(&path_of(&here.at), kind, why));
     }
 
-    fn report(&mut self, at: &str, build: impl Fn(&Path<'_>) -> FieldError) {
-        let path = if at.is_empty() { Path::ROOT } else { Path::new(at) };
-        self.errors.add(build(&path));
-    }
-
-    fn rule(&mut self, rule: &Rule, variables: &[(&str, cel::Value)], value: &Value, here: &Here<'_>) {
+    /// The failure of a rule that is false. An error of its evaluation is reported here, and never ratcheted.
+    fn rule(
+        &mut self,
+        rule: &Rule,
+        variables: &Activation<'_>,
+        value: &Value,
+        here: &Here<'_>,
+    ) -> Option<FieldError> {
         let named = if rule.message.is_empty() { &rule.source } else { &rule.message };
-        match rule.program.evaluate(&variables, &self.budget) {
+        match rule.program.evaluate(variables, &self.budget) {
             Ok(cel::Value::Bool(true)) => {}
-            Ok(_) => self.broken(rule, variables, value, here),
+            Ok(_) => return self.broken(rule, variables, value, here),
             Err(Error::CostExceeded) => {
                 self.is_over = true;
                 let why = if self.budget.is_spent() {
@@ -363,16 +407,24 @@ impl Walk {
             }
             Err(Error::Failed(why)) => self.trouble(here, format!("{why} evaluating rule: {named}")),
         }
+        None
     }
 
-    fn broken(&mut self, rule: &Rule, variables: &[(&str, cel::Value)], value: &Value, here: &Here<'_>) {
-        let made = rule.message_program.as_ref().map(|program| program.evaluate(&variables, &self.budget));
+    fn broken(
+        &mut self,
+        rule: &Rule,
+        variables: &Activation<'_>,
+        value: &Value,
+        here: &Here<'_>,
+    ) -> Option<FieldError> {
+        let made = rule.message_program.as_ref().map(|program| program.evaluate(variables, &self.budget));
         let made = match made {
             Some(Ok(cel::Value::Text(text))) => Some(text.trim().to_owned()),
             Some(Err(Error::CostExceeded)) => {
                 self.is_over = true;
                 let why = "messageExpression evaluation failed due to running out of cost budget, no further validation rules will be run";
-                return self.trouble(here, why.to_owned());
+                self.trouble(here, why.to_owned());
+                return None;
             }
             // It is not worth refusing the whole answer for.
             _ => None,
@@ -390,17 +442,18 @@ impl Walk {
         };
         // Structured values are not shown.
         let shown = Some(value).filter(|value| !(value.is_object() || value.is_array())).cloned();
-        self.report(&at, |path| match rule.reason.as_str() {
-            "FieldValueForbidden" => FieldError::forbidden(path, detail.clone()),
-            "FieldValueRequired" => FieldError::required(path, detail.clone()),
-            "FieldValueDuplicate" => {
-                FieldError { value: shown.clone(), ..FieldError::duplicate(path, Value::Null) }
-            }
-            _ => {
-                FieldError { value: shown.clone(), ..FieldError::invalid(path, Value::Null, detail.clone()) }
-            }
-        });
+        let path = &path_of(&at);
+        Some(match rule.reason.as_str() {
+            "FieldValueForbidden" => FieldError::forbidden(path, detail),
+            "FieldValueRequired" => FieldError::required(path, detail),
+            "FieldValueDuplicate" => FieldError { value: shown, ..FieldError::duplicate(path, Value::Null) },
+            _ => FieldError { value: shown, ..FieldError::invalid(path, Value::Null, detail) },
+        })
     }
+}
+
+const fn path_of(rendered: &str) -> Path<'_> {
+    if rendered.is_empty() { Path::ROOT } else { Path::new(rendered) }
 }
 
 #[cfg(test)]

@@ -1,27 +1,32 @@
 //! The behaviour of one version of a custom resource.
 
 use std::borrow::Cow;
-use std::sync::{Arc, LazyLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use api::field::quote;
 use api::jsonpath::Template;
 use api::schema::{Conformed, Schema, StructId, TypeMismatch};
-use api::{ErrorList, FieldError, Object, Path};
+use api::{ErrorList, Object};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::columns::Printed;
+use super::compiled::VersionSchema;
 use super::numbers::normalize_numbers;
-use super::prune::{self, Pruned};
-use super::rules::Checks;
-use super::{default, rules, validate};
+use super::prune;
+use crate::descriptor::ScalePaths;
 use crate::{Part, Strategy, metadata};
-use api::schema::structural::Structural;
+
+/// The schemas of all versions of a CRD, by `apiVersion`.
+pub(super) type Schemas = Arc<BTreeMap<String, Arc<VersionSchema>>>;
 
 /// One version of a custom resource.
 pub(super) struct Custom {
-    pub(super) schema: Arc<Read>,
-    /// The schema as it was given, in JSON.
-    pub(super) document: Arc<str>,
+    pub(super) schema: Arc<VersionSchema>,
+    pub(super) schemas: Schemas,
+    pub(super) list_kind: String,
+    pub(super) scale: Option<ScalePaths>,
     pub(super) columns: Vec<Printed>,
     pub(super) selectable: Vec<Selectable>,
     pub(super) has_status: bool,
@@ -31,22 +36,6 @@ pub(super) struct Custom {
     pub(super) deprecation: Option<String>,
     /// The version and its schema, in short.
     pub(super) form: String,
-}
-
-/// A schema, read when the first object wants it: of many definitions most lie idle.
-pub(super) type Read = LazyLock<Compiled, Box<dyn FnOnce() -> Compiled + Send>>;
-
-/// What a schema says, and its expressions.
-pub(super) struct Compiled {
-    pub(super) structural: Structural,
-    rules: Option<Checks>,
-}
-
-impl Compiled {
-    pub(super) fn of(document: &Value) -> Self {
-        let structural = Structural::read(document);
-        Self { rules: Checks::of(&structural), structural }
-    }
 }
 
 /// A field by which objects are selected.
@@ -59,19 +48,6 @@ pub(super) struct Selectable {
 }
 
 impl Custom {
-    /// What the schema's expressions say, if the object is sound enough to ask them.
-    fn expressions(&self, new: &Object, old: Option<&Object>) -> ErrorList {
-        let Some(rules) = &self.schema.rules else { return ErrorList::new() };
-        if validate::validate_changes(new.as_map(), old.map(Object::as_map), &self.schema.structural)
-            .iter()
-            .any(rules::hides_the_rest)
-        {
-            let why = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
-            return vec![FieldError::invalid(&Path::ROOT, Value::Null, why)];
-        }
-        rules.check(new, old, &self.schema.structural)
-    }
-
     /// Whether anything but the metadata, and the status where it is a part of its
     /// own, differs: that makes a new generation.
     fn differs(&self, new: &Object, old: &Object) -> bool {
@@ -89,15 +65,7 @@ impl Strategy for Custom {
         object: &mut Map<String, Value>,
     ) -> Result<Conformed, TypeMismatch> {
         normalize_numbers(object);
-        let mut found = Pruned::default();
-        if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
-            found.unknown = prune::metadata(metadata, "metadata")?;
-        }
-        prune::prune(object, &self.schema.structural, true, "", &mut found);
-        match found.mismatch {
-            Some(error) => Err(error),
-            None => Ok(Conformed { unknown: found.unknown }),
-        }
+        prune::prune_request(object, self.schema.structural()).map(|unknown| Conformed { unknown })
     }
 
     fn deprecation(&self) -> Option<&str> {
@@ -105,15 +73,14 @@ impl Strategy for Custom {
     }
 
     fn default(&self, object: &mut Object) {
-        default::fill(object.as_map_mut(), &self.schema.structural);
-        // For the defaults, and for objects that earlier releases stored.
+        self.schema.default(object);
+        // A patch or a webhook may have written `1.0`.
         normalize_numbers(object.as_map_mut());
     }
 
     fn prepare_create(&self, object: &mut Object) {
         if self.has_status {
             object.remove("status");
-            self.default(object);
         }
         metadata::first_generation(object);
     }
@@ -142,26 +109,33 @@ impl Strategy for Custom {
         }
     }
 
+    fn reset_fields(&self, part: Part<'_>) -> &'static [&'static str] {
+        match part {
+            Part::Main if self.has_status => &["status"],
+            Part::Status => &["metadata", "spec"],
+            Part::Main | Part::Other(_) => &[],
+        }
+    }
+
     fn validate(&self, object: &Object) -> ErrorList {
-        validate::validate(object.as_map(), &self.schema.structural)
+        self.schema.validate(Part::Main, object, None, self.scale.as_ref())
     }
 
     fn validate_changes(&self, new: &Object, old: &Object) -> ErrorList {
-        validate::validate_changes(new.as_map(), Some(old.as_map()), &self.schema.structural)
-    }
-
-    fn validate_create(&self, object: &Object) -> ErrorList {
-        self.expressions(object, None)
+        self.schema.validate(Part::Main, new, Some(old), self.scale.as_ref())
     }
 
     fn validate_update(&self, part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
-        let mut errors = match part {
-            // Asked separately.
+        match part {
+            // `validate_changes` has checked it.
             Part::Main => ErrorList::new(),
-            Part::Status | Part::Other(_) => self.validate_changes(new, old),
-        };
-        errors.extend(self.expressions(new, Some(old)));
-        errors
+            Part::Status | Part::Other(_) => self.schema.validate(part, new, Some(old), self.scale.as_ref()),
+        }
+    }
+
+    fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
+        let ratcheted = old.map(|old| self.schema.ratcheted_rules(new, old)).unwrap_or_default();
+        ratcheted.iter().map(ToString::to_string).chain(finalizer_warnings(new, old)).collect()
     }
 
     fn updates_unconditionally(&self) -> bool {
@@ -188,20 +162,35 @@ impl Strategy for Custom {
         found.map_or(name.into(), |one| one.stored.clone().into())
     }
 
+    fn column_description(&self, index: usize) -> &str {
+        self.columns.get(index).map_or("", |column| &column.description)
+    }
+
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
         let root = Value::Object(object.as_map().clone());
         self.columns.iter().map(|column| column.cell(&root, now)).collect()
     }
 
+    fn default_stored(&self, object: &mut Object) {
+        // The schema may have changed since the object was written.
+        if let Some(schema) = self.schemas.get(object.api_version()) {
+            schema.prune(object);
+            schema.default(object);
+        }
+        normalize_numbers(object.as_map_mut());
+    }
+
     fn from_stored(&self, object: &mut Object) {
         object.set("apiVersion", self.api_version.as_str());
-        // The schema may have changed since.
-        prune::prune(object.as_map_mut(), &self.schema.structural, true, "", &mut Pruned::default());
-        self.default(object);
+        self.schema.prune(object);
     }
 
     fn to_stored(&self, object: &mut Object) {
         object.set("apiVersion", self.stored_version.as_str());
+    }
+
+    fn list_kind(&self) -> Option<&str> {
+        Some(self.list_kind.as_str()).filter(|kind| !kind.is_empty())
     }
 
     fn converts(&self) -> bool {
@@ -217,6 +206,21 @@ impl Strategy for Custom {
     }
 
     fn document(&self) -> Option<&str> {
-        Some(&self.document)
+        Some(&self.schema.document)
     }
+}
+
+/// Built-in kinds refuse a new finalizer without a path; custom resources get a warning.
+fn finalizer_warnings(new: &Object, old: Option<&Object>) -> Vec<String> {
+    let known: BTreeSet<&str> = old.into_iter().flat_map(Object::finalizers).collect();
+    let is_standard = |name: &str| matches!(name, "kubernetes" | "orphan" | "foregroundDeletion");
+    let added: BTreeSet<&str> = new.finalizers().filter(|name| !known.contains(name)).collect();
+    let warning = |name: &str| {
+        let path = if name.contains('.') { " including a path (/)" } else { "" };
+        format!(
+            "metadata.finalizers: {}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with other finalizer writers",
+            quote(name)
+        )
+    };
+    added.into_iter().filter(|name| !name.contains('/') && !is_standard(name)).map(warning).collect()
 }

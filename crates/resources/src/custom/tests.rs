@@ -1,5 +1,6 @@
 //! Custom resources, as their definition says.
 
+use api::schema::structural::Structural;
 use serde_json::json;
 
 use super::*;
@@ -102,6 +103,41 @@ fn a_definition_becomes_descriptors() {
     assert_eq!(kind.strategy.cells(&object, jiff::Timestamp::UNIX_EPOCH), [json!("w"), json!(3)]);
     assert_eq!(kind.strategy.selectable(&object), [("v1/spec.color", "green".to_owned())]);
     assert!(kind.strategy.converts());
+    assert_eq!(
+        kind.strategy.column_description(1),
+        "Custom resource definition column (in JSONPath format): .spec.size"
+    );
+}
+
+#[test]
+fn unserved_and_deprecated_versions_are_known() {
+    let mut definition = definition();
+    let mut all = definition.field("spec").list("versions").to_vec();
+    all[0]["deprecated"] = true.into();
+    all.push(json!({"name": "v2", "served": false}));
+    definition.set_at(&["spec", "versions"], all);
+    let Versions { served, unserved } = versions(&definition).expect("usable");
+    assert_eq!(format!("{unserved:?}"), "[x.io/v2/widgets]");
+    assert_eq!(
+        served[1].strategy.deprecation(),
+        Some("x.io/v1beta1 Widget is deprecated; use x.io/v1 Widget")
+    );
+}
+
+#[test]
+fn a_new_finalizer_without_a_path_gets_a_warning() {
+    let with = |finalizers: Value| {
+        let mut object = widget(json!({"size": 1}));
+        object.set_at(&["metadata", "finalizers"], finalizers);
+        object
+    };
+    let new = with(json!(["old", "x.io/a", "orphan", "x.io"]));
+    assert_eq!(
+        kind().strategy.warnings(&new, Some(&with(json!(["old"])))),
+        [
+            "metadata.finalizers: \"x.io\": prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts with other finalizer writers"
+        ]
+    );
 }
 
 #[test]
@@ -167,7 +203,7 @@ fn values_are_checked_with_upstreams_words() {
         ),
         (
             json!({"size": 1, "either": {"a": "x", "b": "y"}}),
-            "spec.either: Invalid value: \"object\": spec.either in body must validate one and only one schema (oneOf). Found 2 valid alternatives",
+            "<nil>: Invalid value: \"\": \"spec.either\" must validate one and only one schema (oneOf). Found 2 valid alternatives",
         ),
     ] {
         let found = errors(spec);
@@ -183,7 +219,7 @@ fn what_is_nested_is_checked_once_a_level() {
     }
     document["type"] = "object".into();
     let structural = Structural::read(&json!({"type": "object", "allOf": [document]}));
-    let found = check(widget(json!({})).as_map(), &structural);
+    let found = validate::validate_object(widget(json!({})).as_map(), None, &structural);
     assert!(!found.is_empty(), "an object is no integer");
 }
 
@@ -312,6 +348,12 @@ fn schemas_are_structural() {
             vec![
                 "type: Unsupported value: \"null\": supported values: \"array\", \"boolean\", \"integer\", \"number\", \"object\", \"string\"",
                 "type: Forbidden: type cannot be set to null, use nullable as an alternative",
+            ],
+        ),
+        (
+            json!({"type": "object", "x-kubernetes-embedded-resource": true, "properties": {"kind": {"type": "string", "default": ""}}}),
+            vec![
+                "properties[kind].default: Invalid value: \"\": must result in valid metadata: kind: Invalid value: \"\": must not be empty",
             ],
         ),
         (json!({"type": "array"}), vec!["items: Required value: must be specified"]),

@@ -15,7 +15,7 @@ fn said(schema: &Structural, new: Value, old: Option<Value>) -> Vec<String> {
     };
     let checks = Checks::of(schema).expect("rules");
     let old = old.map(object);
-    let errors = checks.check(&object(new), old.as_ref(), schema);
+    let errors = checks.check(&object(new), old.as_ref(), schema).errors;
     errors.iter().map(ToString::to_string).collect()
 }
 

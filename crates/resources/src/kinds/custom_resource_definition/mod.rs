@@ -5,6 +5,7 @@
 //! [structural], then follow the [rules of schemas](schema), and their
 //! [expressions] must be cheap enough.
 
+mod ca_bundle;
 mod expressions;
 mod internal;
 mod schema;
@@ -24,6 +25,8 @@ use crate::report::Report;
 use crate::{Part, Strategy, custom, metadata, tables};
 use api::json::Fields;
 use api::names;
+
+pub use ca_bundle::ca_bundle_error;
 
 /// Holds a definition until its objects are gone.
 pub const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
@@ -93,6 +96,16 @@ impl Strategy for CustomResourceDefinition {
             let known: HashSet<String> = spec::errors(old_spec).iter().map(ToString::to_string).collect();
             errors.retain(|error| !known.contains(&error.to_string()));
         }
+        // A placeholder may stay until a CA injector replaces it, but a working CRD must not break.
+        if let Some(why) =
+            ca_bundle_error(new).filter(|_| is_established(old) && ca_bundle_error(old).is_none())
+        {
+            errors.invalid(
+                &Path::new("spec.conversion.webhookClientConfig.caBundle"),
+                ca_bundle::ca_bundle(new),
+                why,
+            );
+        }
         immutable(new_spec, old_spec, is_established(old), &mut errors);
         names_errors(new.below(&["status", "acceptedNames"]), &accepted, &mut errors);
         stored_versions(new, &mut errors);
@@ -113,12 +126,25 @@ impl Strategy for CustomResourceDefinition {
         found.into_iter().map(|format| format!("unrecognized format {format:?}")).collect()
     }
 
+    fn form(&self) -> Option<&str> {
+        Some("typed")
+    }
+
     fn updates_unconditionally(&self) -> bool {
         false
     }
 
     fn cells(&self, object: &Object, now: Timestamp) -> Vec<Value> {
         cells::name_and_creation(object, now)
+    }
+}
+
+/// Brings a CRD that release 0.2 stored into its type. That release checked nothing below `items` and
+/// `additionalProperties`, and ignored the values of a wrong type there, which Go clients cannot decode.
+pub fn repair_stored(definition: &mut Object) {
+    let schema = tables::schema();
+    if let Some(id) = schema.find("apiextensions/v1.CustomResourceDefinition") {
+        api::schema::conform_dropping_invalid(&schema, id, definition.as_map_mut());
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use api::{ErrorList, Path};
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
 use super::expressions::{self, Total};
 use super::{internal, structural};
@@ -62,7 +62,7 @@ pub(super) fn validation(of: &Value, has_status: bool, path: &Path<'_>, errors: 
     if is_sound {
         let mut wrong = structural::errors(schema, &path);
         if wrong.is_empty() {
-            defaults(schema, &path, &mut wrong);
+            defaults(schema, &[], true, &path, &mut wrong);
         }
         is_sound = wrong.is_empty();
         found.extend(wrong);
@@ -184,33 +184,43 @@ pub(super) fn unknown_formats(spec: &Value) -> Vec<String> {
     found
 }
 
-/// Defaults have to be what the schema allows, and nothing more.
-fn defaults(schema: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+/// Defaults have to be what the schema allows, and nothing more. Inside the `apiVersion`, `kind` or
+/// `metadata` of a resource, `meta_path` leads there from the resource; `None` is a list's item.
+fn defaults(
+    schema: &Value,
+    meta_path: &[Option<&str>],
+    is_root: bool,
+    path: &Path<'_>,
+    errors: &mut ErrorList,
+) {
     if let Some(default) = schema.get("default").filter(|default| !default.is_null()) {
-        let own = Structural::read(schema);
-        let at = path.child("default");
-        let mut wrapped = Map::new();
-        wrapped.insert("default".to_owned(), default.clone());
-        let root = Structural::of_property("default", own);
-        let mut pruned = wrapped.clone();
-        if !custom::unknown_in(&mut pruned, &root).is_empty() {
-            errors.invalid(&at, default.clone(), "must not have unknown fields");
-        }
-        let mut wrong = custom::check(&wrapped, &root);
-        if wrong.is_empty() {
-            wrong = custom::check_default(&root, &wrapped);
-        }
-        for mut error in wrong {
-            error.field = format!("{path}.{}", error.field);
-            errors.add(error);
+        let (path, is_in_meta) = (path.child("default"), !meta_path.is_empty());
+        let wrap = |inner: Value, step: &Option<&str>| match step {
+            Some(name) => json!({*name: inner}),
+            None => json!([inner]),
+        };
+        let resource = is_in_meta.then(|| meta_path.iter().rev().fold(default.clone(), wrap));
+        match resource.and_then(custom::embedded_default_error) {
+            Some(why) => {
+                errors.invalid(&path, default.clone(), format!("must result in valid metadata: {why}"))
+            }
+            None => {
+                errors.extend(custom::default_errors(default, &Structural::read(schema), is_in_meta, &path))
+            }
         }
     }
+    let is_resource = is_root || schema.flag("x-kubernetes-embedded-resource");
+    let below = |step| match step {
+        Some("apiVersion" | "kind" | "metadata") if is_resource => vec![step],
+        _ if meta_path.is_empty() => Vec::new(),
+        _ => [meta_path, &[step]].concat(),
+    };
     if schema.field("items").is_object() {
-        defaults(schema.field("items"), &path.child("items"), errors);
+        defaults(schema.field("items"), &below(None), false, &path.child("items"), errors);
     }
     let properties = path.child("properties");
     for (name, of) in schema.entries("properties") {
-        defaults(of, &properties.key(name), errors);
+        defaults(of, &below(Some(name.as_str())), false, &properties.key(name), errors);
     }
 }
 
