@@ -18,7 +18,10 @@ const ENCODINGS: [&str; 5] = [
 ];
 
 /// Restarts the server with these objects, by group and resource, in its store.
-async fn plant(plane: &mut ControlPlane, objects: Vec<(&str, &str, Value)>) -> anyhow::Result<Rest> {
+pub(crate) async fn plant(
+    plane: &mut ControlPlane,
+    objects: Vec<(&str, &str, Value)>,
+) -> anyhow::Result<Rest> {
     plane.stop().await?;
     let mut config = store::Config::new(plane.folder().join("store"));
     config.cluster = 0;

@@ -10,7 +10,7 @@ use crate::storage::stored::Stored;
 /// Bytes of JSON in one generation; two are kept.
 const MOST: usize = 16 << 20;
 
-/// An object at one revision, in one version: uid, revision, `apiVersion`.
+/// An object at one revision, in one version: uid, revision, and the form of that version.
 pub(super) type Key = (String, u64, String);
 
 /// Converted objects, the oldest forgotten first.

@@ -27,8 +27,9 @@ pub(super) fn answer(
         serde_json::from_slice(body).map_err(|error| format!("invalid response: {error}"))?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (kind, api_version) = (text(&review["kind"]), text(&review["apiVersion"]));
-    if (kind.as_str(), api_version.as_str())
-        != ("ConversionReview", &format!("apiextensions.k8s.io/{version}"))
+    // Webhooks of v1beta1 never had to name the type.
+    if version == "v1"
+        && (kind.as_str(), api_version.as_str()) != ("ConversionReview", "apiextensions.k8s.io/v1")
     {
         return Err(format!(
             "expected webhook response of apiextensions.k8s.io/{version}, Kind=ConversionReview, got {api_version}, Kind={kind}"
@@ -43,10 +44,9 @@ pub(super) fn answer(
     }
     let result = &response["result"];
     if result["status"] != "Success" {
-        return Err(match (text(&result["message"]), text(&result["reason"])) {
-            (message, _) if !message.is_empty() => message,
-            (_, reason) if !reason.is_empty() => reason,
-            _ => "response.result.status was not 'Success'".to_owned(),
+        return Err(match text(&result["message"]) {
+            message if !message.is_empty() => message,
+            _ => format!("response.result.status was '{}', not 'Success'", text(&result["status"])),
         });
     }
     let Value::Array(objects) = response["convertedObjects"].take() else {
@@ -60,43 +60,52 @@ pub(super) fn answer(
 }
 
 fn count(given: usize, wanted: usize) -> String {
-    format!("webhook returned {given} objects, expected {wanted}")
+    format!("returned {given} objects, expected {wanted}")
 }
 
 /// One converted object, if it is the one that was sent. Of its metadata a
 /// webhook changes labels and annotations only.
 fn taken(index: usize, object: Value, original: &Object, wanted: &str) -> Result<Object, String> {
-    let invalid = |why: String| format!("invalid converted object at index {index}: {why}");
+    let invalid = |why: String| format!("returned invalid converted object at index {index}: {why}");
     let mut object = Object::from_value(object).map_err(|error| invalid(error.to_string()))?;
-    if object.kind() != original.kind() {
-        let (given, kind) = (object.kind(), original.kind());
-        return Err(invalid(format!("invalid kind, expected: {kind}, got: {given}")));
+    for (field, expected, given) in
+        [("groupVersion", wanted, object.api_version()), ("kind", original.kind(), object.kind())]
+    {
+        if given != expected {
+            return Err(invalid(format!("invalid {field} (expected {expected}, received {given})")));
+        }
     }
-    if object.api_version() != wanted {
-        return Err(invalid(format!(
-            "invalid apiVersion, expected: {wanted}, got: {}",
-            object.api_version()
-        )));
-    }
-    for field in ["name", "namespace", "uid"] {
+    for (field, shown) in [("name", "name"), ("namespace", "namespace"), ("uid", "UID")] {
         let (given, kept) = (object.text(&["metadata", field]), original.text(&["metadata", field]));
         if given != kept {
-            return Err(invalid(format!("invalid metadata.{field}, expected: {kept:?}, got: {given:?}")));
+            return Err(invalid(format!("must have the same {shown}: {kept} != {given}")));
         }
     }
-    let mut metadata = original.get("metadata").cloned().unwrap_or_default();
-    for field in ["labels", "annotations"] {
-        let Some(metadata) = metadata.as_object_mut() else { continue };
-        match object.at(&["metadata", field]) {
-            None | Some(Value::Null) => drop(metadata.remove(field)),
-            Some(Value::Object(map)) if map.values().all(Value::is_string) => {
-                metadata.insert(field.to_owned(), map.clone().into());
-            }
-            Some(_) => return Err(invalid(format!("invalid metadata.{field}: must be a map of strings"))),
-        }
-    }
+    let metadata = restored_metadata(&object, original)
+        .map_err(|why| format!("returned invalid metadata in object at index {index}: {why}"))?;
     object.set("metadata", metadata);
     Ok(object)
+}
+
+/// The original's metadata with the converted object's labels and annotations, which must be valid.
+fn restored_metadata(converted: &Object, original: &Object) -> Result<Map<String, Value>, String> {
+    let mut metadata = original.get("metadata").and_then(Value::as_object).cloned().unwrap_or_default();
+    for field in ["labels", "annotations"] {
+        let Some(given) = converted.at(&["metadata", field]).filter(|given| !given.is_null()) else {
+            metadata.remove(field);
+            continue;
+        };
+        if !given.as_object().is_some_and(|map| map.values().all(Value::is_string)) {
+            return Err(format!("metadata.{field} must be a map of strings"));
+        }
+        if metadata.get(field) != Some(given) {
+            if let Some(error) = resources::custom::converted_metadata_errors(field, given).first() {
+                return Err(error.to_string());
+            }
+            metadata.insert(field.to_owned(), given.clone());
+        }
+    }
+    Ok(metadata)
 }
 
 #[cfg(test)]
@@ -137,24 +146,29 @@ mod tests {
             (Value::Null, "no response provided"),
             (json!({"uid": "x"}), "expected response.uid=\"u\", got \"x\""),
             (json!({"uid": "u", "result": {"status": "Failure", "message": "no"}}), "no"),
-            (json!({"uid": "u", "result": {}}), "response.result.status was not 'Success'"),
+            (json!({"uid": "u", "result": {}}), "response.result.status was '', not 'Success'"),
             (
                 json!({"uid": "u", "result": {"status": "Success"}, "convertedObjects": []}),
-                "webhook returned 0 objects, expected 1",
+                "returned 0 objects, expected 1",
             ),
             (
                 with(json!({"apiVersion": "x.io/v1", "kind": "W", "metadata": metadata})),
-                "invalid converted object at index 0: invalid apiVersion, expected: x.io/v2, got: x.io/v1",
+                "returned invalid converted object at index 0: invalid groupVersion (expected x.io/v2, received x.io/v1)",
             ),
             (
                 with(json!({"apiVersion": "x.io/v2", "kind": "V", "metadata": metadata})),
-                "invalid converted object at index 0: invalid kind, expected: W, got: V",
+                "returned invalid converted object at index 0: invalid kind (expected W, received V)",
             ),
             (
                 with(json!({"apiVersion": "x.io/v2", "kind": "W", "metadata": {"name": "other"}})),
-                "invalid converted object at index 0: invalid metadata.name, expected: \"w\", got: \"other\"",
+                "returned invalid converted object at index 0: must have the same name: w != other",
             ),
-            (with(json!(1)), "invalid converted object at index 0: not a JSON object"),
+            (
+                with(json!({"apiVersion": "x.io/v2", "kind": "W", "metadata":
+                    {"name": "w", "namespace": "n", "uid": "1", "labels": {"a": "-"}}})),
+                "returned invalid metadata in object at index 0: metadata.labels: Invalid value",
+            ),
+            (with(json!(1)), "returned invalid converted object at index 0: not a JSON object"),
         ] {
             let told = read(response.clone()).expect_err(why);
             assert!(told.starts_with(why.split(": not").next().unwrap_or_default()), "{response}: {told}");

@@ -165,7 +165,7 @@ impl View {
             Shape::Metadata(version) => {
                 ("PartialObjectMetadataList".to_owned(), version.api_version().to_owned())
             }
-            _ => (format!("{}List", self.kind.kind), self.kind.api_version()),
+            _ => (self.kind.list_kind(), self.kind.api_version()),
         }
     }
 

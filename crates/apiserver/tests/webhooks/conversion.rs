@@ -97,7 +97,11 @@ async fn objects_are_seen_in_every_version() {
     assert_eq!(calls(&server), (0, 0), "what is stored as it came is not converted");
     let made = rest.post(V2, &v2("b", 3, 4)).await.expect("answers");
     assert_eq!(made.code, 201, "{}", made.json());
-    assert_eq!(made.json()["spec"], json!({"width": 3, "height": 4, "depth": 7}));
+    assert_eq!(
+        made.json()["spec"],
+        json!({"width": 3, "height": 4}),
+        "only the storage version defaults a read"
+    );
 
     let read = rest.get(&format!("{V2}/a")).await.expect("answers").json();
     assert_eq!((&read["apiVersion"], &read["spec"]["width"]), (&json!("x.io/v2"), &json!(1)));
@@ -160,7 +164,7 @@ async fn watchers_share_what_was_converted() {
     rest.post(V1, &v1("w", "8x9")).await.expect("answers");
     for watch in &mut watches {
         let object = watch.expect("ADDED", "w").await;
-        assert_eq!(object["spec"], json!({"width": 8, "height": 9, "depth": 7}));
+        assert_eq!(object["spec"], json!({"width": 8, "height": 9}));
     }
     assert_eq!(calls(&server).1, before + 1, "one conversion for all");
 }
@@ -200,4 +204,23 @@ async fn definitions_say_how_they_convert() {
         let message = answer.json()["message"].as_str().expect("a message").to_owned();
         assert!(message.contains(wanted), "{wanted} in {message}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_default_of_the_storage_version_is_converted() {
+    let (_plane, rest, _server) = plane().await;
+    assert_eq!(rest.post(V1, &v1("a", "1x2")).await.expect("answers").code, 201);
+    let one = format!("{V2}/a");
+    assert_eq!(rest.get(&one).await.expect("answers").json()["note"], Value::Null);
+    let crd = format!("{DEFINITIONS}/boxes.x.io");
+    let mut versions = rest.get(&crd).await.expect("answers").json()["spec"]["versions"].take();
+    versions[0]["schema"]["openAPIV3Schema"]["properties"]["note"] =
+        json!({"type": "string", "default": "n"});
+    versions[1]["schema"]["openAPIV3Schema"]["properties"]["note"] = json!({"type": "string"});
+    assert_eq!(rest.merge(&crd, &json!({"spec": {"versions": versions}})).await.expect("answers").code, 200);
+    testkit::eventually("the default", || async {
+        rest.get(&one).await.is_ok_and(|read| read.json()["note"] == "n")
+    })
+    .await
+    .expect("in time");
 }

@@ -61,9 +61,7 @@ pub(super) async fn collect(
     }
     let found = converter.stored(kind, found).await.map_err(|status| status.message)?;
     let read = |stored: &Arc<crate::storage::stored::Stored>| {
-        let mut object = stored.object().map_err(|error| error.to_string())?;
-        kind.strategy.from_stored(&mut object);
-        Ok(Some(object))
+        crate::registry::versions::decode_listed(kind, stored).map(Some).map_err(|status| status.message)
     };
     found.iter().map(read).collect()
 }

@@ -8,6 +8,7 @@ use api::Object;
 use daemon::Shutdown;
 use daemon::panics::contain;
 use resources::Descriptor;
+use resources::custom::Versions;
 use tokio::sync::watch as latest;
 
 use super::{GROUP, RESOURCE, names};
@@ -27,15 +28,19 @@ pub(super) struct Crd {
     pub(super) state: Arc<CrdState>,
     /// The served versions; none until the CRD is Established.
     kinds: Vec<Arc<Descriptor>>,
+    unserved: Vec<Arc<Descriptor>>,
 }
 
 impl Crd {
     fn load(mut definition: Object, revision: u64, previous: Option<&Self>, served: &Kinds) -> Self {
         // New descriptors end the watches, so they are kept while only status or metadata change.
-        let kinds = match previous.filter(|previous| previous.serves_same_as(&definition)) {
-            Some(previous) => previous.kinds.clone(),
-            None if has_own_storage(&definition, served) => descriptors(&definition),
-            None => Vec::new(),
+        let (kinds, unserved) = match previous.filter(|previous| previous.serves_same_as(&definition)) {
+            Some(previous) => (previous.kinds.clone(), previous.unserved.clone()),
+            None if has_own_storage(&definition, served) => {
+                let Versions { served, unserved, .. } = versions(&definition);
+                (served.into_iter().map(Arc::new).collect(), unserved.into_iter().map(Arc::new).collect())
+            }
+            None => Default::default(),
         };
         let approval = definition.remove_at(&APPROVAL);
         for large in [["spec", "versions"], ["metadata", "managedFields"], ["metadata", "annotations"]] {
@@ -50,7 +55,7 @@ impl Crd {
             revision,
             is_terminating: definition.is_terminating(),
         };
-        Self { definition, state: Arc::new(state), kinds }
+        Self { definition, state: Arc::new(state), kinds, unserved }
     }
 
     fn serves_same_as(&self, new: &Object) -> bool {
@@ -70,16 +75,13 @@ pub(super) fn has_own_storage(definition: &Object, served: &Kinds) -> bool {
         && !served.is_built_in(definition.text(&["spec", "group"]), plural)
 }
 
-/// The served versions of a CRD; none if its schema cannot be used.
-pub(super) fn descriptors(definition: &Object) -> Vec<Arc<Descriptor>> {
-    let compile = || resources::custom::descriptors(definition);
-    match contain("crd", compile).unwrap_or_else(|_| Ok(Vec::new())) {
-        Ok(kinds) => kinds.into_iter().map(Arc::new).collect(),
-        Err(error) => {
-            tracing::error!(name = definition.name(), %error, "cannot serve a CRD");
-            Vec::new()
-        }
-    }
+/// The versions of a CRD; none if its schema cannot be used.
+pub(super) fn versions(definition: &Object) -> Versions {
+    let compile = || resources::custom::versions(definition);
+    contain("crd", compile).unwrap_or_else(|_| Ok(Versions::default())).unwrap_or_else(|error| {
+        tracing::error!(name = definition.name(), %error, "cannot serve a CRD");
+        Versions::default()
+    })
 }
 
 /// Loads the CRDs that changed since the last snapshot, and serves their kinds in order of creation.
@@ -103,13 +105,14 @@ pub(super) fn load(api_service: &ApiService, snapshots: &latest::Sender<Snapshot
     let mut in_order: Vec<&Arc<Crd>> = crds.values().collect();
     in_order.sort_by_key(|crd| crd.definition.text(&["metadata", "creationTimestamp"]));
     let custom = in_order.iter().flat_map(|crd| &crd.kinds).cloned().collect();
+    let unserved: Vec<_> = in_order.iter().flat_map(|crd| &crd.unserved).cloned().collect();
     let states: CrdStates = in_order
         .iter()
         .filter_map(|crd| Some((crd.kinds.first()?.storage.clone(), Arc::clone(&crd.state))))
         .collect();
     // Whoever waits for the served kinds reads the snapshot next, so that comes first.
     snapshots.send_replace(Arc::new(crds));
-    registry.kinds().set_crds(custom, states, revision);
+    registry.kinds().set_crds(custom, &unserved, states, revision);
 }
 
 /// Loads the CRDs whenever they change.

@@ -140,7 +140,7 @@ impl Controller {
         let registry = self.api_service.registry();
         let definition = self.get(address, uid).await?;
         if loader::has_own_storage(&definition, registry.kinds())
-            && let Some(kind) = storage_version(definition)
+            && let Some(kind) = storage_version(&definition)
         {
             let collection = Address { kind, namespace: String::new(), name: String::new() };
             let query = ListQuery::default();
@@ -193,12 +193,12 @@ impl Controller {
 }
 
 /// The kind in which a CRD's objects are stored, whether that version is served or not.
-fn storage_version(mut definition: Object) -> Option<Arc<Descriptor>> {
-    let mut versions = definition.at(&["spec", "versions"])?.as_array()?.clone();
-    for version in versions.iter_mut().filter_map(Value::as_object_mut) {
-        let is_stored = version.get("storage").and_then(Value::as_bool).unwrap_or_default();
-        version.insert("served".to_owned(), is_stored.into());
-    }
-    definition.set_at(&["spec", "versions"], versions);
-    loader::descriptors(&definition).pop()
+fn storage_version(definition: &Object) -> Option<Arc<Descriptor>> {
+    let versions = loader::versions(definition);
+    versions
+        .served
+        .into_iter()
+        .chain(versions.unserved)
+        .find(|kind| kind.api_version() == kind.stored_version)
+        .map(Arc::new)
 }

@@ -1,6 +1,7 @@
 //! Name conflicts and status conditions of a CRD. Pure.
 
 use api::Object;
+use resources::kinds::custom_resource_definition::ca_bundle_error;
 use serde_json::{Map, Value, json};
 
 /// Whether a condition of a definition's status is true.
@@ -31,6 +32,9 @@ pub(super) fn reported<'o>(
     }
     if is_established {
         // Once established, it stays so.
+    } else if conflict.is_none() && ca_bundle_error(definition).is_some() {
+        let message = "The conversion webhook CABundle is invalid";
+        set(&mut new, "Established", false, "InvalidCABundle", message, now);
     } else if conflict.is_none() {
         set(
             &mut new,
@@ -66,7 +70,7 @@ fn set_approval(definition: &mut Object, group: &str, now: &str) {
     set(definition, "KubernetesAPIApprovalPolicyConformant", is_approved, reason, &message, now);
 }
 
-/// The names that a definition may have, and the first that somebody else has.
+/// The names that a definition may have, and the last conflict with another's.
 fn settle(definition: &Object, others: &[&Object]) -> (Map<String, Value>, Option<(String, String)>) {
     let requested = definition.at(&["spec", "names"]).and_then(Value::as_object).cloned().unwrap_or_default();
     let mut accepted =
@@ -97,14 +101,11 @@ fn settle(definition: &Object, others: &[&Object]) -> (Map<String, Value>, Optio
             Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
             other => vec![other.as_str().unwrap_or_default()],
         };
-        match all.iter().find(|name| is_taken(name)) {
-            Some(name) => {
-                let message = format!("{name:?} is already in use");
-                conflict = conflict.or(Some((reason.to_owned(), message)));
-            }
-            None => {
-                accepted.insert(field.to_owned(), wanted.clone());
-            }
+        let taken = all.iter().filter(|name| !has(definition, field, name) && is_taken(name));
+        match taken.map(|name| format!("{name:?} is already in use")).collect::<Vec<_>>().as_slice() {
+            [] => drop(accepted.insert(field.to_owned(), wanted.clone())),
+            [only] => conflict = Some((reason.to_owned(), only.clone())),
+            several => conflict = Some((reason.to_owned(), format!("[{}]", several.join(", ")))),
         }
     }
     match requested.get("categories") {
@@ -152,6 +153,21 @@ mod tests {
             }},
         }))
         .expect("an object")
+    }
+
+    #[test]
+    fn an_invalid_ca_bundle_keeps_a_crd_from_being_established() {
+        let (mut crd, bundle) =
+            (definition("widgets", "Widget"), ["spec", "conversion", "webhook", "clientConfig", "caBundle"]);
+        crd.set_at(&bundle, "Cg==");
+        let mut crd = reported(&crd, [].into_iter(), "t1");
+        let established = condition(&crd, "Established").expect("a condition");
+        assert_eq!(
+            (&established["status"], &established["reason"]),
+            (&json!("False"), &json!("InvalidCABundle"))
+        );
+        crd.remove_at(&bundle);
+        assert!(is_true(&reported(&crd, [].into_iter(), "t2"), "Established"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use resources::Descriptor;
 use serde_json::{Map, Value, json};
 
 /// What the second version has no word for.
-const UNKNOWN: [&str; 5] = ["oneOf", "anyOf", "not", "nullable", "x-kubernetes-validations"];
+const UNKNOWN: [&str; 6] = ["allOf", "oneOf", "anyOf", "not", "nullable", "x-kubernetes-validations"];
 
 /// The document.
 #[must_use]
@@ -149,24 +149,33 @@ fn converted(schema: &Value) -> Value {
         }
         return new;
     }
-    let is_free = map.get(FREE) == Some(&Value::Bool(true));
+    // Clients that validate by this document would refuse a null, or a field that it does not name.
+    let is_nullable = |schema: &Value| schema["nullable"] == true;
+    let is_free = schema[FREE] == true || is_nullable(schema);
     let mut new = Map::new();
     for (name, value) in map {
         let value = match name.as_str() {
             name if UNKNOWN.contains(&name) => continue,
+            "type" | "items" | "properties" if is_free => continue,
+            "required" => {
+                let names = value.as_array().into_iter().flatten().filter_map(Value::as_str);
+                let kept: Vec<&str> =
+                    names.filter(|name| !is_nullable(&schema["properties"][name])).collect();
+                if kept.is_empty() || is_nullable(&schema["additionalProperties"]) {
+                    continue;
+                }
+                kept.into()
+            }
             "properties" => {
                 let properties = value.as_object().into_iter().flatten();
                 Value::Object(properties.map(|(name, one)| (name.clone(), converted(one))).collect())
             }
-            // Old clients refuse fields beside those that are named.
-            "type" | "items" if is_free => continue,
             "items" | "additionalProperties" => converted(value),
-            "allOf" => value.as_array().into_iter().flatten().map(converted).collect(),
             _ => value.clone(),
         };
         new.insert(name.clone(), value);
     }
-    let is_scalar = map.get("oneOf").is_some() && !new.contains_key("properties");
+    let is_scalar = map.contains_key("oneOf") && !is_free && !new.contains_key("properties");
     if is_scalar {
         new.entry("type").or_insert_with(|| "string".into());
     }
@@ -181,6 +190,14 @@ mod tests {
     use resources::Catalogue;
 
     use super::*;
+
+    #[test]
+    fn a_nullable_field_has_no_type_and_is_not_required() {
+        let nullable = json!({"type": "object", "nullable": true, "properties": {"c": {"type": "string"}}});
+        let schema =
+            json!({"type": "object", "required": ["a", "b"], "properties": {"a": nullable}, "allOf": [{}]});
+        assert_eq!(converted(&schema), json!({"type": "object", "required": ["b"], "properties": {"a": {}}}));
+    }
 
     #[test]
     fn every_reference_resolves() {

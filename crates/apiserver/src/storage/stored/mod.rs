@@ -27,6 +27,9 @@ use self::packed::Packed;
 const FORMAT: u8 = 1;
 /// The same, of a value that has to be written anew, whatever the next write changes.
 const STALE: u8 = 2;
+/// The field of a header that has [`resources::Strategy::form`]; no selector can name it.
+pub(crate) const FORM: &str = "/form";
+const CRD_PREFIX: &[u8] = b"/registry/apiextensions.k8s.io/customresourcedefinitions/";
 /// The bytes before the header: format, splice point, the header's length.
 const PREAMBLE: usize = 9;
 
@@ -125,6 +128,13 @@ pub fn encode(object: &Object, fields: &[(&str, String)]) -> Bytes {
     value.extend_from_slice(&header);
     value.extend_from_slice(&json);
     value.freeze()
+}
+
+/// Encodes an object that is in the kind's version and follows its present rules.
+pub(crate) fn encode_current(kind: &Descriptor, object: &Object) -> Bytes {
+    let mut fields = kind.strategy.selectable(object);
+    fields.extend(kind.strategy.form().map(|form| (FORM, form.to_owned())));
+    encode(object, &fields)
 }
 
 /// Whether a value has the shape of what [`encode`] makes.
@@ -239,6 +249,21 @@ impl Stored {
     /// # Errors
     /// A value that this module did not write.
     pub fn read(key: &[u8], value: &Bytes, revision: u64) -> Result<Arc<Self>, Corrupt> {
+        let stored = Self::parse(key, value, revision)?;
+        // One CRD that Go cannot decode would break every list and watch of CRDs.
+        if key.starts_with(CRD_PREFIX)
+            && stored.field(FORM).is_none()
+            && let Ok(mut definition) = stored.object()
+        {
+            resources::kinds::custom_resource_definition::repair_stored(&mut definition);
+            let mut repaired = Vec::from(encode(&definition, &[]));
+            repaired[0] = value[0];
+            return Self::parse(key, &repaired.into(), revision);
+        }
+        Ok(stored)
+    }
+
+    fn parse(key: &[u8], value: &Bytes, revision: u64) -> Result<Arc<Self>, Corrupt> {
         let corrupt = |what| Corrupt { key: String::from_utf8_lossy(key).into_owned(), what };
         let Layout { at, header: header_length } = Layout::of(value).map_err(corrupt)?;
         let header = value.slice(PREAMBLE..PREAMBLE + header_length);

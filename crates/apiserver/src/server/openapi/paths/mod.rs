@@ -2,7 +2,7 @@
 
 mod parameters;
 
-use resources::openapi::{definition_name, definition_of, definition_of_part, reference};
+use resources::openapi::{definition_name, definition_of, definition_of_list, definition_of_part, reference};
 use resources::{Descriptor, Subresource};
 use serde_json::{Map, Value, json};
 
@@ -135,7 +135,7 @@ pub(super) fn of_kind(kind: &Descriptor) -> Vec<(String, Value)> {
         let text = described(verb, "", &kind.kind);
         let definition = definition_of(kind);
         let answer = match verb {
-            "list" => reference(&format!("{definition}List")),
+            "list" => reference(&definition_of_list(kind)),
             "delete" if kind.shows_deleted() => reference(&definition),
             "delete" | "deletecollection" => reference(&definition_name("meta/v1.Status")),
             _ => reference(&definition),
@@ -302,7 +302,7 @@ impl Place {
     }
 
     fn listing(&self, kind: &Descriptor, name: String) -> Operation {
-        let answer = reference(&format!("{}List", definition_of(kind)));
+        let answer = reference(&definition_of_list(kind));
         let text = described("list", "", &kind.kind);
         self.operation(("list", "get", "list"), (name, text), &Value::Null, answer)
     }

@@ -64,7 +64,9 @@ impl Message {
 
     /// Any value, as YAML: JSON is YAML.
     pub(super) fn any(value: &Value) -> Self {
-        Self::default().bytes(2, value.to_string().as_bytes())
+        // JSON is YAML too, but clients compare lists as text.
+        let yaml = if value.is_array() { api::yaml::to_string(value) } else { value.to_string() };
+        Self::default().bytes(2, yaml.as_bytes())
     }
 
     /// The extensions of an object.
