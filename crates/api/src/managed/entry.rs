@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::{ApplyError, FieldSet};
+use super::FieldSet;
 use crate::{Object, time};
 
 /// Where an object has its entries.
@@ -115,11 +115,12 @@ fn by_identity(entries: &[Value]) -> Vec<&Value> {
 
 impl Entry {
     fn read(mut value: Value) -> Option<Self> {
-        if problem(0, &value).is_some() {
-            return None;
-        }
         let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let operation = if value["operation"] == "Apply" { Operation::Apply } else { Operation::Update };
+        let operation = match value["operation"].as_str()? {
+            "Apply" => Operation::Apply,
+            "Update" => Operation::Update,
+            _ => return None,
+        };
         let time = match value.get("time").and_then(Value::as_str) {
             Some(text) => Some(time::parse(text)?),
             None => None,
@@ -155,24 +156,29 @@ impl Entry {
     }
 }
 
-/// An object's entries; `None` where one cannot be read.
-pub(super) fn read(object: &Object) -> Option<Vec<Entry>> {
-    read_list(object.at(&MANAGED_FIELDS).cloned())
+/// The entries of a stored object. Earlier releases stored what a webhook made of them, so an entry
+/// that says nothing usable is skipped, and costs the other managers nothing.
+pub(super) fn read(object: &Object) -> Vec<Entry> {
+    let entries = object.at(&MANAGED_FIELDS).and_then(Value::as_array).cloned();
+    decode(entries.unwrap_or_default())
 }
 
-/// An object's entries, for a write that must not lose them.
-pub(super) fn try_read(object: &Object) -> Result<Vec<Entry>, ApplyError> {
-    read(object).ok_or_else(|| ApplyError::Unreadable("metadata.managedFields".to_owned()))
+/// The entries that a client gives; none unless all are valid.
+pub(super) fn read_given(list: Option<Value>) -> Vec<Entry> {
+    match list {
+        Some(Value::Array(entries)) if entries.iter().all(|entry| problem(0, entry).is_none()) => {
+            decode(entries)
+        }
+        _ => Vec::new(),
+    }
 }
 
-/// The entries of a list that an object has, or had.
-pub(super) fn read_list(list: Option<Value>) -> Option<Vec<Entry>> {
-    let Some(Value::Array(entries)) = list else { return Some(Vec::new()) };
-    let mut entries: Vec<Entry> = entries.into_iter().rev().map(Entry::read).collect::<Option<_>>()?;
+fn decode(entries: Vec<Value>) -> Vec<Entry> {
+    let mut entries: Vec<Entry> = entries.into_iter().rev().filter_map(Entry::read).collect();
     // Of entries with one identity, the last one counts.
     entries.sort_by(|one, other| one.identity.key().cmp(&other.identity.key()));
     entries.dedup_by(|one, other| one.identity.is_same(&other.identity));
-    Some(entries)
+    entries
 }
 
 /// Whether a list asks to forget all owners.

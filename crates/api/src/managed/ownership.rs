@@ -133,7 +133,7 @@ impl<'a> Ownership<'a> {
 
     /// The entries of a live object to which something is applied.
     pub(super) fn entries_before_apply(&self, live: &Object) -> Result<Vec<Entry>, ApplyError> {
-        let mut entries = entry::try_read(live)?;
+        let mut entries = entry::read(live);
         if entries.is_empty() && !live.uid().is_empty() {
             let identity = Identity {
                 manager: BEFORE_FIRST_APPLY.to_owned(),
@@ -176,11 +176,12 @@ fn starting_entries(live: &Object, given: Option<Value>, identity: &Identity) ->
         if entry::is_reset(given.as_ref()) {
             return Vec::new();
         }
-        if let Some(entries) = entry::read_list(given).filter(|entries| !entries.is_empty()) {
+        let entries = entry::read_given(given);
+        if !entries.is_empty() {
             return entries;
         }
     }
-    entry::read(live).unwrap_or_default()
+    entry::read(live)
 }
 
 /// Joins the oldest owners by plain writes, each version's by itself.

@@ -1,7 +1,7 @@
 //! The managers of an object's replicas, as those of its Scale and back.
 
+use super::FieldSet;
 use super::entry::{self, Entry, Identity};
-use super::{ApplyError, FieldSet};
 use crate::Object;
 
 const REPLICAS: [&str; 2] = ["spec", "replicas"];
@@ -10,34 +10,19 @@ const REPLICAS: [&str; 2] = ["spec", "replicas"];
 type ReplicasPath<'a> = &'a dyn Fn(&str) -> Option<Vec<String>>;
 
 /// Gives `scale` an entry for each manager of the parent's replicas.
-///
-/// # Errors
-/// The parent's `managedFields` cannot be decoded.
-pub fn managers_to_scale(
-    parent: &Object,
-    scale: &mut Object,
-    path: ReplicasPath<'_>,
-) -> Result<(), ApplyError> {
-    let mut entries = entry::try_read(parent)?;
+pub fn managers_to_scale(parent: &Object, scale: &mut Object, path: ReplicasPath<'_>) {
+    let mut entries = entry::read(parent);
     entries.retain(|entry| owned_replicas(entry, path).is_some());
     for entry in &mut entries {
         scale.api_version().clone_into(&mut entry.identity.api_version);
         entry.fields = FieldSet::of_path(&REPLICAS);
     }
     entry::write(scale, entries);
-    Ok(())
 }
 
 /// Makes the managers of the Scale's replicas, and only them, the managers of the parent's.
-///
-/// # Errors
-/// The `managedFields` of either cannot be decoded.
-pub fn managers_from_scale(
-    parent: &mut Object,
-    scale: &Object,
-    path: ReplicasPath<'_>,
-) -> Result<(), ApplyError> {
-    let (mut entries, mut managers) = (entry::try_read(parent)?, entry::try_read(scale)?);
+pub fn managers_from_scale(parent: &mut Object, scale: &Object, path: ReplicasPath<'_>) {
+    let (mut entries, mut managers) = (entry::read(parent), entry::read(scale));
     managers.retain(|manager| manager.fields.contains(&FieldSet::of_path(&REPLICAS)));
     let mut kept = Vec::new();
     for entry in &mut entries {
@@ -61,7 +46,6 @@ pub fn managers_from_scale(
         }));
     }
     entry::write(parent, entries);
-    Ok(())
 }
 
 fn owned_replicas(entry: &Entry, path: ReplicasPath<'_>) -> Option<FieldSet> {

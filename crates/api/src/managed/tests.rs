@@ -445,3 +445,19 @@ fn applying_null_to_ones_own_parts_leaves_null() {
         assert_eq!(new.as_map().get("spec"), Some(&spec));
     }
 }
+
+#[test]
+fn a_stored_entry_that_is_invalid_costs_the_others_nothing() {
+    let kind = Kind::new();
+    let mut live = apply(&kind, &object(json!({})), json!({"spec": {"replicas": 1}}), "a", false).unwrap();
+    let valid = live.at(&["metadata", "managedFields"]).unwrap()[0].clone();
+    let untyped = json!({"manager": "w", "operation": "Update", "apiVersion": "v1"});
+    live.set_at(&["metadata", "managedFields"], json!([valid, untyped, {"manager": "x"}]));
+    let applied = apply(&kind, &live, json!({"spec": {"zones": ["z"]}}), "b", false).unwrap();
+    let mut updated = live.clone();
+    updated.set_at(&["spec", "zones"], json!(["z"]));
+    kind.ownership(1).update(&live, &mut updated, &by("b", Operation::Update), false);
+    for new in [applied, updated] {
+        assert_eq!(owned(&new, "a"), json!({"f:spec": {"f:replicas": {}}}));
+    }
+}

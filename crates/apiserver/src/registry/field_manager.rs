@@ -159,7 +159,7 @@ fn identity(write: WriteRequest<'_>, kind: &Descriptor, operation: Operation) ->
     Identity { manager, operation, api_version: kind.api_version(), subresource: subresource.to_owned() }
 }
 
-pub(super) fn refused(error: &ApplyError) -> Status {
+fn refused(error: &ApplyError) -> Status {
     let ApplyError::Conflicts(conflicts) = error else {
         return Status::new(Reason::Unknown, error.to_string());
     };

@@ -8,7 +8,6 @@ use resources::descriptor::ScalePaths;
 use resources::{Descriptor, Strategy, metadata};
 use serde_json::{Value, json};
 
-use super::field_manager::refused;
 use super::write::{Input, WriteRequest, objects};
 use super::{Registry, Written, update};
 use crate::admission::Request;
@@ -64,19 +63,18 @@ impl Registry {
         write: WriteRequest<'a>,
         input: &Input<'_>,
         old: &mut Option<Object>,
-    ) -> Result<Option<ScaleView<'a>>, Status> {
+    ) -> Option<ScaleView<'a>> {
         let address = write.address;
         let paths = address.kind.subresource(write.subresource()).and_then(|one| one.scale.as_ref());
         let (Some(paths), Some(old), false) = (paths, old, matches!(input, Input::Transform(_))) else {
-            return Ok(None);
+            return None;
         };
         let mut scale = of(old, paths);
         if at(old, &paths.spec_replicas).is_none() {
             scale.set_at(&["spec", "replicas"], NO_REPLICAS);
         }
-        managers_to_scale(old, &mut scale, &|version| self.replicas_path(&address.kind, version))
-            .map_err(|error| refused(&error))?;
-        Ok(Some(ScaleView { address, paths, parent: std::mem::replace(old, scale) }))
+        managers_to_scale(old, &mut scale, &|version| self.replicas_path(&address.kind, version));
+        Some(ScaleView { address, paths, parent: std::mem::replace(old, scale) })
     }
 
     fn replicas_path(&self, kind: &Descriptor, api_version: &str) -> Option<Vec<String>> {
@@ -106,8 +104,7 @@ impl ScaleView<'_> {
         if !scale.resource_version().is_empty() {
             new.set_at(&["metadata", "resourceVersion"], scale.resource_version());
         }
-        managers_from_scale(&mut new, scale, &|version| registry.replicas_path(&self.address.kind, version))
-            .map_err(|error| refused(&error))?;
+        managers_from_scale(&mut new, scale, &|version| registry.replicas_path(&self.address.kind, version));
         (request.object, request.old) = (Some(new), Some(self.parent.clone()));
         Ok(())
     }
