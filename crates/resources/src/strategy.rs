@@ -45,6 +45,9 @@ pub trait Strategy: Send + Sync + 'static {
         api::schema::conform(schema, shape, object)
     }
 
+    /// Puts back the values of `old` that an earlier release stored and [`Self::conform`] now prunes.
+    fn restore_unpruned(&self, _new: &mut Object, _old: &Object) {}
+
     /// Fills in what the client left to the server.
     fn default(&self, _object: &mut Object) {}
 

@@ -113,7 +113,7 @@ impl Registry {
     ) -> Result<Outcome, Status> {
         let mut old = self.decode_current(write, current).await?;
         // Until mutating admission has run, a write to `scale` is one of a Scale.
-        let scale = self.scale_view(write, input, &mut old)?;
+        let scale = self.scale_view(write, input, &mut old);
         let body_kind = scale.as_ref().map_or(&write.address.kind, ScaleView::kind);
 
         let (mut new, mut warnings) = self.decode_input(write, body_kind, input, old.as_ref()).await?;
@@ -314,7 +314,7 @@ impl Registry {
         let namespace_revision = request.late.namespace_revision;
         let (new, old) = objects(request)?;
         if input.is_apply() {
-            super::patch::prune_applied(&write.address.kind, new)?;
+            super::patch::prune_applied(&write.address.kind, new, old)?;
         }
         checkpoint().await;
         match current.zip(old) {

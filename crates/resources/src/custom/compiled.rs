@@ -33,6 +33,8 @@ struct Compiled {
     has_defaults: bool,
     has_embedded_resources: bool,
     has_list_types: bool,
+    /// `additionalProperties: true`, anywhere.
+    has_untyped_maps: bool,
 }
 
 impl VersionSchema {
@@ -51,6 +53,12 @@ impl VersionSchema {
 
     pub(super) fn prune(&self, object: &mut Object) {
         prune::prune_stored(object.as_map_mut(), self.structural());
+    }
+
+    pub(super) fn restore_unpruned(&self, new: &mut Object, old: &Object) {
+        if self.compiled().has_untyped_maps {
+            super::unpruned::restore(new, old, self.structural());
+        }
     }
 
     pub(super) fn default(&self, object: &mut Object) {
@@ -133,6 +141,7 @@ impl VersionSchema {
                 has_list_types: any_schema(&structural, |schema| {
                     matches!(schema.list_type, ListType::Set | ListType::Map(_))
                 }),
+                has_untyped_maps: any_schema(&structural, |schema| matches!(schema.additional, Some(None))),
                 structural,
             }
         })

@@ -13,6 +13,7 @@ mod paths;
 mod prune;
 mod rules;
 mod strategy;
+mod unpruned;
 mod validate;
 
 pub(crate) use compiled::{default_errors, embedded_default_error};

@@ -134,6 +134,10 @@ impl Pruner {
             if is_embedded && is_meta_field(key) {
                 return self.embedded_field(key, value, &path);
             }
+            if member.is_none() && allows_any_key && !self.is_request {
+                // Release 0.2 stored such values whole; see `unpruned`.
+                return true;
+            }
             if member.is_some() || allows_any_key {
                 self.value(value, member, false, &path);
                 return true;

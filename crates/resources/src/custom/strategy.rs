@@ -85,7 +85,12 @@ impl Strategy for Custom {
         metadata::first_generation(object);
     }
 
+    fn restore_unpruned(&self, new: &mut Object, old: &Object) {
+        self.schema.restore_unpruned(new, old);
+    }
+
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
+        self.restore_unpruned(new, old);
         match part {
             Part::Main => {
                 if self.has_status {

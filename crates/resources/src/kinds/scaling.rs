@@ -53,6 +53,10 @@ pub(super) fn autoscaler(new: &Object, old: Option<&Object>) -> ErrorList {
             "must specify at least one Object or External metric to support scaling to zero replicas";
         errors.forbidden(&at, detail);
     }
+    // Release 0.2 stored the behavior annotation of `autoscaling/v1` unchecked.
+    if before.is_some_and(|before| before.field("behavior") == spec.field("behavior")) {
+        return errors;
+    }
     for direction in ["scaleUp", "scaleDown"] {
         let behavior = path.child("behavior");
         speed(spec.field("behavior").field(direction), &behavior.child(direction), &mut errors);
