@@ -94,3 +94,12 @@ async fn responses_are_private_and_have_the_configured_hsts_header() -> Result<(
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discovery_is_served_as_yaml() {
+    let (_plane, rest) = crate::write_pipeline::plane().await;
+    for path in ["/api", "/apis", "/apis/apps", "/apis/apps/v1"] {
+        let answer = rest.send(http::Method::GET, path, &[("accept", "application/yaml")], "").await.unwrap();
+        assert_eq!(answer.headers["content-type"], "application/yaml", "{path}");
+    }
+}

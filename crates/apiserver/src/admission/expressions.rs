@@ -14,6 +14,7 @@ use super::matching::verb;
 use crate::filters::authn::User;
 use crate::filters::authz::Authorizer;
 use crate::request::RequestAttributes;
+use crate::request::context::RequestContext;
 
 /// What runs when all that may be spent is.
 pub(super) const SPENT: &str =
@@ -170,7 +171,7 @@ pub(super) fn attributes(of: &Request<'_>) -> Value {
     for (name, value) in [
         ("subResource", of.subresource),
         ("requestSubResource", of.subresource),
-        ("name", of.name),
+        ("name", reported_name(of)),
         ("namespace", reported_namespace(of)),
     ] {
         if !value.is_empty() {
@@ -178,6 +179,18 @@ pub(super) fn attributes(of: &Request<'_>) -> Value {
         }
     }
     asked
+}
+
+/// The deletions of a `deletecollection` have no name, as its URL has none.
+fn reported_name<'r>(of: &Request<'r>) -> &'r str {
+    let is_collection = |context: &RequestContext| {
+        context.allowed.lock().as_ref().is_some_and(|(_, asked)| asked.verb == "deletecollection")
+    };
+    if of.operation == super::Operation::Delete && RequestContext::with(is_collection) == Some(true) {
+        ""
+    } else {
+        of.name
+    }
 }
 
 /// A request for a Namespace is inside that namespace.

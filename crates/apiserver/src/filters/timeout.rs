@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::{Reason, Status};
 
 use crate::request::RequestAttributes;
+use crate::request::context::RequestContext;
 
 /// How long requests may take.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +63,14 @@ pub async fn within<T>(
     answer: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let Some(limit) = limit else { return answer.await };
+    RequestContext::with(|context| *context.deadline.get_or_init(|| tokio::time::Instant::now() + limit));
     tokio::time::timeout(limit, answer).await.unwrap_or_else(|_| Err(late()))
+}
+
+/// `limit`, or the time until the deadline of the request being served if that is shorter.
+pub(crate) fn capped_by_deadline(limit: Duration) -> Duration {
+    let deadline = RequestContext::with(|context| context.deadline.get().copied()).flatten();
+    deadline.map_or(limit, |deadline| limit.min(deadline - tokio::time::Instant::now()))
 }
 
 /// What a client reads whose answer was not there in time.

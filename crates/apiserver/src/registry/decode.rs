@@ -2,7 +2,7 @@
 
 use api::protobuf;
 use api::schema::conform;
-use api::{Object, Reason, Status};
+use api::{FieldError, Object, Path, Reason, Status};
 use resources::Descriptor;
 use serde_json::Value;
 
@@ -88,7 +88,7 @@ pub fn decode(
             error.found
         )))
     })?;
-    check_kind(body_kind, &mut object)?;
+    check_kind(body_kind, kind.strategy.document().is_some(), &mut object)?;
     let schema = &kind.shape.0;
     let Some(shape) = body_kind.shape.or_else(|| schema.find(&struct_name(body_kind))) else {
         let warnings = judge(body_kind, repeated, validation)?;
@@ -217,19 +217,21 @@ fn parse(media: MediaType, body: &[u8]) -> Result<Value, Status> {
 }
 
 /// A body may leave its kind out; if it says one, it must be the path's.
-fn check_kind(of: &BodyKind<'_>, object: &mut Object) -> Result<(), Status> {
-    let api_version = of.api_version();
-    for (field, found, wanted) in
-        [("apiVersion", object.api_version(), api_version.as_str()), ("kind", object.kind(), of.kind)]
-    {
-        if !found.is_empty() && found != wanted {
-            return Err(Status::bad_request(format!(
-                "{} in version {:?} cannot be handled as a {}: the {field} of the body is {found:?}, the request is for {wanted:?}",
-                object.kind(),
-                object.api_version(),
-                of.kind
-            )));
-        }
+fn check_kind(of: &BodyKind<'_>, is_custom: bool, object: &mut Object) -> Result<(), Status> {
+    let (api_version, given, kind) = (of.api_version(), object.api_version(), object.kind());
+    if !given.is_empty() && given != api_version {
+        return Err(Status::bad_request(format!(
+            "the API version in the data ({given}) does not match the expected API version ({api_version})"
+        )));
+    }
+    if !kind.is_empty() && kind != of.kind {
+        let (version, wanted) = (of.version, of.kind);
+        return Err(if is_custom {
+            let error = FieldError::invalid(&Path::new("kind"), kind, format!("must be {wanted}"));
+            Status::invalid(of.group, kind, object.name(), &[error])
+        } else {
+            Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {wanted}"))
+        });
     }
     object.set("apiVersion", api_version);
     object.set("kind", of.kind);

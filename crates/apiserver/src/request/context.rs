@@ -26,6 +26,8 @@ pub(crate) struct RequestContext {
     pub(super) options: Mutex<Map<String, Value>>,
     /// Warnings that do not travel with the result of a write.
     pub(super) warnings: Mutex<Vec<String>>,
+    /// When the request times out, if it does.
+    pub(crate) deadline: OnceLock<tokio::time::Instant>,
     /// What the request was authorized to do, and as whom.
     pub(crate) allowed: Mutex<Option<(Arc<User>, RequestAttributes)>>,
     /// The audit record, if there is an audit log. Its type is private to the audit filter.

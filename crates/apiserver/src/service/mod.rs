@@ -224,6 +224,9 @@ impl ApiService {
         let verbs = subresource.as_ref().map_or(&kind.verbs, |one| &one.verbs);
         // A client that forgets the namespace must not empty every namespace.
         let is_cluster_wide = verb == "deletecollection" && kind.namespaced && target.namespace.is_empty();
+        if is_cluster_wide && kind.strategy.document().is_some() {
+            return Err(Status::no_such_resource());
+        }
         if is_cluster_wide || !verbs.iter().any(|one| one == verb) {
             return Err(Status::method_not_supported(&kind.group, &kind.resource, verb));
         }

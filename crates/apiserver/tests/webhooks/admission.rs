@@ -287,3 +287,14 @@ async fn mutating_webhooks_run_before_the_server_sets_its_fields() {
         answer.headers["warning"].to_str().expect("text").contains("managedFields was in an invalid state")
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletecollection_reaches_a_webhook_without_a_name() {
+    let server = Server::start(|_, _| json!({"allowed": true})).await;
+    let (_plane, rest) = plane().await;
+    assert_eq!(rest.post(MAPS, &map("m")).await.expect("answers").code, 201);
+    register(&rest, VALIDATING, "v", vec![webhook(&server, "v", "/v", json!({}))]).await;
+    assert_eq!(rest.delete(MAPS).await.expect("answers").code, 200);
+    let seen = server.hook.asked.lock()[0].1.clone();
+    assert_eq!((seen.get("name"), &seen["oldObject"]["metadata"]["name"]), (None, &json!("m")));
+}

@@ -143,6 +143,21 @@ async fn an_apply_is_validated_before_it_is_pruned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_type_and_the_scope_of_a_custom_resource_are_checked() {
+    let (_plane, rest) = plane().await;
+    define(&rest, &json!({"strategy": "None"}), true).await;
+    let mut body = thing("v1", json!({}));
+    expect(&rest.post("/apis/x.io/v2/things", &body).await.unwrap(), 400);
+    body["kind"] = json!("Other");
+    let status = expect(&rest.post("/apis/x.io/v1/things", &body).await.unwrap(), 422);
+    assert_eq!(
+        status["message"],
+        r#"Other.x.io "t" is invalid: kind: Invalid value: "Other": must be Thing"#
+    );
+    expect(&rest.delete("/apis/x.io/v2/namespaces/default/things").await.unwrap(), 404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_apply_to_the_status_owns_no_metadata() {
     let (_plane, rest) = plane().await;
     define(&rest, &json!({"strategy": "None"}), true).await;

@@ -21,8 +21,9 @@ use super::expressions::About;
 use super::matching::namespace_labels;
 use super::metrics::{Step, Timer};
 use super::{Dependencies, Plugin, Request};
-use crate::egress::EgressClient;
+use crate::egress::{Destination, EgressClient};
 use crate::filters::authz::Authorizer;
+use crate::filters::timeout::capped_by_deadline;
 use crate::kinds::Kinds;
 use crate::storage::watch_cache::{Selected, WatchCache};
 use registration::{OnFailure, Webhook};
@@ -114,8 +115,10 @@ impl Webhooks {
             Err(why) => Err(why.clone()),
             Ok(to) => {
                 let (uid, body) = review::request(request, webhook.version);
+                let seconds = capped_by_deadline(webhook.timeout).as_millis().div_ceil(1000);
+                let to = Destination { path: format!("{}?timeout={seconds}s", to.path), ..to.clone() };
                 self.outward
-                    .post(to, body, webhook.timeout)
+                    .post(&to, body, webhook.timeout)
                     .await
                     .map_err(|error| format!("failed to call webhook: {error}"))
                     .and_then(|answer| review::answer(&answer, &uid, webhook.version, step))

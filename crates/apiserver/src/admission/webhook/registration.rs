@@ -49,7 +49,7 @@ fn webhook(registration: &str, of: &Value) -> Webhook {
     let text = |field: &str| of[field].as_str().unwrap_or_default().to_owned();
     let seconds = of["timeoutSeconds"].as_u64().unwrap_or(10).clamp(1, 30);
     let version = Version::first_known(&of["admissionReviewVersions"]);
-    let mut destination = Destination::read(&of["clientConfig"], &format!("?timeout={seconds}s"));
+    let mut destination = Destination::read(&of["clientConfig"], "");
     if version.is_none() {
         destination = Err("webhook does not accept known AdmissionReview versions (v1, v1beta1)".to_owned());
     }

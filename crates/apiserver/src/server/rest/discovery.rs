@@ -99,8 +99,8 @@ impl Documents {
                 add_remotes(&mut document, others, &remotes);
                 Ok(aggregated_answer(&document))
             }
-            ["api"] => Ok(json_answer(
-                200,
+            ["api"] => Ok(document_answer(
+                asked,
                 &json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": self.addresses()}),
             )),
             ["apis"] => {
@@ -109,7 +109,10 @@ impl Documents {
                     .filter(|(group, _)| !group.is_empty())
                     .map(|(group, versions)| api_group(&group, &versions))
                     .collect();
-                Ok(json_answer(200, &json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})))
+                Ok(document_answer(
+                    asked,
+                    &json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}),
+                ))
             }
             ["apis", group] => all_group_versions(&kinds, &remotes)
                 .into_iter()
@@ -118,11 +121,11 @@ impl Documents {
                     let mut document = api_group(&group, &versions);
                     document["kind"] = "APIGroup".into();
                     document["apiVersion"] = "v1".into();
-                    json_answer(200, &document)
+                    document_answer(asked, &document)
                 })
                 .map_or_else(|| Ok(nothing()), Ok),
-            ["api", version] => resource_list(&kinds, "", version),
-            ["apis", group, version] => resource_list(&kinds, group, version),
+            ["api", version] => resource_list(asked, &kinds, "", version),
+            ["apis", group, version] => resource_list(asked, &kinds, group, version),
             ["openapi", "v2"] => self.second(&kinds, others, asked),
             ["openapi", "v3"] => Ok(json_answer(200, &self.openapi_index(&kinds, &remotes))),
             ["openapi", "v3", rest @ ..] => self.openapi_document(&kinds, asked, rest),
@@ -325,7 +328,16 @@ fn nothing() -> Response<HttpResponse> {
     response
 }
 
+/// A discovery document in JSON or, if the client asks for that, in YAML.
+fn document_answer(asked: &RestRequest, document: &Value) -> Response<HttpResponse> {
+    match asked.accept.media {
+        MediaType::Yaml => encoded(200, &asked.accept, document.to_string().into()),
+        _ => json_answer(200, document),
+    }
+}
+
 fn resource_list(
+    asked: &RestRequest,
     kinds: &[Arc<Descriptor>],
     group: &str,
     version: &str,
@@ -370,7 +382,7 @@ fn resource_list(
     if !group.is_empty() {
         list["apiVersion"] = "v1".into();
     }
-    Ok(json_answer(200, &list))
+    Ok(document_answer(asked, &list))
 }
 
 /// `apidiscovery.k8s.io/v2` `APIGroupDiscoveryList`; the legacy group alone, or all others.
