@@ -82,3 +82,16 @@ fn a_job_without_labels_has_those_of_its_template() {
     let (new, _) = updated("batch/jobs", Part::Status, &manual, json!({"metadata": {"labels": null}}));
     assert_eq!(new.below(&["metadata", "labels"]), &labels);
 }
+
+#[test]
+fn a_service_that_becomes_external_name_loses_a_cluster_ip_sent_without_the_list() {
+    for address in ["None", "10.0.0.9"] {
+        let base = json!({"spec": {"clusterIP": address, "ports": [{"port": 80}]}});
+        let old = made("services", &base, json!({}));
+        let change =
+            json!({"spec": {"type": "ExternalName", "externalName": "example.com", "clusterIPs": null}});
+        let (new, errors) = updated("services", Part::Main, &old, change);
+        assert_eq!(errors, Vec::<String>::new());
+        assert_eq!((new.at(&["spec", "clusterIP"]), new.at(&["spec", "clusterIPs"])), (None, None));
+    }
+}

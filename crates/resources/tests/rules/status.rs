@@ -110,3 +110,31 @@ fn type_checking_of_a_policy() {
         ]
     );
 }
+
+#[test]
+fn the_extended_resource_claim_of_a_pod() {
+    let container = json!({"name": "c", "image": "i", "resources": {"limits": {"example.com/gpu": "1"}}});
+    let pod = made("pods", &json!({"spec": {"containers": [container]}}), json!({}));
+    for (container, resource, field) in [
+        ("c", "example.com/gpu", None),
+        ("d", "example.com/gpu", Some("containerName")),
+        ("c", "cpu", Some("resourceName")),
+    ] {
+        let mapping = json!({"containerName": container, "resourceName": resource, "requestName": "r"});
+        let claim = json!({"resourceClaimName": "claim", "requestMappings": [mapping]});
+        let errors =
+            updated("pods", Part::Status, &pod, json!({"status": {"extendedResourceClaimStatus": claim}})).1;
+        let fields: Vec<&str> =
+            errors.iter().filter_map(|error| error.split(':').next()?.rsplit('.').next()).collect();
+        assert_eq!(fields, Vec::from_iter(field), "{errors:?}");
+    }
+}
+
+#[test]
+fn a_type_checking_warning_names_a_json_path() {
+    for (field, count) in [("spec.validations[1].expression", 0), ("/data", 1)] {
+        let status = json!({"typeChecking": {"expressionWarnings": [{"fieldRef": field, "warning": "w"}]}});
+        let found = errors("admissionregistration.k8s.io/validatingadmissionpolicies", &json!({}), &status);
+        assert_eq!(found.len(), count, "{found:?}");
+    }
+}

@@ -40,8 +40,13 @@ pub(super) fn validating_policy_update(part: Part<'_>, new: &Object, old: &Objec
         for (index, warning) in warnings.as_array().into_iter().flatten().enumerate() {
             let at = path.index(index);
             errors.required_text(warning, "warning", &at);
-            if warning.text("fieldRef").trim().is_empty() {
-                errors.required(&at.child("fieldRef"), "");
+            let (field, at) = (warning.text("fieldRef").trim(), at.child("fieldRef"));
+            // Upstream's parser takes a leading identifier, as in `spec.validations[0]`.
+            let dot = if field.starts_with(|c: char| c == '_' || c.is_alphanumeric()) { "." } else { "" };
+            if field.is_empty() {
+                errors.required(&at, "");
+            } else if let Err(error) = api::jsonpath::Template::parse(&format!("{{{dot}{field}}}")) {
+                errors.invalid(&at, field, format!("invalid JSONPath: {error}"));
             }
         }
     }

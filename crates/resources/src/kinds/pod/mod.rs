@@ -8,6 +8,7 @@ mod containers;
 mod context;
 pub(crate) mod defaults;
 mod env;
+mod extended_claim;
 mod probes;
 pub(crate) use probes::port as port_rules;
 mod qos;

@@ -264,6 +264,11 @@ pub(super) fn status(new: &Object, old: &Object) -> ErrorList {
     if class != was && !was.is_empty() {
         errors.invalid(&path.child("qosClass"), class, crate::metadata::IMMUTABLE);
     }
+    let claim = after.field("extendedResourceClaimStatus");
+    if claim.is_object() && claim != before.field("extendedResourceClaimStatus") {
+        let at = path.child("extendedResourceClaimStatus");
+        super::extended_claim::validate(claim, new.field("spec"), &at, &mut errors);
+    }
     for list in ["containerStatuses", "initContainerStatuses"] {
         transitions(new, old, list, &path.child(list), &mut errors);
     }

@@ -67,6 +67,10 @@ pub(super) fn normalize(service: &mut Object, old: Option<&Object>) {
             service.set_at(&["spec", "clusterIPs"], vec![Value::from(one)])
         }
         None => {}
+        // A client that knows only `clusterIP` drops the list.
+        Some(old) if field(old) == one && all.is_empty() && !list(old).is_empty() => {
+            service.set_at(&["spec", "clusterIPs"], list(old));
+        }
         Some(old) if field(old) != one && list(old) == all => {
             if one.is_empty() {
                 service.remove_at(&["spec", "clusterIPs"]);
