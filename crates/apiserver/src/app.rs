@@ -11,6 +11,7 @@ use daemon::tls::{ServerFiles, ServerTls};
 use resources::Catalogue;
 use store::Store;
 
+use crate::admission::startup::with_built_in_plugins_only;
 use crate::admission::{Chain, Choice, Configuration, Dependencies};
 use crate::backend::StorageBackend;
 use crate::bootstrap::{self, Authentication, Endpoint, legacy_token_tracking};
@@ -122,21 +123,19 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     // It is set once, here.
     let _ = service_handle.set(Arc::downgrade(&api_service));
     let connector = Arc::new(Connector::new(Arc::clone(&kubelets)));
-    let rest = Rest::new(
-        Arc::clone(&api_service),
-        shell.health.clone(),
-        shell.shutdown.clone(),
-        Arc::clone(&connector),
-        Arc::clone(&aggregation),
-        SocketAddr::new(flags.advertise_address, address.port()),
-    );
     let services = Services::new(&api_service, &connector, &aggregation, backend.member(), &shell.shutdown);
+    let advertised = SocketAddr::new(flags.advertise_address, address.port());
+    let (health, shutdown) = (shell.health.clone(), shell.shutdown.clone());
+    let rest =
+        Rest::new(Arc::clone(&api_service), health, shutdown, connector, aggregation.clone(), advertised);
     let router = Router::new(Arc::clone(&api_service), Arc::new(rest), services);
 
     let settings = (flags, options, address.port(), &backend);
-    start_controllers(&api_service, &aggregation, own_service, settings, shell).await?;
+    with_built_in_plugins_only(start_controllers(&api_service, &aggregation, own_service, settings, shell))
+        .await?;
     if let Some(flow) = &flow {
-        bootstrap::flow_control::start(flow, &api_service, shell.shutdown.clone()).await?;
+        let start = bootstrap::flow_control::start(flow, &api_service, shell.shutdown.clone());
+        with_built_in_plugins_only(start).await?;
     }
     backend
         .maintain(&cache, kubelets, (flags, address.port()), history.event_keeper(), shell, &startup.peers)

@@ -41,6 +41,7 @@ mod priority;
 pub(crate) mod resource_quota;
 mod runtime_class;
 mod service_account;
+pub(crate) mod startup;
 mod storage_protection;
 mod taint_nodes;
 mod tolerations;

@@ -298,3 +298,31 @@ async fn a_deletecollection_reaches_a_webhook_without_a_name() {
     let seen = server.hook.asked.lock()[0].1.clone();
     assert_eq!((seen.get("name"), &seen["oldObject"]["metadata"]["name"]), (None, &json!("m")));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_server_restarts_although_a_webhook_and_a_policy_refuse_everything() {
+    const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
+    let server = Server::start(|_, _| json!({"allowed": true})).await;
+    let (mut plane, rest) = plane().await;
+    let rules =
+        json!([{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"]}]);
+    register(&rest, MUTATING, "m", vec![webhook(&server, "m", "/broken", json!({"rules": rules}))]).await;
+    let policy =
+        json!({"matchConstraints": {"resourceRules": rules}, "validations": [{"expression": "false"}]});
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
+    for (resource, spec) in
+        [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)]
+    {
+        let body = json!({"metadata": {"name": "p"}, "spec": spec});
+        assert_eq!(rest.post(&format!("{GROUP}/{resource}"), &body).await.expect("answers").code, 201);
+    }
+    plane.restart().await.expect("restarts");
+    let rest = plane.rest().expect("client");
+    assert_eq!(rest.post(MAPS, &map("m")).await.expect("answers").code, 500);
+    // A policy sees webhook configurations, but not itself.
+    assert_eq!(rest.delete(&format!("{MUTATING}/m")).await.expect("answers").code, 422);
+    assert_eq!(
+        rest.delete(&format!("{GROUP}/validatingadmissionpolicies/p")).await.expect("answers").code,
+        200
+    );
+}

@@ -73,7 +73,9 @@ impl Policies {
     fn now(&self, request: &Request<'_>) -> Arc<Vec<Policy>> {
         let is_review = !request.kind.is_stored()
             && matches!(request.kind.group.as_str(), "authentication.k8s.io" | "authorization.k8s.io");
-        if request.kind.group == GROUP || is_review {
+        let is_policy =
+            request.kind.group == GROUP && !request.kind.resource.ends_with("webhookconfigurations");
+        if is_policy || is_review || super::startup::is_starting() {
             return Arc::default();
         }
         let policies = self.cache.resource(GROUP, self.resources.0);

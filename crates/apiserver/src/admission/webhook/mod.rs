@@ -266,7 +266,7 @@ impl Webhooks {
 
 /// Nobody can lock themselves out by a webhook on webhook configurations.
 fn is_exempt(all: &[Webhook], request: &Request<'_>) -> bool {
-    all.is_empty() || request.kind.group == GROUP
+    all.is_empty() || request.kind.group == GROUP || super::startup::is_starting()
 }
 
 /// Applies a webhook's patch, and returns whether it changed the object.
