@@ -21,7 +21,7 @@ mod write;
 
 pub use encoding::{decode_text, read_text};
 pub use node::Node;
-pub use read::{SyntaxError, nodes, nodes_v1_1, repeated};
+pub use read::{SyntaxError, duplicate_keys, nodes, nodes_v1_1, repeated};
 pub use splice::{Step, splice};
 pub use stream::{YamlError, parse, parse_all, parse_stream};
 pub use typed::decode;

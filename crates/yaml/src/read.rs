@@ -15,6 +15,7 @@ const MAX_DEPTH: usize = 127;
 const NODE_BYTES: usize = 64;
 /// Bytes that may be parsed again after repairs; see [`read`].
 const MAX_REPARSED_BYTES: usize = 4 << 20;
+const MAX_DUPLICATES: usize = 100;
 const MERGE_KEY: &str = "<<";
 
 /// Invalid YAML, with its position.
@@ -33,7 +34,7 @@ pub struct SyntaxError {
 /// Invalid syntax, duplicate keys, or excessive nesting or aliasing.
 pub fn nodes(text: &str) -> Result<Vec<Node>, SyntaxError> {
     let stream = read(text, Version::V1_2, &mut alias_budget(text.len()))?;
-    match stream.duplicate {
+    match stream.duplicates.into_iter().next() {
         Some((line, key)) => {
             Err(SyntaxError { line, message: format!("mapping key {key:?} already defined") })
         }
@@ -53,8 +54,15 @@ pub fn nodes_v1_1(text: &str) -> Result<Vec<Node>, SyntaxError> {
 /// Upstream's message for the first duplicate key, if there is one.
 #[must_use]
 pub fn repeated(text: &str) -> Option<String> {
-    let (line, key) = read(text, Version::V1_1, &mut alias_budget(0)).ok()?.duplicate?;
-    Some(format!("line {line}: key {key:?} already set in map"))
+    duplicate_keys(text).into_iter().next()
+}
+
+/// Upstream's messages for the duplicate keys of a document, up to 100.
+#[must_use]
+pub fn duplicate_keys(text: &str) -> Vec<String> {
+    let duplicates = read(text, Version::V1_1, &mut alias_budget(0)).map(|stream| stream.duplicates);
+    let message = |(line, key): (usize, String)| format!("line {line}: key {key:?} already set in map");
+    duplicates.unwrap_or_default().into_iter().map(message).collect()
 }
 
 /// Bytes that anchors and aliases may copy. The budget grows with the length of a stream. Single
@@ -67,8 +75,8 @@ pub(crate) const fn alias_budget(stream_bytes: usize) -> usize {
 pub(crate) struct Stream {
     /// Each with its first line.
     pub(crate) documents: Vec<(usize, Node)>,
-    /// The first duplicate key, with its line.
-    duplicate: Option<(usize, String)>,
+    /// The first duplicate keys, each with its line.
+    duplicates: Vec<(usize, String)>,
 }
 
 /// Go's parser accepts a comment directly after a quote or bracket. The specification wants a space
@@ -199,8 +207,10 @@ impl Builder<'_> {
             None => self.stream.documents.push((line, node)),
             Some((Collection::Sequence(items), ..)) => items.push(node),
             Some((Collection::Mapping(mapping), ..)) => {
-                if let Some(key) = mapping.add(node, self.version)? {
-                    self.stream.duplicate.get_or_insert((line, key));
+                if let Some(key) = mapping.add(node, self.version)?
+                    && self.stream.duplicates.len() < MAX_DUPLICATES
+                {
+                    self.stream.duplicates.push((line, key));
                 }
             }
         }

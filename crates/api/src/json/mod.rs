@@ -22,11 +22,24 @@ const MOST: usize = 100;
 /// # Errors
 /// Bytes that are not JSON.
 pub fn parse(bytes: &[u8]) -> Result<(Value, Vec<String>), serde_json::Error> {
-    let repeated = RefCell::new(Vec::new());
+    let (value, repeated) = parse_and_find(bytes, &[])?;
+    Ok((value, repeated.into_iter().map(|(path, _)| path).collect()))
+}
+
+/// [`parse`], which also finds the fields that have one of `names`. The paths are in the order of the
+/// document, each with whether it is a repetition.
+///
+/// # Errors
+/// Bytes that are not JSON.
+pub fn parse_and_find(
+    bytes: &[u8],
+    names: &[&str],
+) -> Result<(Value, Vec<(String, bool)>), serde_json::Error> {
+    let found = RefCell::new(Vec::new());
     let mut reader = serde_json::Deserializer::from_slice(bytes);
-    let value = Part { at: None, repeated: &repeated }.deserialize(&mut reader)?;
+    let value = Part { at: None, names, found: &found }.deserialize(&mut reader)?;
     reader.end()?;
-    Ok((value, repeated.into_inner()))
+    Ok((value, found.into_inner()))
 }
 
 /// A step on the way from the root.
@@ -41,7 +54,8 @@ type At<'a> = Option<Step<'a>>;
 #[derive(Clone, Copy)]
 struct Part<'a> {
     at: At<'a>,
-    repeated: &'a RefCell<Vec<String>>,
+    names: &'a [&'a str],
+    found: &'a RefCell<Vec<(String, bool)>>,
 }
 
 fn path(at: &At<'_>) -> String {
@@ -111,11 +125,9 @@ impl<'de> Visitor<'de> for Part<'_> {
         let mut map = Map::new();
         while let Some(name) = entries.next_key::<String>()? {
             let at = Some(Step::Field(&self.at, &name));
-            if map.contains_key(&name) {
-                let mut repeated = self.repeated.borrow_mut();
-                if repeated.len() < MOST {
-                    repeated.push(path(&at));
-                }
+            let is_repeated = map.contains_key(&name);
+            if (is_repeated || self.names.contains(&name.as_str())) && self.found.borrow().len() < MOST {
+                self.found.borrow_mut().push((path(&at), is_repeated));
             }
             let value = entries.next_value_seed(Part { at, ..self })?;
             map.insert(name, value);

@@ -38,7 +38,7 @@ impl Ownership<'_> {
         let (schema, root) = self.kind.shape();
         let shape = Shape::Struct(root);
         let place = Place::of(&shape);
-        let mut entries = self.entries_before_apply(live)?;
+        let mut entries = self.entries_before_apply(live, identity)?;
         let mut live = live.clone();
         live.remove_at(&MANAGED_FIELDS);
         let mut versions = self.reconcile(&identity.api_version, &live, &mut entries);

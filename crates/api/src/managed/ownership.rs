@@ -132,14 +132,17 @@ impl<'a> Ownership<'a> {
     }
 
     /// The entries of a live object to which something is applied.
-    pub(super) fn entries_before_apply(&self, live: &Object) -> Result<Vec<Entry>, ApplyError> {
+    pub(super) fn entries_before_apply(
+        &self,
+        live: &Object,
+        applier: &Identity,
+    ) -> Result<Vec<Entry>, ApplyError> {
         let mut entries = entry::read(live);
         if entries.is_empty() && !live.uid().is_empty() {
             let identity = Identity {
                 manager: BEFORE_FIRST_APPLY.to_owned(),
                 operation: Operation::Update,
-                api_version: live.api_version().to_owned(),
-                subresource: String::new(),
+                ..applier.clone()
             };
             let (mut empty, (schema, root)) = (Object::default(), self.kind.shape());
             conform(schema, root, empty.as_map_mut())

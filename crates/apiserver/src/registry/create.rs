@@ -4,7 +4,8 @@ use api::{ErrorList, Object, Reason, Status};
 use resources::{Descriptor, Part, metadata};
 use store::{Compare, Operation, OperationResult};
 
-use super::write::{Input, Outcome, WriteRequest, put};
+use super::input::Input;
+use super::write_request::{Outcome, WriteRequest, put};
 use super::{Companions, FieldManagement, Registry, UpdateOptions, Written};
 use crate::admission::{Request, namespace_lifecycle};
 use crate::history::{Write, WriteKind};
@@ -53,7 +54,7 @@ impl Registry {
         object: &mut Object,
     ) -> Result<Address, Status> {
         // An object that is born terminating would be removed by its next update.
-        remove_metadata(object, &["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"]);
+        remove_metadata(object, &["deletionTimestamp", "deletionGracePeriodSeconds"]);
         object.set_at(&["metadata", "uid"], random_uid());
         object.set_at(&["metadata", "creationTimestamp"], api::time::format(self.clock.now()));
         let mut address = Address { name: object.name().to_owned(), ..address.clone() };

@@ -1,12 +1,12 @@
 //! From a request's body to an object of the kind that its path names.
 
 use api::protobuf;
-use api::schema::conform;
+use api::schema::{Conformed, conform};
 use api::{FieldError, Object, Path, Reason, Status};
 use resources::Descriptor;
 use serde_json::Value;
 
-use crate::request::warnings::MAX_FIELD_ERRORS;
+use super::field_validation::{FieldValidation, Mistakes};
 
 /// The formats of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,18 +39,6 @@ pub enum MediaType {
     Protobuf,
 }
 
-/// What happens to fields that the kind does not have.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FieldValidation {
-    /// They are dropped.
-    Ignore,
-    /// They are dropped, and the client is told.
-    #[default]
-    Warn,
-    /// The request is refused.
-    Strict,
-}
-
 /// An object and what the client should know about it.
 #[derive(Debug)]
 pub struct Decoded {
@@ -80,7 +68,8 @@ pub fn decode(
     };
     let (value, repeated) = match media {
         MediaType::Protobuf => (from_protobuf(kind, body_kind, body)?, Vec::new()),
-        _ => parse_strictly(media, body).map_err(unknown)?,
+        MediaType::Json => api::json::parse(body).map_err(|error| unknown(not_json(&error)))?,
+        MediaType::Yaml => (parse(media, body).map_err(unknown)?, Vec::new()),
     };
     let mut object = Object::from_value(value).map_err(|error| {
         unknown(Status::bad_request(format!(
@@ -88,27 +77,31 @@ pub fn decode(
             error.found
         )))
     })?;
-    check_kind(body_kind, kind.strategy.document().is_some(), &mut object)?;
-    let schema = &kind.shape.0;
-    let Some(shape) = body_kind.shape.or_else(|| schema.find(&struct_name(body_kind))) else {
-        let warnings = judge(body_kind, repeated, validation)?;
-        return Ok(Decoded { object, warnings });
-    };
+    let is_custom = kind.strategy.document().is_some();
+    check_kind(body_kind, is_custom, &mut object)?;
     if body_kind.shape.is_some() && kind.is_stored() {
         super::field_manager::keep_reset(&mut object);
     }
+    let schema = &kind.shape.0;
     let conformed = match body_kind.shape {
         Some(_) => kind.conform(&mut object),
-        None => conform(schema, shape, object.as_map_mut()),
+        None => match schema.find(&struct_name(body_kind)) {
+            Some(shape) => conform(schema, shape, object.as_map_mut()),
+            None => Ok(Conformed::default()),
+        },
     };
-    let found = conformed.map_err(|error| {
-        Status::bad_request(format!(
-            "{} in version {:?} cannot be handled as a {}: {error}",
-            body_kind.kind, body_kind.version, body_kind.kind
-        ))
-    })?;
-    let unknown = found.unknown.iter().map(|path| format!("unknown field {path:?}"));
-    let warnings = judge(body_kind, unknown.chain(repeated).take(MAX_FIELD_ERRORS).collect(), validation)?;
+    let unfit = |why: String| {
+        let BodyKind { kind, version, .. } = body_kind;
+        Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}"))
+    };
+    let unknown = conformed.map_err(|error| unfit(error.to_string()))?.unknown;
+    let mistakes = match media {
+        MediaType::Yaml => Mistakes::of_yaml(body).with_unknown(&unknown),
+        MediaType::Json if !is_custom => Mistakes::of_typed_json(body, &repeated, &unknown),
+        _ => Mistakes::default().with_duplicates(&repeated).with_unknown(&unknown),
+    };
+    let warnings =
+        mistakes.judge(validation).map_err(|why| unfit(format!("strict decoding error: {why}")))?;
     Ok(Decoded { object, warnings })
 }
 
@@ -168,18 +161,6 @@ fn from_protobuf(kind: &Descriptor, of: &BodyKind<'_>, body: &[u8]) -> Result<Va
     Ok(Value::Object(object))
 }
 
-/// A body, and what it says twice.
-fn parse_strictly(media: MediaType, body: &[u8]) -> Result<(Value, Vec<String>), Status> {
-    if media == MediaType::Json {
-        let (value, repeated) = api::json::parse(body).map_err(|error| not_json(&error))?;
-        let texts = repeated.iter().map(|path| format!("duplicate field {path:?}"));
-        return Ok((value, texts.collect()));
-    }
-    let value = parse(media, body)?;
-    let repeated = std::str::from_utf8(body).ok().and_then(api::yaml::repeated);
-    Ok((value, repeated.map(|why| format!("yaml: unmarshal errors:\n  {why}")).into_iter().collect()))
-}
-
 /// The beginning of a body, as upstream shows it.
 fn summary(body: &[u8]) -> String {
     const SHOWN: usize = 30;
@@ -219,7 +200,8 @@ fn parse(media: MediaType, body: &[u8]) -> Result<Value, Status> {
 /// A body may leave its kind out; if it says one, it must be the path's.
 fn check_kind(of: &BodyKind<'_>, is_custom: bool, object: &mut Object) -> Result<(), Status> {
     let (api_version, given, kind) = (of.api_version(), object.api_version(), object.kind());
-    if !given.is_empty() && given != api_version {
+    // The core group may be spelled as an empty one.
+    if !given.is_empty() && given.strip_prefix('/').unwrap_or(given) != api_version {
         return Err(Status::bad_request(format!(
             "the API version in the data ({given}) does not match the expected API version ({api_version})"
         )));
@@ -236,22 +218,6 @@ fn check_kind(of: &BodyKind<'_>, is_custom: bool, object: &mut Object) -> Result
     object.set("apiVersion", api_version);
     object.set("kind", of.kind);
     Ok(())
-}
-
-/// What becomes of a body's mistakes.
-fn judge(of: &BodyKind<'_>, texts: Vec<String>, validation: FieldValidation) -> Result<Vec<String>, Status> {
-    match validation {
-        FieldValidation::Ignore => Ok(Vec::new()),
-        FieldValidation::Warn => Ok(texts),
-        FieldValidation::Strict if texts.is_empty() => Ok(texts),
-        FieldValidation::Strict => Err(Status::bad_request(format!(
-            "{} in version {:?} cannot be handled as a {}: strict decoding error: {}",
-            of.kind,
-            of.version,
-            of.kind,
-            texts.join(", ")
-        ))),
-    }
 }
 
 /// Decodes the small option bodies (`DeleteOptions`); an empty body is none.

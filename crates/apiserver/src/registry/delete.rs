@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use store::{Compare, Operation, Txn};
 
-use super::write::put;
+use super::write_request::put;
 use super::{ATTEMPTS, Companions, ListQuery, Registry, Written, corrupt};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::history::{Write, WriteKind};

@@ -10,25 +10,11 @@ use parking_lot::RwLock;
 use resources::{Descriptor, Part};
 
 use super::Registry;
-use super::write::WriteRequest;
+use super::write_request::{FieldManagement, WriteRequest};
 
 pub(super) const MANAGED_FIELDS: [&str; 2] = ["metadata", "managedFields"];
 /// The longest name of a manager in bytes, as upstream.
 const MAX_MANAGER: usize = 128;
-
-/// What a write does to the owners.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FieldManagement {
-    /// The writer owns what it changes.
-    #[default]
-    Track,
-    /// The same, through another subresource than the part that is written.
-    TrackAs(&'static str),
-    /// The new object has its owners already.
-    Settled,
-    /// They stay as they are.
-    Keep,
-}
 
 /// One version of the kind that is written.
 struct Version<'a> {

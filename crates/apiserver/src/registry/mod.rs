@@ -11,7 +11,9 @@ mod create;
 mod decode;
 mod delete;
 mod field_manager;
+mod field_validation;
 mod import;
+mod input;
 mod limits;
 mod masked;
 mod owners;
@@ -30,6 +32,7 @@ mod view;
 mod virtual_resource;
 mod watch;
 mod write;
+mod write_request;
 
 use std::sync::Arc;
 
@@ -49,16 +52,17 @@ use crate::storage::watch_cache::WatchCache;
 
 pub use companions::{Companions, Planner};
 pub use create::CreateOptions;
-pub use decode::{BodyKind, Decoded, FieldValidation, MediaType, PatchKind, decode, decode_options};
+pub use decode::{BodyKind, Decoded, MediaType, PatchKind, decode, decode_options};
 pub use delete::{DeleteOptions, Deleted};
-pub use field_manager::FieldManagement;
+pub use field_validation::FieldValidation;
 pub use paced::{Beat, PacedWatch};
+pub use patch::Guard;
 pub use read::{Continue, ListQuery, Listed, Matching};
 pub use table::{IncludeObject, MetaVersion};
-pub use update::{Guard, UpdateOptions};
 pub use view::{Shape, View};
 pub use virtual_resource::VirtualResource;
 pub use watch::{Watch, WatchBatch, WatchItem, WatchQuery};
+pub use write_request::{FieldManagement, UpdateOptions};
 
 /// Tries of a write that does not name a resource version. Each lost race is another writer's
 /// success, so this many concurrent writers of one object all succeed.

@@ -8,12 +8,16 @@ use api::{FieldError, Object, Path, Reason, Status};
 use resources::Descriptor;
 use serde_json::Value;
 
-use super::write::WriteRequest;
-use super::{FieldValidation, Guard, PatchKind, Registry};
+use super::field_validation::Mistakes;
+use super::write_request::WriteRequest;
+use super::{FieldValidation, PatchKind, Registry};
 use crate::request::warnings::MAX_FIELD_ERRORS;
 
 /// How much of a patch an error repeats, in bytes.
 const MAX_SHOWN: usize = 1024;
+
+/// What has to be checked of a patch's result before anything else.
+pub type Guard<'a> = &'a (dyn Fn(&Object) -> Result<(), Status> + Send + Sync);
 
 /// The body of a PATCH.
 pub(super) struct Patch<'a> {
@@ -53,14 +57,16 @@ impl<'a> Patch<'a> {
     ) -> Result<(Object, Vec<String>), Status> {
         let (patch, duplicates) = api::json::parse(self.bytes)
             .map_err(|error| Status::bad_request(format!("error decoding patch: {error}")))?;
-        let mut mistakes: Vec<String> =
-            duplicates.iter().map(|path| format!("duplicate field {path:?}")).collect();
+        let mut mistakes = Mistakes::default().with_duplicates(&duplicates);
         let mut value = old.clone().into_value();
         match (self.kind, patch, &mut value) {
             (PatchKind::Json, patch, value) => {
-                mistakes.extend(unknown_in_operations(&patch));
-                mistakes.iter_mut().for_each(|text| text.insert_str(0, "json patch "));
-                json_patch(value, self.bytes).map_err(|error| patch_failed(&error))?;
+                let unknown: Vec<String> = unknown_in_operations(&patch).collect();
+                mistakes = Mistakes::of_typed_json(self.bytes, &duplicates, &unknown).in_json_patch();
+                // Of a field that an operation has twice, the last value counts.
+                let deduplicated = (!duplicates.is_empty()).then(|| patch.to_string());
+                let operations = deduplicated.as_ref().map_or(self.bytes, String::as_bytes);
+                json_patch(value, operations).map_err(|error| patch_failed(&error))?;
             }
             (PatchKind::Merge, patch @ Value::Object(_), value) => merge_patch(value, patch),
             (PatchKind::Strategic, Value::Object(patch), Value::Object(target)) => {
@@ -80,16 +86,8 @@ impl<'a> Patch<'a> {
         }
         super::field_manager::keep_reset(&mut object);
         let found = kind.conform(&mut object).map_err(|error| self.invalid(&error.to_string()))?;
-        mistakes.extend(
-            found.unknown.iter().take(MAX_FIELD_ERRORS).map(|path| format!("unknown field {path:?}")),
-        );
-        match validation {
-            FieldValidation::Strict if !mistakes.is_empty() => {
-                Err(self.invalid(&format!("strict decoding error: {}", mistakes.join(", "))))
-            }
-            FieldValidation::Ignore => Ok((object, Vec::new())),
-            FieldValidation::Strict | FieldValidation::Warn => Ok((object, mistakes)),
-        }
+        let warnings = mistakes.with_unknown(&found.unknown).judge(validation);
+        Ok((object, warnings.map_err(|why| self.invalid(&format!("strict decoding error: {why}")))?))
     }
 
     /// The result of the patch cannot be decoded.
@@ -122,16 +120,14 @@ impl<'a> Patch<'a> {
         Ok(config)
     }
 
-    /// A warning for a key that the configuration has twice.
-    fn duplicate_key(&self, validation: FieldValidation) -> Result<Option<String>, Status> {
-        let text = std::str::from_utf8(self.bytes).ok().filter(|_| validation != FieldValidation::Ignore);
-        let found = text.and_then(api::yaml::repeated);
-        match found.map(|why| format!("error converting YAML to JSON: yaml: unmarshal errors:\n  {why}")) {
-            Some(text) if validation == FieldValidation::Strict => {
-                Err(Status::bad_request(format!("error strict decoding YAML: {text}")))
-            }
-            warning => Ok(warning),
+    /// The warnings about keys that the configuration has twice.
+    fn duplicate_keys(&self, validation: FieldValidation) -> Result<Vec<String>, Status> {
+        if validation == FieldValidation::Ignore {
+            return Ok(Vec::new());
         }
+        Mistakes::of_yaml(self.bytes).judge(validation).map_err(|why| {
+            Status::bad_request(format!("error strict decoding YAML: error converting YAML to JSON: {why}"))
+        })
     }
 }
 
@@ -157,7 +153,7 @@ impl Registry {
                         new.uid()
                     )));
                 }
-                (new, patch.duplicate_key(validation)?.into_iter().collect())
+                (new, patch.duplicate_keys(validation)?)
             }
             (_, Some(old)) => patch.edit(kind, old, validation)?,
             (_, None) => return Err(write.address.not_found()),
@@ -214,7 +210,7 @@ fn unknown_in_operations(patch: &Value) -> impl Iterator<Item = String> {
     fields
         .filter(|(_, name)| !matches!(name.as_str(), "op" | "path" | "from" | "value"))
         .take(MAX_FIELD_ERRORS)
-        .map(|(index, name)| format!("unknown field {:?}", format!("[{index}].{name}")))
+        .map(|(index, name)| format!("[{index}].{name}"))
 }
 
 fn patch_failed(error: &PatchError) -> Status {

@@ -8,7 +8,8 @@ use resources::descriptor::ScalePaths;
 use resources::{Descriptor, Strategy, metadata};
 use serde_json::{Value, json};
 
-use super::write::{Input, WriteRequest, objects};
+use super::input::Input;
+use super::write_request::{WriteRequest, objects};
 use super::{Registry, Written, update};
 use crate::admission::Request;
 use crate::request::Address;

@@ -4,31 +4,13 @@ use api::{ErrorList, FieldError, Object, Path, Reason, Status};
 use resources::{Part, metadata, ratcheting};
 use store::Compare;
 
-use super::patch::Patch;
-use super::write::{Input, Outcome, Transform, WriteRequest, put};
-use super::{Companions, FieldManagement, FieldValidation, PatchKind, Registry, Written};
-use crate::filters::authz::UpdateAuthorizer;
+use super::input::{Input, Transform};
+use super::patch::{Guard, Patch};
+use super::write_request::{Outcome, UpdateOptions, WriteRequest, put};
+use super::{Companions, PatchKind, Registry, Written};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
-
-/// How an update or patch is done.
-#[derive(Clone, Debug, Default)]
-pub struct UpdateOptions {
-    /// Everything but the store.
-    pub dry_run: bool,
-    /// What happens to unknown fields in a patch's result.
-    pub field_validation: FieldValidation,
-    /// What happens to the owners of fields.
-    pub owners: FieldManagement,
-    /// Whether admission has seen the request, in another form.
-    pub is_admitted: bool,
-    /// Authorizes what depends on the stored object; `None` for the server's own writes.
-    pub authorizer: Option<UpdateAuthorizer>,
-}
-
-/// What has to be checked of a patch's result before anything else.
-pub type Guard<'a> = &'a (dyn Fn(&Object) -> Result<(), Status> + Send + Sync);
 
 impl Registry {
     /// Replaces an object, or a part of it.
@@ -178,9 +160,7 @@ pub(super) fn parse_resource_version(object: &Object) -> Result<u64, Status> {
 /// Takes from the old object the metadata that only the server may set (upstream's `BeforeUpdate`).
 /// Validation refuses what is left: another UID, and a deletion that the client has made up.
 pub(super) fn keep_system_fields(new: &mut Object, old: &Object) {
-    for field in ["generation", "selfLink"] {
-        new.remove_at(&["metadata", field]);
-    }
+    new.remove_at(&["metadata", "generation"]);
     let is_absent = |field| new.at(&["metadata", field]).is_none_or(|value| value.is_null() || value == "");
     let filled = ["uid", "deletionGracePeriodSeconds"].map(|field| is_absent(field).then_some(field));
     let kept = ["resourceVersion", "generation", "creationTimestamp", "deletionTimestamp"];

@@ -7,72 +7,19 @@ use std::sync::Arc;
 use api::managed::ignore_timestamps;
 use api::{Object, Reason, Status};
 use resources::{Descriptor, Part, kinds};
-use store::{Compare, Operation};
 
 use super::field_manager::MANAGED_FIELDS;
-use super::patch::Patch;
+use super::input::Input;
 use super::scale::ScaleView;
-use super::{ATTEMPTS, Companions, Registry, UpdateOptions, Written, create, owners, update};
+use super::write_request::{Outcome, WriteRequest, objects};
+use super::{ATTEMPTS, Companions, Registry, Written, create, owners, update};
 use crate::admission::{Late, Operation as Admitted, Request};
+use crate::request::Address;
 use crate::request::blocking::checkpoint;
-use crate::request::{Address, Caller};
 use crate::storage::stored::Stored;
 
 /// Tries to store one admitted object, such as a create that races for a ResourceQuota.
 const STORE_ATTEMPTS: u32 = 64;
-
-/// From the current object to the wanted one, and warnings.
-pub(super) type Transform<'a> = &'a (dyn Fn(&Object) -> Result<(Object, Vec<String>), Status> + Send + Sync);
-
-/// Where the new object comes from.
-pub(super) enum Input<'a> {
-    /// The body of a POST.
-    Create(Object),
-    /// The body of a PUT.
-    Replace(Object),
-    /// The body of a PATCH.
-    Patch(Patch<'a>),
-    /// A change by the server itself.
-    Transform(Transform<'a>),
-}
-
-/// Who writes to which object, and how.
-#[derive(Clone, Copy)]
-pub(super) struct WriteRequest<'a> {
-    pub(super) caller: &'a Caller,
-    pub(super) address: &'a Address,
-    pub(super) part: Part<'a>,
-    pub(super) options: &'a UpdateOptions,
-}
-
-/// The outcome of the last step.
-pub(super) enum Outcome {
-    Written(Written),
-    /// The transaction's conditions did not hold.
-    Raced,
-}
-
-impl Input<'_> {
-    pub(super) const fn is_apply(&self) -> bool {
-        matches!(self, Self::Patch(patch) if patch.is_apply())
-    }
-}
-
-impl<'a> WriteRequest<'a> {
-    pub(super) const fn subresource(&self) -> &'a str {
-        match self.part {
-            Part::Main => "",
-            Part::Status => "status",
-            Part::Other(name) => name,
-        }
-    }
-
-    fn may_create(&self, input: &Input<'_>) -> bool {
-        let creates_on_update = || self.address.kind.strategy.creates_on_update();
-        self.part == Part::Main
-            && (input.is_apply() || matches!(input, Input::Replace(_) if creates_on_update()))
-    }
-}
 
 impl Registry {
     /// Runs the pipeline until it has seen the object as the store has it.
@@ -88,7 +35,7 @@ impl Registry {
         }
         let mut current = if is_create { None } else { self.current(address).await? };
         for attempt in 0..ATTEMPTS {
-            if current.is_none() && !is_create && !write.may_create(&input) {
+            if current.is_none() && !is_create && !may_create(write, &input) {
                 return Err(address.not_found());
             }
             let refusal = match Box::pin(self.try_write(write, &mut input, current.as_deref(), attempt)).await
@@ -313,6 +260,9 @@ impl Registry {
         companions.operations.append(&mut charge.operations);
         let namespace_revision = request.late.namespace_revision;
         let (new, old) = objects(request)?;
+        if !write.options.dry_run {
+            new.remove_at(&["metadata", "selfLink"]);
+        }
         if input.is_apply() {
             super::patch::prune_applied(&write.address.kind, new, old)?;
         }
@@ -375,6 +325,12 @@ pub(super) fn check_namespace(address: &Address, object: &mut Object) -> Result<
     Ok(())
 }
 
+fn may_create(write: WriteRequest<'_>, input: &Input<'_>) -> bool {
+    let creates_on_update = || write.address.kind.strategy.creates_on_update();
+    write.part == Part::Main
+        && (input.is_apply() || matches!(input, Input::Replace(_) if creates_on_update()))
+}
+
 fn check_name(address: &Address, input: &Input<'_>, object: &Object) -> Result<(), Status> {
     let (given, wanted) = (object.name(), &address.name);
     if given == wanted || matches!(input, Input::Create(_)) {
@@ -424,25 +380,6 @@ async fn validate(write: WriteRequest<'_>, request: &mut Request<'_>) -> Result<
     let warnings = kind.strategy.warnings(new, old);
     request.warnings.extend(warnings);
     Ok(())
-}
-
-/// The new object of a request, and the old one.
-pub(super) fn objects<'r>(
-    request: &'r mut Request<'_>,
-) -> Result<(&'r mut Object, Option<&'r Object>), Status> {
-    let new = request.object.as_mut().ok_or_else(|| Status::internal("admission returned no object"))?;
-    Ok((new, request.old.as_ref()))
-}
-
-/// The transaction that stores `value` under `key` with its companions, if `condition` holds.
-pub(super) fn put(key: &str, value: &bytes::Bytes, condition: Compare, companions: Companions) -> store::Txn {
-    store::Txn {
-        compare: std::iter::once(condition).chain(companions.compare).collect(),
-        success: std::iter::once(Operation::put(key.to_owned(), value.clone()))
-            .chain(companions.operations)
-            .collect(),
-        failure: Vec::new(),
-    }
 }
 
 fn is_too_large(status: &Status) -> bool {

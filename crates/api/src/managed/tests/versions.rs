@@ -33,7 +33,8 @@ impl Renaming {
     fn apply(&self, live: &Object, step: &Step, version: &str) -> Result<Object, ApplyError> {
         let kind = Version { kinds: self, name: version.to_owned() };
         let identity = Identity { api_version: version.to_owned(), ..by(step.manager, Operation::Apply) };
-        let ownership = Ownership { kind: &kind, reset: FieldSet::default(), now: jiff::Timestamp::UNIX_EPOCH };
+        let ownership =
+            Ownership { kind: &kind, reset: FieldSet::default(), now: jiff::Timestamp::UNIX_EPOCH };
         let (live, config) = (renamed(live, version), renamed(&object(step.config.clone()), version));
         Ok(stored(renamed(&ownership.apply(&live, &config, &identity, step.force)?.object, "v1")))
     }
@@ -46,7 +47,10 @@ impl Typed for Version<'_> {
 
     fn convert(&self, object: &Object, api_version: &str) -> Option<Converted<'_>> {
         assert_eq!((object.api_version(), object.kind()), (self.name.as_str(), "Root"));
-        Some((renamed(object, api_version), Box::new(Version { kinds: self.kinds, name: api_version.to_owned() })))
+        Some((
+            renamed(object, api_version),
+            Box::new(Version { kinds: self.kinds, name: api_version.to_owned() }),
+        ))
     }
 }
 
@@ -70,7 +74,8 @@ struct Step {
 
 /// An object with some of these fields.
 fn some_of(fields: Vec<(&'static str, BoxedStrategy<Value>)>) -> BoxedStrategy<Value> {
-    let optional = |(name, value): (&'static str, BoxedStrategy<Value>)| proptest::option::of((Just(name), value));
+    let optional =
+        |(name, value): (&'static str, BoxedStrategy<Value>)| proptest::option::of((Just(name), value));
     let fields: Vec<_> = fields.into_iter().map(optional).collect();
     fields.prop_map(|fields| fields.into_iter().flatten().collect()).boxed()
 }
@@ -88,12 +93,19 @@ fn step() -> impl Strategy<Value = Step> {
         names.into_iter().zip(items).map(named).collect()
     });
     let zones = names().prop_map(Value::from).boxed();
-    let spec = some_of(vec![("selector", map()), ("raw", map()), ("zones", zones), ("containers", containers.boxed())]);
-    let config = (some_of(vec![("spec", spec)]), some_of(vec![("labels", map())])).prop_map(|(mut config, metadata)| {
-        config["metadata"] = metadata;
-        config["metadata"]["name"] = "n".into();
-        config
-    });
+    let spec = some_of(vec![
+        ("selector", map()),
+        ("raw", map()),
+        ("zones", zones),
+        ("containers", containers.boxed()),
+    ]);
+    let config = (some_of(vec![("spec", spec)]), some_of(vec![("labels", map())])).prop_map(
+        |(mut config, metadata)| {
+            config["metadata"] = metadata;
+            config["metadata"]["name"] = "n".into();
+            config
+        },
+    );
     (prop::sample::select(vec!["a", "b", "c"]), prop::sample::select(vec!["v1", "v2"]), any::<bool>(), config)
         .prop_map(|(manager, version, force, config)| Step { manager, version, force, config })
 }

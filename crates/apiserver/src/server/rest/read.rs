@@ -68,8 +68,7 @@ impl Rest {
         target: Target,
     ) -> Result<Response<HttpResponse>, Status> {
         if asked.accept.media == MediaType::Yaml {
-            let accepted =
-                format!("{JSON}, {JSON};stream=watch, {}, {}", protobuf::MEDIA_TYPE, protobuf::STREAM);
+            let accepted = format!("{JSON};stream=watch, {}", protobuf::STREAM);
             let message = format!("only the following media types are accepted: {accepted}");
             return Err(Status::new(api::Reason::NotAcceptable, message));
         }
