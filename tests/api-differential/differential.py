@@ -21,6 +21,7 @@ from cases import fixed_cases
 from catalog import Catalog
 from corpus import REPOSITORY, crds_in_use, isolated, read_manifests
 from definitions import install
+from departures import DEPARTURES
 from harness.api import Object
 from harness.commands import run, say
 from harness.control_plane import API_SERVER, STOCK, STOCK_TOOLS, ControlPlane
@@ -91,7 +92,7 @@ def start_servers(plane: ControlPlane, arguments: argparse.Namespace, webhooks: 
     else:
         plane.start_server(1, off)
     constants = {WEBHOOK: webhooks.url, CA_BUNDLE: base64.b64encode(plane.authority.certificate.read_bytes()).decode()}
-    return Lockstep(plane.api(STOCK), plane.api(1), constants, SKEWS if is_1_34(stock) else [])
+    return Lockstep(plane.api(STOCK), plane.api(1), constants, DEPARTURES + (SKEWS if is_1_34(stock) else []))
 
 
 def install_crds(lockstep: Lockstep, pool: ThreadPoolExecutor, crds: list[Object], report: Report) -> Iterator[Object]:

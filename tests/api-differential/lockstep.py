@@ -21,7 +21,7 @@ class Result:
     scenario: Scenario
     is_accepted: bool
     difference: Difference | None
-    # Whether an entry of the table in skew.py has explained a difference.
+    # Whether an entry of skew.py or departures.py has explained a difference.
     is_skewed: bool
 
     @property

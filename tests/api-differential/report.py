@@ -14,7 +14,7 @@ COLUMNS = {
     Outcome.REFUSED: "refused only here",
 }
 OTHER = "other code or wording"
-HEADINGS = ["requests", "stock accepts", "stored differently", "accepted only here", "refused only here", OTHER, "1.34"]
+HEADINGS = ["requests", "stock accepts", "stored differently", "accepted only here", "refused only here", OTHER, "known"]
 LONGEST_LINE = 1500
 
 
@@ -33,7 +33,7 @@ class Report:
             mode = result.scenario.mode
             mode = "manifests" if result.step.is_setup and mode in EXOTIC_MODES else mode
             counts = self.counts[mode]
-            counts.update({"requests": 1, "stock accepts": int(result.is_accepted), "1.34": int(result.is_skewed)})
+            counts.update({"requests": 1, "stock accepts": int(result.is_accepted), "known": int(result.is_skewed)})
             if signature := key(result):
                 outcome = signature[0]
                 counts[COLUMNS.get(outcome, OTHER)] += 1
