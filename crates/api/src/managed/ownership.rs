@@ -43,8 +43,9 @@ impl<'a> Ownership<'a> {
         if let Some(kept) = kept
             && own.is_same()
             && given.as_ref().is_none_or(|given| given == kept)
+            && kept.as_array().into_iter().flatten().all(|entry| entry["apiVersion"] == *identity.api_version)
         {
-            // It changes neither fields nor owners.
+            // It changes neither fields nor owners, and no owner's version can have been removed.
             new.set_at(&MANAGED_FIELDS, given.unwrap_or_else(|| kept.clone()));
             return;
         }
