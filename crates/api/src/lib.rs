@@ -2,8 +2,8 @@
 //! quantities, selectors, patches, schemas, `Status` errors, field errors.
 //!
 //! Layers, lowest first: `delta`, `duration`, `field`, `json`, `jsonpath`, `names`, `nesting`, `quantity`,
-//! `regexp`, `schedule`, `selector`, `text`, `time`, `object`, `pod_resources`, `status`, `quota`, `schema`,
-//! `managed`, `patch`, `protobuf`.
+//! `regexp`, `release`, `schedule`, `selector`, `text`, `time`, `object`, `pod_resources`, `status`, `quota`,
+//! `schema`, `managed`, `patch`, `protobuf`.
 //!
 //! This crate knows no concrete kind's rules, no clock, no transport. Start
 //! reading in [`object`] for what travels through the system, then [`schema`]

@@ -27,7 +27,7 @@ pub mod service_allocator;
 mod store_quota;
 mod table;
 mod update;
-pub(crate) mod versions;
+mod versions;
 mod view;
 mod virtual_resource;
 mod watch;

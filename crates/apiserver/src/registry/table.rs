@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use resources::Descriptor;
 use serde_json::{Value, json};
 
+use crate::storage::stored::version::{decode_listed, needs_conversion};
 use crate::storage::stored::{Stored, TableCells};
 
 /// Stands for the age in cached cells; JSON never contains it unescaped.
@@ -97,8 +98,8 @@ impl Tables<'_> {
     }
 
     pub(super) fn append_row(&self, out: &mut Vec<u8>, stored: &Stored) -> Result<(), Status> {
-        if super::versions::needs_conversion(self.kind, stored) {
-            let object = super::versions::decode_listed(self.kind, stored)?;
+        if needs_conversion(self.kind, stored) {
+            let object = decode_listed(self.kind, stored).map_err(|error| super::corrupt(&error))?;
             return serde_json::to_writer(out, &self.row(object)).map_err(Status::internal);
         }
         out.extend_from_slice(b"{\"cells\":");

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use resources::Descriptor;
 
 use super::{Registry, corrupt, limits};
+use crate::storage::stored::version::{decode_listed, needs_conversion};
 use crate::storage::stored::{self, FORM, Stored};
 
 impl Registry {
@@ -82,24 +83,8 @@ impl Registry {
     /// An object that cannot be read.
     pub fn present(&self, kind: &Descriptor, stored: &Stored) -> Result<Bytes, Status> {
         if needs_conversion(kind, stored) {
-            return Ok(decode_listed(kind, stored)?.to_vec().into());
+            return Ok(decode_listed(kind, stored).map_err(|error| corrupt(&error))?.to_vec().into());
         }
         Ok(stored.json.clone())
     }
-}
-
-/// Decodes into the kind's version an object that any conversion webhook has converted already.
-pub(crate) fn decode_listed(kind: &Descriptor, stored: &Stored) -> Result<Object, Status> {
-    let mut object = stored.object().map_err(|error| corrupt(&error))?;
-    if needs_conversion(kind, stored) {
-        kind.strategy.default_stored(&mut object);
-        kind.strategy.from_stored(&mut object);
-    }
-    Ok(object)
-}
-
-/// Whether an object has to be shown otherwise than it is stored.
-pub(super) fn needs_conversion(kind: &Descriptor, stored: &Stored) -> bool {
-    let is_current = kind.strategy.form().is_some_and(|form| stored.field(FORM) == Some(form));
-    kind.strategy.converts() && !is_current
 }

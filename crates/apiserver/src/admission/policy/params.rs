@@ -61,7 +61,9 @@ pub(super) async fn collect(
     }
     let found = converter.stored(kind, found).await.map_err(|status| status.message)?;
     let read = |stored: &Arc<crate::storage::stored::Stored>| {
-        crate::registry::versions::decode_listed(kind, stored).map(Some).map_err(|status| status.message)
+        crate::storage::stored::version::decode_listed(kind, stored)
+            .map(Some)
+            .map_err(|error| error.to_string())
     };
     found.iter().map(read).collect()
 }

@@ -8,6 +8,7 @@
 pub(crate) mod outline;
 mod packed;
 pub(crate) mod reader;
+pub(crate) mod version;
 
 use std::sync::{Arc, OnceLock, Weak};
 
