@@ -149,7 +149,11 @@ async fn applies_and_edits() {
     let same = kubectl.edit("true", &["deploy", "web"]).await;
     assert_eq!((same.success, same.stderr.as_str()), (true, "Edit cancelled, no changes made.\n"));
     let wrong = kubectl.edit("sed -i s/replicas:/replicaz:/", &["deploy", "web"]).await;
-    assert!(!wrong.success && wrong.stderr.contains(r#"unknown field "spec.replicaz""#), "{}", wrong.stderr);
+    assert!(!wrong.success && wrong.stderr.contains(r#""web" is invalid"#), "{}", wrong.stderr);
+    // kubectl writes the causes of a 422 into the copy that it keeps.
+    let copy = wrong.stderr.split_once("stored to \"").and_then(|(_, rest)| rest.split('"').next());
+    let copy = std::fs::read_to_string(copy.expect("the path of a copy")).expect("the copy");
+    assert!(copy.contains(r#"unknown field "spec.replicaz""#), "{copy}");
 
     let stray = "{apiVersion: v1, kind: ConfigMap, metadata: {name: x}, datum: {}}";
     let warned = kubectl.fed(&["apply", "--validate=warn", "-f", "-"], stray).await;
