@@ -7,7 +7,7 @@ use super::FieldSet;
 use crate::{Object, time};
 
 /// Where an object has its entries.
-pub(super) const MANAGED_FIELDS: [&str; 2] = ["metadata", "managedFields"];
+pub const MANAGED_FIELDS: [&str; 2] = ["metadata", "managedFields"];
 
 /// How fields came to be owned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

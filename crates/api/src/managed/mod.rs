@@ -22,7 +22,7 @@ mod validate;
 mod versions;
 
 pub use apply::Applied;
-pub use entry::{Entry, Identity, Operation, decoding_error, ignore_timestamps};
+pub use entry::{Entry, Identity, MANAGED_FIELDS, Operation, decoding_error, ignore_timestamps};
 pub use error::{ApplyError, Conflict};
 pub use overlay::{OverlayError, overlay};
 pub use ownership::Ownership;

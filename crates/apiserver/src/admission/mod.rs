@@ -50,6 +50,7 @@ mod webhook;
 
 use std::collections::BTreeMap;
 
+use api::managed::MANAGED_FIELDS;
 use api::{Object, Status};
 use futures::future::BoxFuture;
 use resources::Descriptor;
@@ -144,11 +145,10 @@ impl Request<'_> {
 
     /// Undoes a change that has left the `managedFields` of `changed` undecodable.
     fn restore_managed_fields(&self, changed: &mut Object) {
-        const PATH: &[&str] = &["metadata", "managedFields"];
         let Some(error) = api::managed::decoding_error(changed) else { return };
-        changed.remove_at(PATH);
-        if let Some(before) = self.object.as_ref().and_then(|before| before.at(PATH)) {
-            changed.set_at(PATH, before.clone());
+        changed.remove_at(&MANAGED_FIELDS);
+        if let Some(before) = self.object.as_ref().and_then(|before| before.at(&MANAGED_FIELDS)) {
+            changed.set_at(&MANAGED_FIELDS, before.clone());
         }
         warnings::add(&[format!(
             ".metadata.managedFields was in an invalid state after admission; this could be caused by an \

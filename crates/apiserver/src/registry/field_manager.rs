@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use api::managed::{ApplyError, Converted, FieldSet, Identity, Operation, Ownership, Typed};
+use api::managed::{ApplyError, Converted, FieldSet, Identity, MANAGED_FIELDS, Operation, Ownership, Typed};
 use api::schema::{Schema, StructId};
 use api::{Object, Reason, Status};
 use parking_lot::RwLock;
@@ -12,7 +12,6 @@ use resources::{Descriptor, Part};
 use super::Registry;
 use super::write_request::{FieldManagement, WriteRequest};
 
-pub(super) const MANAGED_FIELDS: [&str; 2] = ["metadata", "managedFields"];
 /// The longest name of a manager in bytes, as upstream.
 const MAX_MANAGER: usize = 128;
 

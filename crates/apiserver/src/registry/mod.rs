@@ -62,6 +62,7 @@ pub use table::{IncludeObject, MetaVersion};
 pub use view::{Shape, View};
 pub use virtual_resource::VirtualResource;
 pub use watch::{Watch, WatchBatch, WatchItem, WatchQuery};
+pub(crate) use write::check_namespace;
 pub use write_request::{FieldManagement, UpdateOptions};
 
 /// Tries of a write that does not name a resource version. Each lost race is another writer's

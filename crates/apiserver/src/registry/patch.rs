@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::managed::validate_config;
+use api::managed::{MANAGED_FIELDS, validate_config};
 use api::patch::{PatchError, apply_strategic_merge_patch, json_patch, merge_patch};
 use api::{FieldError, Object, Path, Reason, Status};
 use resources::Descriptor;
@@ -110,7 +110,7 @@ impl<'a> Patch<'a> {
                 config.kind()
             )));
         }
-        if config.at(&["metadata", "managedFields"]).is_some_and(Value::is_array) {
+        if config.at(&MANAGED_FIELDS).is_some_and(Value::is_array) {
             return Err(Status::bad_request("metadata.managedFields must be nil"));
         }
         // Or `1.0` would count as a change of the stored `1`.

@@ -4,11 +4,10 @@
 
 use std::sync::Arc;
 
-use api::managed::ignore_timestamps;
+use api::managed::{MANAGED_FIELDS, ignore_timestamps};
 use api::{Object, Reason, Status};
 use resources::{Descriptor, Part, kinds};
 
-use super::field_manager::MANAGED_FIELDS;
 use super::input::Input;
 use super::scale::ScaleView;
 use super::write_request::{Outcome, WriteRequest, objects};
@@ -312,7 +311,7 @@ impl Registry {
 }
 
 /// Makes the object's namespace that of the URL. A cluster-scoped object loses its own.
-pub(super) fn check_namespace(address: &Address, object: &mut Object) -> Result<(), Status> {
+pub(crate) fn check_namespace(address: &Address, object: &mut Object) -> Result<(), Status> {
     if !address.kind.namespaced {
         object.remove_at(&["metadata", "namespace"]);
     } else if object.namespace().is_empty() {

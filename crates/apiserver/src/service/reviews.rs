@@ -80,15 +80,7 @@ impl ApiService {
         mut review: Object,
         dry_run: bool,
     ) -> Result<Object, Status> {
-        if !address.kind.namespaced {
-            review.remove_at(&["metadata", "namespace"]);
-        } else if review.namespace().is_empty() {
-            review.set_at(&["metadata", "namespace"], address.namespace.as_str());
-        } else if review.namespace() != address.namespace {
-            return Err(Status::bad_request(
-                "the namespace of the provided object does not match the namespace sent on the request",
-            ));
-        }
+        crate::registry::check_namespace(address, &mut review)?;
         let address = Address { name: review.name().to_owned(), ..address.clone() };
         let (review, warnings) = self.registry().admit_part(caller, &address, "", review, dry_run).await?;
         crate::request::warnings::add(&warnings);
