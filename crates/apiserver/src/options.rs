@@ -50,7 +50,7 @@ pub struct ServerOptions {
     pub(crate) history_secrets: bool,
 }
 
-/// What writes the endpoints of the `kubernetes` Service.
+/// The reconciler of the `kubernetes` Service's Endpoints: `--endpoint-reconciler-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EndpointReconciler {
     Lease,

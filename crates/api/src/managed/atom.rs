@@ -59,7 +59,7 @@ impl<'s> Place<'s> {
         }
     }
 
-    /// What the value consists of, even if it is an atomic map or struct.
+    /// The atom of the value, with an atomic map or struct treated as granular.
     pub(super) fn granular(self, schema: &'s Schema) -> Atom<'s> {
         match (self.shape, self.list_type) {
             (Shape::Struct(id), _) => Atom::Struct(schema.get(*id)),

@@ -109,7 +109,7 @@ impl<'a> Ownership<'a> {
         kind.without_reset_fields(fields).without_trees(&self.reset)
     }
 
-    /// What a write changes that somebody can own.
+    /// The fields that a write adds, modifies and removes, without the reset fields.
     pub(super) fn compare(
         &self,
         kind: &dyn Typed,

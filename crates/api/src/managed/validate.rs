@@ -16,7 +16,7 @@ const MAX_ERRORS: usize = 100;
 /// can be told apart. A null is valid for every type.
 ///
 /// # Errors
-/// What is wrong, with the path of each value.
+/// The validation errors, each with its field path.
 pub fn validate_config(schema: &Schema, root: StructId, config: &Object) -> Result<(), String> {
     let mut check = Check { schema, path: Vec::new(), errors: Vec::new() };
     check.entries(Place::of(&Shape::Struct(root)), config.as_map());

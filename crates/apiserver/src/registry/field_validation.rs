@@ -6,7 +6,7 @@ use crate::request::warnings::MAX_FIELD_ERRORS;
 
 const YAML_HEADING: &str = "yaml: unmarshal errors:";
 
-/// What happens to fields that the kind does not have.
+/// The `fieldValidation` parameter, for unknown and duplicate fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldValidation {
     /// They are dropped.

@@ -1,4 +1,4 @@
-//! What the verbs of the write pipeline differ in.
+//! The input of the write pipeline: a request body, a patch or a transform.
 
 use api::{Object, Status};
 

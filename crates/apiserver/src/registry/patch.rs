@@ -16,7 +16,7 @@ use crate::request::warnings::MAX_FIELD_ERRORS;
 /// How much of a patch an error repeats, in bytes.
 const MAX_SHOWN: usize = 1024;
 
-/// What has to be checked of a patch's result before anything else.
+/// A check of the patched object that runs before admission.
 pub type Guard<'a> = &'a (dyn Fn(&Object) -> Result<(), Status> + Send + Sync);
 
 /// The body of a PATCH.

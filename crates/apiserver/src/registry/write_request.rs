@@ -1,4 +1,4 @@
-//! What the steps of the write pipeline share: the request, its options and its outcome.
+//! The request, the options and the outcome of the write pipeline.
 
 use api::{Object, Status};
 use resources::Part;
@@ -9,7 +9,7 @@ use crate::admission::Request;
 use crate::filters::authz::UpdateAuthorizer;
 use crate::request::{Address, Caller};
 
-/// What a write does to the owners.
+/// How a write updates `managedFields`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldManagement {
     /// The writer owns what it changes.
@@ -28,9 +28,9 @@ pub enum FieldManagement {
 pub struct UpdateOptions {
     /// Everything but the store.
     pub dry_run: bool,
-    /// What happens to unknown fields in a patch's result.
+    /// Field validation of the patched object.
     pub field_validation: FieldValidation,
-    /// What happens to the owners of fields.
+    /// How `managedFields` is updated.
     pub owners: FieldManagement,
     /// Whether admission has seen the request, in another form.
     pub is_admitted: bool,
