@@ -243,7 +243,8 @@ async fn a_watch_gives_its_seat_back_and_who_leaves_does_not_wait() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_takes_too_long_is_ended_and_frees_its_seat() {
-    let (plane, admin) = tight(&["--request-timeout=2s"]).await;
+    // The holder must keep its seat through a scrape and a whole request, on a busy machine too.
+    let (plane, admin) = tight(&["--request-timeout=8s"]).await;
     let jane = user(&plane, "jane", &[]);
     let mut holder = stuck(&plane, "jane").await;
     let running = "apiserver_flowcontrol_current_executing_requests";
@@ -264,7 +265,7 @@ async fn a_request_that_takes_too_long_is_ended_and_frees_its_seat() {
     // A watch goes on.
     let path = format!("{MAPS}?watch=true");
     let mut watch = jane.open(Method::GET, &path, &[], "").await.expect("opens").into_body();
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(Duration::from_secs(9)).await;
     made(&admin, MAPS, &json!({"metadata": {"name": "late"}})).await;
     let mut seen = String::new();
     while !seen.contains("late") {
