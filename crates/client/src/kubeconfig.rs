@@ -158,6 +158,25 @@ pub struct User {
     pub other: serde_json::Map<String, Value>,
 }
 
+impl User {
+    /// The client certificate and its key, if both are given.
+    ///
+    /// # Errors
+    /// Inline data that is not base64.
+    pub fn identity(&self) -> Result<Option<(Material, Material)>, KubeconfigError> {
+        let certificate =
+            material("client-certificate-data", &self.client_certificate, &self.client_certificate_data)?;
+        Ok(certificate.zip(material("client-key-data", &self.client_key, &self.client_key_data)?))
+    }
+
+    /// The inline token, or else the token file.
+    #[must_use]
+    pub fn bearer_token(&self) -> Option<Material> {
+        let inline = self.token.clone().map(|token| Material::Bytes(token.into_bytes()));
+        inline.or_else(|| self.token_file.clone().map(Material::File))
+    }
+}
+
 impl std::fmt::Debug for User {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // Keys and tokens must not get into logs.
@@ -329,22 +348,15 @@ impl Kubeconfig {
             None if context.user.is_empty() => &anonymous,
             None => return Err(missing("user", &context.user)),
         };
-        let certificate =
-            material("client-certificate-data", &user.client_certificate, &user.client_certificate_data)?;
-        let key = material("client-key-data", &user.client_key, &user.client_key_data)?;
-        let token = match (&user.token, &user.token_file) {
-            (Some(token), _) => Some(Material::Bytes(token.clone().into_bytes())),
-            (None, Some(path)) => Some(Material::File(path.clone())),
-            (None, None) => None,
-        };
+        let identity = user.identity()?;
         Ok(Session {
             server: cluster.server.clone(),
             servers_file: crate::server_list::file(cluster.other.get("extensions")),
             route: cluster.route()?,
             trust: cluster.trust()?,
             server_name: cluster.tls_server_name.clone(),
-            identity: certificate.zip(key),
-            token,
+            identity,
+            token: user.bearer_token(),
             impersonation: user.impersonation.clone(),
             namespace: if context.namespace.is_empty() {
                 "default".into()

@@ -20,7 +20,12 @@ use super::plugin_config::from_value;
 use super::pod_node_selector::NodeSelectors;
 use super::pod_security::Settings as PodSecurity;
 use super::pod_tolerations::Tolerations;
+use super::webhook;
+use crate::egress::credentials::Credentials;
 use crate::options::ServerOptions;
+
+/// Both have the same fields.
+const VERSIONS: [&str; 2] = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1"];
 
 /// What plugins are told.
 #[derive(Default)]
@@ -31,6 +36,8 @@ pub struct Configuration {
     pub(super) node_selectors: NodeSelectors,
     pub(super) tolerations: Tolerations,
     pub(super) default_tolerations: DefaultTolerationSeconds,
+    pub(super) mutating_webhooks: Credentials,
+    pub(super) validating_webhooks: Credentials,
 }
 
 #[derive(Deserialize)]
@@ -66,7 +73,7 @@ impl Configuration {
         let read = || -> anyhow::Result<Self> {
             let file: File = from_value(read_yaml(path)?)?;
             ensure!(
-                file.api_version == "apiserver.config.k8s.io/v1" && file.kind == "AdmissionConfiguration",
+                VERSIONS.contains(&file.api_version.as_str()) && file.kind == "AdmissionConfiguration",
                 "is {} {}, not apiserver.config.k8s.io/v1 AdmissionConfiguration",
                 file.api_version,
                 file.kind
@@ -95,6 +102,8 @@ impl Configuration {
             "EventRateLimit" => self.event_limits = Limits::read(value)?,
             "PodNodeSelector" => self.node_selectors = NodeSelectors::read(value)?,
             "PodTolerationRestriction" => self.tolerations = Tolerations::read(value)?,
+            "MutatingAdmissionWebhook" => self.mutating_webhooks = webhook::config::read(value)?,
+            "ValidatingAdmissionWebhook" => self.validating_webhooks = webhook::config::read(value)?,
             _ => bail!("takes no configuration"),
         }
         Ok(())

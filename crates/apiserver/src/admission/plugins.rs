@@ -209,7 +209,9 @@ const ALL: [(&str, bool, Behind); 41] = [
     (
         "MutatingAdmissionWebhook",
         true,
-        Behind::Plugin(|dependencies| Box::new(Changing(Webhooks::new(dependencies)))),
+        Behind::Configured(|dependencies, configuration| {
+            Box::new(Changing(Webhooks::new(dependencies, &configuration.mutating_webhooks)))
+        }),
     ),
     (
         "ValidatingAdmissionPolicy",
@@ -219,7 +221,9 @@ const ALL: [(&str, bool, Behind); 41] = [
     (
         "ValidatingAdmissionWebhook",
         true,
-        Behind::Plugin(|dependencies| Box::new(Judging(Webhooks::new(dependencies)))),
+        Behind::Configured(|dependencies, configuration| {
+            Box::new(Judging(Webhooks::new(dependencies, &configuration.validating_webhooks)))
+        }),
     ),
     (QUOTA, true, Registry),
     ("AlwaysDeny", false, Behind::Plugin(|_| Box::new(AlwaysDeny))),

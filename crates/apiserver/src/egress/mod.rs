@@ -3,6 +3,7 @@
 //!
 //! Connections are kept, so that a call costs only its own round trip.
 
+pub(crate) mod credentials;
 pub(crate) mod dial;
 pub(crate) mod endpoints;
 mod kubelet;
@@ -33,6 +34,7 @@ use sha2::Digest as _;
 
 use crate::storage::stored::Stored;
 use crate::storage::watch_cache::WatchCache;
+use credentials::Credential;
 use dial::{Attempt, Dialer, first_success};
 use endpoints::{Endpoint, Endpoints};
 
@@ -60,13 +62,16 @@ type Exchange = (Pooled, http::Response<Incoming>);
 
 impl Pooled {
     async fn post(mut self, to: &Destination, body: &Bytes) -> Result<Exchange, String> {
-        let request = Request::post(&to.path)
+        let mut request = Request::post(&to.path)
             .header(header::HOST, to.authority())
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, "kube-apiserver-admission")
             .body(Full::new(body.clone()))
             .map_err(|error| error.to_string())?;
+        if let Some(value) = to.credential.as_ref().and_then(|credential| credential.authorization()) {
+            request.headers_mut().insert(header::AUTHORIZATION, value);
+        }
         let response = self.sender.send(request).await.map_err(|error| chain(&error))?;
         Ok((self, response))
     }
@@ -80,7 +85,7 @@ struct Response {
 }
 
 /// Whom to ask.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub(crate) struct Destination {
     /// Where it is.
     pub(crate) place: EgressTarget,
@@ -88,6 +93,8 @@ pub(crate) struct Destination {
     pub(crate) path: String,
     /// PEM, in base64, of who signed its certificate; empty: the system's roots.
     pub(crate) ca_bundle: String,
+    /// What the API server authenticates with.
+    pub(crate) credential: Option<Arc<Credential>>,
 }
 
 /// Whose certificates are taken.
@@ -126,7 +133,7 @@ impl Destination {
             };
             let path = text(&service["path"]);
             let path = if path.starts_with('/') { path } else { format!("/{path}") };
-            return Ok(Self { place, path: format!("{path}{suffix}"), ca_bundle });
+            return Ok(Self { place, path: format!("{path}{suffix}"), ca_bundle, credential: None });
         }
         // The path may need escaping before it is part of a URI.
         let text = text(&config["url"]);
@@ -141,7 +148,7 @@ impl Destination {
         // envtest registers `https://HOST//path`, which client-go requests as `/path`.
         let path = format!("/{}", target.trim_start_matches('/'));
         let place = EgressTarget::Host(host, port);
-        Ok(Self { place, path: format!("{path}{suffix}"), ca_bundle })
+        Ok(Self { place, path: format!("{path}{suffix}"), ca_bundle, credential: None })
     }
 
     /// The name that the server's certificate must have.
@@ -186,7 +193,9 @@ impl Destination {
 
     /// What tells connections apart.
     fn key(&self) -> (EgressTarget, [u8; 32]) {
-        (self.place.clone(), sha2::Sha256::digest(self.ca_bundle.as_bytes()).into())
+        let user = self.credential.as_ref().map_or("", |credential| &credential.id);
+        let digest = sha2::Sha256::new().chain_update(&self.ca_bundle).chain_update([0]).chain_update(user);
+        (self.place.clone(), digest.finalize().into())
     }
 }
 
@@ -340,8 +349,9 @@ impl EgressClient {
 
     /// A new connection to a webhook.
     async fn connect(&self, to: &Destination, endpoints: &[Endpoint]) -> Result<Pooled, String> {
+        let identity = to.credential.as_ref().and_then(|credential| credential.identity.clone());
         let (endpoint, connection) =
-            self.open_any(to, endpoints, (None, Trust::Verified), to.webhook_alpn()).await?;
+            self.open_any(to, endpoints, (identity, Trust::Verified), to.webhook_alpn()).await?;
         let sender = Sender::handshake(connection).await.map_err(|error| chain(&error))?;
         Ok(Pooled { endpoint, sender })
     }
@@ -383,8 +393,9 @@ impl EgressClient {
                 ))
             }
         };
+        let sources = if identity.is_some() { "caBundle or client certificate" } else { "caBundle" };
         let files = ClientFiles { trust, identity, server_name: None };
-        let tls = &TlsConfig::load(&files).map_err(|error| format!("caBundle: {error}"))?;
+        let tls = &TlsConfig::load(&files).map_err(|error| format!("{sources}: {error}"))?;
         let dialer = Dialer { cache: &self.cache, kubelets: &self.kubelets, is_proxy: false };
         let mut attempts: Vec<Attempt<'_, (Endpoint, Connection)>> = Vec::new();
         for endpoint in endpoints {

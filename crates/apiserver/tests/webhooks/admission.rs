@@ -326,3 +326,34 @@ async fn the_server_restarts_although_a_webhook_and_a_policy_refuse_everything()
         200
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_webhook_plugin_presents_the_credentials_of_its_own_kubeconfig() {
+    let server = Server::start(|_, _| json!({"allowed": true})).await;
+    let file = |name: &str| server.folder.path().join(name);
+    let write = |name: &str, text: String| std::fs::write(file(name), text).expect("writes");
+    let user = json!({"tokenFile": "token", "client-certificate": "client.crt", "client-key": "client.key"});
+    write("token", "first\n".to_owned());
+    write("kubeconfig", json!({"users": [{"name": "*", "user": user}]}).to_string());
+    let configuration = json!({"apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "WebhookAdmissionConfiguration", "kubeConfigFile": file("kubeconfig")});
+    let plugins = json!([{"name": "MutatingAdmissionWebhook", "configuration": configuration}]);
+    let admission = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": plugins});
+    write("admission", admission.to_string());
+    let flag = format!("--admission-control-config-file={}", file("admission").display());
+    let plane = ControlPlane::start_with(|_| vec![flag]).await.expect("control plane");
+    let rest = plane.rest().expect("client");
+    register(&rest, MUTATING, "m", vec![webhook(&server, "m", "/mutate", json!({}))]).await;
+    register(&rest, VALIDATING, "v", vec![webhook(&server, "v", "/validate", json!({}))]).await;
+    for token in ["first", "second"] {
+        write("token", format!("{token}\n"));
+        server.hook.credentials.lock().clear();
+        assert_eq!(rest.post(MAPS, &map(token)).await.expect("answers").code, 201);
+        let seen = server.hook.credentials.lock().clone();
+        let expected = [
+            ("/mutate".to_owned(), Some(format!("Bearer {token}")), true),
+            ("/validate".to_owned(), None, false),
+        ];
+        assert_eq!(seen, expected);
+    }
+}

@@ -20,13 +20,18 @@ type Judge = dyn Fn(&str, &Value) -> Value + Send + Sync;
 pub(crate) struct Hook {
     judge: Box<Judge>,
     pub(crate) asked: Mutex<Vec<(String, Value)>>,
+    /// The path and the `Authorization` header of each request, and whether it came with a client certificate.
+    pub(crate) credentials: Mutex<Vec<(String, Option<String>, bool)>>,
 }
 
 impl Service for Hook {
     type Body = Full<Bytes>;
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, _peer: Arc<Peer>) -> Response<Full<Bytes>> {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Arc<Peer>) -> Response<Full<Bytes>> {
         let path = request.uri().path().to_owned();
+        let header =
+            request.headers().get("authorization").map(|value| value.to_str().expect("text").to_owned());
+        self.credentials.lock().push((path.clone(), header, peer.certificates.is_some()));
         let body = request.into_body().collect().await.expect("a body").to_bytes();
         let review: Value = serde_json::from_slice(&body).expect("JSON");
         let asked = &review["request"];
@@ -47,7 +52,8 @@ pub(crate) struct Server {
     pub(crate) ca: String,
     pub(crate) hook: Arc<Hook>,
     shutdown: Shutdown,
-    _folder: tempfile::TempDir,
+    /// Holds `client.crt` and `client.key`, which the server trusts.
+    pub(crate) folder: tempfile::TempDir,
 }
 
 impl Drop for Server {
@@ -65,12 +71,13 @@ impl Server {
         let ca = std::fs::read(folder.path().join("ca.crt")).expect("the CA");
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("listens");
         let port = listener.local_addr().expect("address").port();
-        let hook = Arc::new(Hook { judge: Box::new(judge), asked: Mutex::default() });
+        let hook =
+            Arc::new(Hook { judge: Box::new(judge), asked: Mutex::default(), credentials: Mutex::default() });
         let shutdown = Shutdown::default();
         let serving = serve(listener, tls, Limits::default(), Arc::clone(&hook), shutdown.clone());
         daemon::tasks::spawn("hook", serving);
         let ca = base64::engine::general_purpose::STANDARD.encode(ca);
-        Self { port, ca, hook, shutdown, _folder: folder }
+        Self { port, ca, hook, shutdown, folder }
     }
 
     /// How a client reaches a path of it.
@@ -85,10 +92,11 @@ fn credentials(folder: &Path) -> Arc<ServerTls> {
     let authority = pki.authority(now).expect("an authority");
     pki.ensure("hook", &authority, &Subject::server("hook", vec!["127.0.0.1".to_owned()]), now)
         .expect("a pair");
+    pki.ensure("client", &authority, &Subject::client("kube-apiserver", &[]), now).expect("a pair");
     ServerTls::load(ServerFiles {
         certificate: folder.join("hook.crt"),
         key: folder.join("hook.key"),
-        client_ca: None,
+        client_ca: Some(folder.join("ca.crt")),
         front_proxy_ca: None,
     })
     .expect("loads")

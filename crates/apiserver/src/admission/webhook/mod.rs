@@ -6,6 +6,7 @@
 //! [`Webhooks`], then [`registration`] for whom a webhook wants to see.
 
 mod annotations;
+pub(super) mod config;
 mod registration;
 mod review;
 
@@ -21,6 +22,7 @@ use super::expressions::About;
 use super::matching::namespace_labels;
 use super::metrics::{Step, Timer};
 use super::{Dependencies, Plugin, Request};
+use crate::egress::credentials::Credentials;
 use crate::egress::{Destination, EgressClient};
 use crate::filters::authz::Authorizer;
 use crate::filters::timeout::capped_by_deadline;
@@ -64,6 +66,7 @@ pub(super) struct Webhooks {
     cache: Arc<WatchCache>,
     kinds: Arc<Kinds>,
     outward: Arc<EgressClient>,
+    credentials: Credentials,
     authorizer: Arc<Authorizer>,
     equivalents: Equivalents,
     mutating: Registered,
@@ -74,8 +77,9 @@ pub(super) struct Webhooks {
 type Verdict = Result<review::Answer, Status>;
 
 impl Webhooks {
-    pub(super) fn new(dependencies: &Dependencies) -> Self {
+    pub(super) fn new(dependencies: &Dependencies, credentials: &Credentials) -> Self {
         Self {
+            credentials: credentials.clone(),
             cache: Arc::clone(&dependencies.cache),
             kinds: Arc::clone(&dependencies.kinds),
             outward: Arc::clone(&dependencies.outward),
@@ -116,7 +120,9 @@ impl Webhooks {
             Ok(to) => {
                 let (uid, body) = review::request(request, webhook.version);
                 let seconds = capped_by_deadline(webhook.timeout).as_millis().div_ceil(1000);
-                let to = Destination { path: format!("{}?timeout={seconds}s", to.path), ..to.clone() };
+                let path = format!("{}?timeout={seconds}s", to.path);
+                let to =
+                    Destination { path, credential: self.credentials.find(&to.authority()), ..to.clone() };
                 self.outward
                     .post(&to, body, webhook.timeout)
                     .await
