@@ -258,6 +258,7 @@ async fn a_request_that_takes_too_long_is_ended_and_frees_its_seat() {
     let _ended = tokio::time::timeout(Duration::from_secs(30), reading).await.expect("is answered");
     assert!(answer.starts_with("HTTP/1.1 504"), "{answer}");
     assert!(answer.contains("Timeout: request did not complete within the allotted timeout"), "{answer}");
+    assert!(!answer.contains("\"kind\""), "{answer}");
     eventually("jane's seat is free", || async { metric(&admin, running, JANE).await == Some(0.0) })
         .await
         .expect("free");

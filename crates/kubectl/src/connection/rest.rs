@@ -321,6 +321,10 @@ fn failure(code: StatusCode, content: &[u8]) -> Status {
         404 => Status::no_such_resource(),
         429 => Status::new(Reason::TooManyRequests, text),
         503 => Status::unavailable("the server is currently unable to handle the request"),
+        504 => Status::new(
+            Reason::Timeout,
+            "the server was unable to return a response in the time allotted, but may still be processing the request",
+        ),
         _ => Status::new(Reason::InternalError, format!("the server responded with {code}: {text}")),
     }
 }
@@ -333,6 +337,7 @@ mod tests {
     fn error_responses_become_statuses() {
         let status = Status::not_found("", "pods", "a");
         assert_eq!(failure(StatusCode::NOT_FOUND, &status.to_bytes()), status);
+        assert_eq!(failure(StatusCode::GATEWAY_TIMEOUT, br#"{"code":504}"#).reason, Reason::Timeout);
         assert_eq!(failure(StatusCode::NOT_FOUND, b"404 page not found\n"), Status::no_such_resource());
         assert!(failure(StatusCode::BAD_GATEWAY, b"<html>").message.contains("502 Bad Gateway"));
     }

@@ -110,7 +110,10 @@ impl Rest {
         };
         let answering =
             Box::pin(self.try_answer(request, body, peer, Question { query, parsed, asked, limit }));
-        within(limit, answering).await.unwrap_or_else(failed)
+        match within(limit, async { Ok(answering.await) }).await {
+            Ok(answered) => answered.unwrap_or_else(failed),
+            Err(late) => response::timed_out(&late),
+        }
     }
 
     async fn try_answer(

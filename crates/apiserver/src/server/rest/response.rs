@@ -129,6 +129,17 @@ pub(crate) fn failure_in(media: MediaType, status: &Status) -> Response<HttpResp
     response
 }
 
+/// The answer to a request that ran out of time. As upstream's, its Status has no `kind`, so client-go
+/// tells the user that the request may still be processed.
+pub(super) fn timed_out(status: &Status) -> Response<HttpResponse> {
+    audit::failed(status);
+    let mut body = status.to_json();
+    if let Some(fields) = body.as_object_mut() {
+        fields.retain(|name, _| name != "kind" && name != "apiVersion");
+    }
+    respond(status.code, JSON, full(format!("{body}\n")))
+}
+
 /// The answer to a request for which there is no room, as upstream has it: text.
 pub(crate) fn busy(busy: &Busy) -> Response<HttpResponse> {
     let mut response = text(429, format!("{TOO_MANY}\n"));
