@@ -40,6 +40,8 @@ struct Rule {
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     rules: Vec<Rule>,
+    /// The errors of stored rules that do not compile.
+    compile_errors: Vec<String>,
     properties: BTreeMap<String, Checks>,
     additional: Option<Box<Checks>>,
     items: Option<Box<Checks>>,
@@ -185,15 +187,15 @@ fn compile(rule: &Value, own: &Type, bounds: Option<Bounds<'_>>) -> Result<Compi
 }
 
 /// A rule as it is asked.
-fn ready(rule: &Value, own: &Type, of: &Structural) -> Option<Rule> {
+fn ready(rule: &Value, own: &Type, of: &Structural) -> Result<Rule, String> {
     let compiled = match compile(rule, own, None) {
         Ok(compiled) => compiled,
         // It can be asked all the same.
         Err(Unfit::Message(_, compiled)) => *compiled,
-        Err(Unfit::Rule(_)) => return None,
+        Err(Unfit::Rule(why)) => return Err(why),
     };
     let below = field_path(rule.text("fieldPath"), of, true);
-    Some(Rule {
+    Ok(Rule {
         uses_old: compiled.uses_old(),
         program: compiled.program.0,
         message_program: compiled.message.map(|(program, _)| program),
@@ -217,14 +219,21 @@ impl Checks {
         // A definition whose rules do not compile is refused.
         let own = if rules.expressions.is_empty() { None } else { cel::type_of(types, is_resource) };
         let own = own.unwrap_or(Type::Dyn);
-        let compiled = rules.expressions.iter().filter_map(|rule| ready(rule, &own, types));
+        let (mut compiled, mut compile_errors) = (Vec::new(), Vec::new());
+        for rule in rules.expressions.iter().filter(|rule| !rule.text("rule").trim().is_empty()) {
+            match ready(rule, &own, types) {
+                Ok(rule) => compiled.push(rule),
+                Err(why) => compile_errors.push(format!("rule compile error: {why}")),
+            }
+        }
         let below = |rules: &Structural, types: &Structural| Self::read(rules, types, types.is_embedded);
         let properties = rules.properties.iter();
         let pair = |one: &Option<Option<Box<Structural>>>, other: &Option<Option<Box<Structural>>>| {
             below(one.as_ref()?.as_ref()?, other.as_ref()?.as_ref()?).map(Box::new)
         };
         let found = Self {
-            rules: compiled.collect(),
+            rules: compiled,
+            compile_errors,
             properties: properties
                 .filter_map(|(name, of)| Some((name.clone(), below(of, types.properties.get(name)?)?)))
                 .collect(),
@@ -236,6 +245,7 @@ impl Checks {
             all_of: rules.rules.all_of.iter().filter_map(|of| Self::read(of, types, is_resource)).collect(),
         };
         let is_empty = found.rules.is_empty()
+            && found.compile_errors.is_empty()
             && found.properties.is_empty()
             && found.additional.is_none()
             && found.items.is_none()
@@ -306,6 +316,13 @@ impl Walk {
         // Conversion has changed `apiVersion` in the old object.
         let is_unchanged = !matches!(here.at.as_str(), "apiVersion" | "kind")
             && here.old.map_or(here.is_unchanged, |old| is_unchanged(value, old, here.schema));
+        for why in &checks.compile_errors {
+            // It is ratcheted like a rule that fails.
+            let failures =
+                if is_unchanged { &mut self.failures.ratcheted } else { &mut self.failures.errors };
+            let kind = here.schema.kind.map_or("", api::schema::structural::JsonType::name);
+            failures.push(FieldError::invalid(&path_of(&here.at), kind, why.as_str()));
+        }
         if !checks.rules.is_empty() {
             self.rules(&checks.rules, value, here, is_unchanged);
         }

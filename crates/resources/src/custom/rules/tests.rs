@@ -149,3 +149,17 @@ fn costs_end_it() {
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(found[0].starts_with("spec: Invalid value: \"array\": 'operation cancelled: actual cost limit exceeded': no further validation rules will be run due to call cost exceeds limit for rule: self.all("), "{found:?}");
 }
+
+#[test]
+fn a_stored_rule_that_does_not_compile_refuses_changes_to_its_value() {
+    let schema =
+        definition(json!({"type": "integer", "x-kubernetes-validations": [{"rule": "self.absent()"}]}));
+    for (new, old, errors) in [(1, None, 1), (1, Some(2), 1), (1, Some(1), 0)] {
+        let found = said(&schema, json!(new), old.map(Value::from));
+        assert_eq!(found.len(), errors, "{found:?}");
+        assert!(
+            found.iter().all(|error| error.contains("rule compile error: compilation failed")),
+            "{found:?}"
+        );
+    }
+}
