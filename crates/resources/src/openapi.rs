@@ -38,6 +38,9 @@ pub fn components<'k>(
     for name in SHARED {
         walk.named(&format!("meta/v1.{name}"));
     }
+    for kind in ["Status", "APIResourceList"] {
+        walk.tag(&format!("{META}.{kind}"), "", "v1", kind);
+    }
     let patch = format!("{META}.Patch");
     let text = Texts::of(&patch).and_then(Texts::own);
     walk.schemas.insert(patch, described(text, json!({"type": "object"})));
