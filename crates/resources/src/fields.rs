@@ -1,10 +1,27 @@
 //! Defaulting and semantic comparison of untyped JSON.
 
+use std::collections::HashSet;
+use std::sync::LazyLock;
+
 use api::json::Fields;
+use api::schema::Shape;
 use serde_json::{Map, Value};
 
-/// Fields whose empty value means the opposite of their absence.
-const LABEL_SELECTORS: [&str; 2] = ["labelSelector", "namespaceSelector"];
+/// Names that stand for an optional struct in every built-in type that has a struct or a map of that name.
+/// Such a field is set even if it is empty, as `emptyDir: {}` and `labelSelector: {}` are.
+static OPTIONAL_STRUCTS: LazyLock<HashSet<String>> = LazyLock::new(|| {
+    let schema = crate::tables::schema();
+    let fields = || schema.iter().flat_map(|(_, of)| &of.fields);
+    let is_optional = |field: &api::schema::Field| field.pointer && matches!(field.shape, Shape::Struct(_));
+    let mut names: HashSet<String> =
+        fields().filter(|(_, field)| is_optional(field)).map(|(name, _)| name.clone()).collect();
+    for (name, field) in fields() {
+        if matches!(field.shape, Shape::Struct(_) | Shape::Map(_)) && !is_optional(field) {
+            names.remove(name);
+        }
+    }
+    names
+});
 
 /// Whether a value is absent, or what Go leaves out: equal as upstream's
 /// semantic comparison sees it.
@@ -21,9 +38,11 @@ pub(crate) fn is_empty(value: &Value) -> bool {
 pub(crate) fn same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Object(one), Value::Object(other)) => {
-            LABEL_SELECTORS.iter().all(|key| one.has(key) == other.has(key))
-                && one.iter().all(|(key, value)| same(value, other.field(key)))
-                && other.iter().all(|(key, value)| one.contains_key(key) || is_empty(value))
+            let same_field = |key: &String| {
+                let (one, other) = (one.field(key), other.field(key));
+                same(one, other) && (one.is_object() == other.is_object() || !OPTIONAL_STRUCTS.contains(key))
+            };
+            one.keys().chain(other.keys().filter(|key| !one.contains_key(*key))).all(same_field)
         }
         (Value::Array(one), Value::Array(other)) => {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| same(one, other))

@@ -161,7 +161,7 @@ pub(super) fn claim_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorL
     if bound && let Some(requests) = kept.pointer_mut("/resources/requests/storage") {
         *requests = size(before);
     }
-    if !same(&kept, before) {
+    if !same(&kept, before) || after.has("selector") != before.has("selector") {
         errors.forbidden(&path, FROZEN);
     }
     let (wanted, held) = (quantity(&size(after)), quantity(&size(before)));

@@ -23,6 +23,7 @@ mod feature_gates;
 mod flow_control;
 mod generic;
 mod ingresses;
+mod input_defaults;
 mod job;
 mod limits;
 mod namespace;
@@ -51,6 +52,7 @@ use api::schema::StructId;
 
 use crate::{Descriptor, Strategy};
 
+pub use input_defaults::default_input;
 pub use job::{default_job_labels, release_job_labels};
 pub use status_timestamps::set_status_timestamps;
 

@@ -16,7 +16,14 @@ use api::json::Fields;
 use api::names;
 
 /// `podCIDR` wins a conflict with `podCIDRs`, since older clients know only that field.
-fn prefer_pod_cidr(node: &mut Object) {
+pub(super) fn prefer_pod_cidr(node: &mut Object, old: Option<&Object>) {
+    // A Node that is stored with a conflict keeps the CIDRs that its Pods use.
+    let is_same = |old: &Object| {
+        ["podCIDR", "podCIDRs"].iter().all(|name| node.at(&["spec", name]) == old.at(&["spec", name]))
+    };
+    if old.is_some_and(is_same) {
+        return;
+    }
     let spec = node.field("spec");
     let primary = Value::from(spec.text("podCIDR"));
     if spec.list("podCIDRs").first().is_some_and(|first| *first != primary) {
@@ -48,7 +55,7 @@ impl Strategy for Node {
         // Nodes are configured by files: the field has done nothing for long.
         object.remove_at(&["spec", "configSource"]);
         object.remove_at(&["status", "config"]);
-        prefer_pod_cidr(object);
+        prefer_pod_cidr(object, None);
     }
 
     fn prepare_update(&self, part: Part<'_>, new: &mut Object, old: &Object) {
@@ -58,10 +65,7 @@ impl Strategy for Node {
                 new.remove_at(&path);
             }
         }
-        // A Node that is stored with a conflict keeps the CIDRs that its Pods use.
-        if ["podCIDR", "podCIDRs"].iter().any(|name| new.at(&["spec", name]) != old.at(&["spec", name])) {
-            prefer_pod_cidr(new);
-        }
+        prefer_pod_cidr(new, Some(old));
     }
 
     fn warnings(&self, new: &Object, _old: Option<&Object>) -> Vec<String> {
@@ -110,6 +114,9 @@ impl Strategy for Node {
         if !provider(old).is_empty() && provider(old) != provider(new) {
             let detail = "node updates may not change providerID except from \"\" to valid";
             errors.forbidden(&spec.child("providerID"), detail);
+        }
+        if new.field("spec").text("externalID") != old.field("spec").text("externalID") {
+            errors.forbidden(&spec.child("externalID"), "may not be updated");
         }
         errors
     }

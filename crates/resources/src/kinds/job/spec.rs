@@ -228,6 +228,10 @@ fn take_scheduling(template: &mut Value, from: &Value) {
     for path in TAKEN {
         taken.set_at(path, from.below(path).clone());
     }
+    let affinity = ["spec", "affinity"];
+    if [taken.below(&affinity), from.below(&affinity)].into_iter().all(crate::fields::is_empty) {
+        taken.set_at(&affinity, from.below(&affinity).clone());
+    }
     for list in ["containers", "initContainers"] {
         let others = from.field("spec").list(list);
         let Some(spec) = object_in(taken.as_map_mut(), "spec") else { continue };

@@ -230,6 +230,9 @@ fn gated_placement(rest: &mut Value, before: &Value, path: &Path<'_>, errors: &m
     }
     let mut munged = Value::Object(rest.field("affinity").as_object().cloned().unwrap_or_default());
     copy(&mut munged, before.field("affinity"), &["nodeAffinity"]);
+    if crate::fields::is_empty(&munged) && crate::fields::is_empty(before.field("affinity")) {
+        munged = before.field("affinity").clone();
+    }
     copy(rest, &serde_json::json!({"affinity": munged}), &["affinity"]);
 }
 
