@@ -39,4 +39,5 @@ mod stored_objects;
 mod succession;
 mod volume_restore;
 mod webhooks;
+mod write_details;
 mod write_pipeline;

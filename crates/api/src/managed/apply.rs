@@ -39,6 +39,9 @@ impl Ownership<'_> {
         let shape = Shape::Struct(root);
         let place = Place::of(&shape);
         let mut entries = self.entries_before_apply(live, identity)?;
+        // Read before `reconcile`, which drops an entry whose version does not exist.
+        let last_time =
+            entries.iter().find(|entry| entry.identity.is_same(identity)).and_then(|last| last.time);
         let mut live = live.clone();
         live.remove_at(&MANAGED_FIELDS);
         let mut versions = self.reconcile(&identity.api_version, &live, &mut entries);
@@ -52,11 +55,12 @@ impl Ownership<'_> {
         let last =
             entries.iter().position(|entry| entry.identity.is_same(identity)).map(|at| entries.remove(at));
         if let Some(last) = &last {
-            let mut pruned = prune(&versions, object, last, &applier, &entries)?.into_value();
-            if self.kind.restores_nulls() {
+            object = prune(&versions, object, last, &applier, &entries)?;
+            if self.kind.restores_nulls() && object != live {
+                let mut pruned = object.into_value();
                 restore_nulls(schema, place, &mut pruned, &desired);
+                object = into_object(pruned);
             }
-            object = into_object(pruned);
         }
 
         let mut changes = vec![(&*identity.api_version, self.compare(self.kind, &live, &object)?)];
@@ -90,7 +94,7 @@ impl Ownership<'_> {
 
         applier.fields = applier.fields.difference(&SYSTEM_FIELDS);
         if object == live {
-            applier.time = last.and_then(|last| last.time);
+            applier.time = last_time;
         }
         entries.push(applier);
         entries.retain(|entry| !entry.fields.is_empty());

@@ -111,7 +111,7 @@ impl Registry {
         if options.dry_run {
             return match self.fresh(address).await? {
                 Some(existing) => Err(already_exists(address, object, Some(&existing))),
-                None => Ok(created(object.to_vec().into(), 0)),
+                None => Ok(created(self.show_dry_run(address, object, &value).await?, 0)),
             };
         }
         if object.resource_version().parse::<u64>().is_ok_and(|revision| revision != 0) {

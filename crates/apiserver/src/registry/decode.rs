@@ -84,7 +84,7 @@ pub fn decode(
     }
     let schema = &kind.shape.0;
     let conformed = match body_kind.shape {
-        Some(_) => kind.conform(&mut object),
+        Some(_) => super::empty_lists::conform_keeping(kind, &mut object),
         None => match schema.find(&struct_name(body_kind)) {
             Some(shape) => conform(schema, shape, object.as_map_mut()),
             None => Ok(Conformed::default()),

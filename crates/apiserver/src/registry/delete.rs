@@ -210,15 +210,17 @@ impl Registry {
             Deleted::Later(Written { json, revision, warnings: warnings.clone(), created: false })
         };
         // Watchers see a graceful deletion begin, even if its grace period is zero.
-        let is_graceful = kind.strategy.grace(&old, options.grace_period_seconds) != Grace::None;
-        if is_finished(kind, &new) && (!is_graceful || new == old) {
+        let is_grace_over = old.is_terminating() && old.integer(&GRACE_PERIOD).unwrap_or(0) == 0;
+        let is_graceful =
+            !is_grace_over && kind.strategy.grace(&old, options.grace_period_seconds) != Grace::None;
+        if is_finished(kind, &new) && !is_graceful {
             let removed = self.remove(caller, address, current, options.is_dry_run()).await?;
             return Ok(removed.map(|revision| gone(address, old, revision, warnings)));
         }
-        if options.is_dry_run() {
-            return Ok(Some(later(new.to_vec().into(), 0)));
-        }
         let value = self.encode_value(kind, &new).await?;
+        if options.is_dry_run() {
+            return Ok(Some(later(self.show_dry_run(address, &new, &value).await?, 0)));
+        }
         if current.is_same(&value) {
             return Ok(self.unchanged(address, current).await?.map(|same| later(same.json, same.revision)));
         }
@@ -297,7 +299,7 @@ impl Registry {
         Ok(outcome.succeeded.then_some(outcome.revision))
     }
 
-    /// Deletes every object that a query selects; the JSON of those deleted.
+    /// Deletes every object that a query selects; the JSON of those deleted, as they were listed.
     ///
     /// # Errors
     /// The first deletion that is refused.
@@ -320,8 +322,7 @@ impl Registry {
             // Never another object that has taken the name since the list.
             let pinned = options.clone().with_uid(object.uid());
             match self.delete(caller, &one, &pinned).await {
-                Ok(Deleted::Later(written)) => deleted.push(written.json),
-                Ok(Deleted::Gone(_)) => deleted.push(self.present(&address.kind, object)?),
+                Ok(_) => deleted.push(self.present(&address.kind, object)?),
                 Err(status) if status.reason == Reason::NotFound => {}
                 Err(status) if status.reason == Reason::Conflict && options.preconditions.is_none() => {}
                 Err(status) => return Err(status),

@@ -23,6 +23,7 @@ impl Registry {
         check_namespace(&address, &mut object)?;
         let kind = &address.kind;
         object.remove_at(&["metadata", "resourceVersion"]);
+        super::empty_lists::normalize(kind, &mut object)?;
         kind.strategy.default(&mut object);
         let current = self.fresh(&address).await?;
         let old = match &current {

@@ -10,6 +10,7 @@ mod crds;
 mod create;
 mod decode;
 mod delete;
+mod empty_lists;
 mod field_manager;
 mod field_validation;
 mod import;

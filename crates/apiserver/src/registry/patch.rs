@@ -24,6 +24,8 @@ pub(super) struct Patch<'a> {
     kind: PatchKind,
     bytes: &'a [u8],
     guard: Guard<'a>,
+    /// Whether the last attempt was an apply whose configuration changed no field.
+    pub(super) changed_nothing: bool,
 }
 
 impl<'a> Patch<'a> {
@@ -41,7 +43,7 @@ impl<'a> Patch<'a> {
                 "the body of the request was in an unknown format - accepted media types include: application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml",
             ));
         }
-        Ok(Self { kind, bytes, guard })
+        Ok(Self { kind, bytes, guard, changed_nothing: false })
     }
 
     pub(super) const fn is_apply(&self) -> bool {
@@ -85,7 +87,8 @@ impl<'a> Patch<'a> {
             object.set(field, wanted);
         }
         super::field_manager::keep_reset(&mut object);
-        let found = kind.conform(&mut object).map_err(|error| self.invalid(&error.to_string()))?;
+        let found = super::empty_lists::conform_keeping(kind, &mut object)
+            .map_err(|error| self.invalid(&error.to_string()))?;
         let warnings = mistakes.with_unknown(&found.unknown).judge(validation);
         Ok((object, warnings.map_err(|why| self.invalid(&format!("strict decoding error: {why}")))?))
     }
@@ -137,7 +140,7 @@ impl Registry {
         &self,
         write: WriteRequest<'_>,
         kind: &Arc<Descriptor>,
-        patch: &Patch<'_>,
+        patch: &mut Patch<'_>,
         old: Option<&Object>,
     ) -> Result<(Object, Vec<String>), Status> {
         let validation = write.options.field_validation;
@@ -145,6 +148,8 @@ impl Registry {
             (PatchKind::Apply { force }, _) => {
                 let config = patch.config(kind)?;
                 let mut new = self.apply(write, kind, old, &config, force)?;
+                patch.changed_nothing = super::versions::is_lossy(kind)
+                    && old.is_some_and(|old| differs_only_in_managers(&new, old));
                 conform_applied(kind, &mut new)
                     .map_err(|why| untyped("convert new object", kind, &config, &why))?;
                 if old.is_none() && !new.uid().is_empty() {
@@ -192,6 +197,15 @@ pub(super) fn prune_applied(
         }
     }
     Ok(())
+}
+
+pub(super) fn differs_only_in_managers(new: &Object, old: &Object) -> bool {
+    let [new, old] = [new, old].map(|object| {
+        let mut object = object.clone();
+        object.remove_at(&MANAGED_FIELDS);
+        object
+    });
+    new == old
 }
 
 fn untyped(action: &str, kind: &Descriptor, config: &Object, why: &str) -> Status {

@@ -67,7 +67,7 @@ impl Registry {
         &self,
         write: WriteRequest<'_>,
         current: &Stored,
-        new: &Object,
+        (new, changes_only_managers): (&Object, bool),
         companions: Companions,
     ) -> Result<Outcome, Status> {
         let WriteRequest { caller, address, part, options } = write;
@@ -81,9 +81,12 @@ impl Registry {
             };
             return Ok(updated(new.to_vec().into(), revision));
         }
-        let value = self.encode_value(kind, new).await?;
+        let value = match changes_only_managers {
+            true => self.encode_managers(kind, current, new).await?,
+            false => self.encode_value(kind, new).await?,
+        };
         if options.dry_run {
-            return Ok(updated(new.to_vec().into(), 0));
+            return Ok(updated(self.show_dry_run(address, new, &value).await?, 0));
         }
         if current.is_same(&value) && companions.operations.is_empty() {
             return Ok(self.unchanged(address, current).await?.map_or(Outcome::Raced, Outcome::Written));

@@ -1,12 +1,22 @@
 //! Conversion between the stored form of an object and the version that a request names.
 
+use api::managed::MANAGED_FIELDS;
 use api::{Object, Status};
 use bytes::Bytes;
 use resources::Descriptor;
 
 use super::{Registry, corrupt, limits};
+use crate::request::Address;
 use crate::storage::stored::version::{decode_listed, needs_conversion};
 use crate::storage::stored::{self, FORM, Stored};
+
+/// Whether a round trip through this version of a built-in kind can change an object. One through
+/// `autoscaling/v1` moves the CPU metric to the end.
+pub(super) fn is_lossy(kind: &Descriptor) -> bool {
+    kind.strategy.converts()
+        && kind.strategy.document().is_none()
+        && kind.api_version() != kind.stored_version
+}
 
 impl Registry {
     /// The object's stored form for a change, decoded into the kind's version.
@@ -56,6 +66,24 @@ impl Registry {
         Ok(stored::encode(&converted, &fields))
     }
 
+    /// The value of `current` with the `managedFields` of `new`, without a round trip through `kind`.
+    pub(super) async fn encode_managers(
+        &self,
+        kind: &Descriptor,
+        current: &Stored,
+        new: &Object,
+    ) -> Result<Bytes, Status> {
+        let Some(storage_version) = self.kinds.version_of(kind, &kind.stored_version) else {
+            return self.encode_value(kind, new).await;
+        };
+        let mut object = self.decode_stored(&storage_version, current).await?;
+        match new.at(&MANAGED_FIELDS) {
+            Some(managers) => object.set_at(&MANAGED_FIELDS, managers.clone()),
+            None => drop(object.remove_at(&MANAGED_FIELDS)),
+        }
+        self.encode_value(&storage_version, &object).await
+    }
+
     /// The bytes to show for a value just written.
     pub(super) async fn show(
         &self,
@@ -66,6 +94,27 @@ impl Registry {
     ) -> Result<Bytes, Status> {
         let stored = Stored::read(key.as_bytes(), value, revision).map_err(|error| corrupt(&error))?;
         self.show_stored(kind, &stored).await
+    }
+
+    /// The bytes to show for a dry run: `object` as it would be read back from `value`. Clients compare
+    /// them with the stored object to decide whether a write would change it.
+    pub(super) async fn show_dry_run(
+        &self,
+        address: &Address,
+        object: &Object,
+        value: &Bytes,
+    ) -> Result<Bytes, Status> {
+        if !address.kind.strategy.converts() {
+            return Ok(object.to_vec().into());
+        }
+        let stored = Stored::read(address.key().as_bytes(), value, 0).map_err(|error| corrupt(&error))?;
+        let mut shown = self.decode_stored(&address.kind, &stored).await?;
+        let version = ["metadata", "resourceVersion"];
+        match object.at(&version) {
+            Some(given) => shown.set_at(&version, given.clone()),
+            None => drop(shown.remove_at(&version)),
+        }
+        Ok(shown.to_vec().into())
     }
 
     /// The bytes to show for an object as the store has it.

@@ -11,7 +11,7 @@ use resources::{Descriptor, Part, kinds};
 use super::input::Input;
 use super::scale::ScaleView;
 use super::write_request::{Outcome, WriteRequest, objects};
-use super::{ATTEMPTS, Companions, Registry, Written, create, owners, update};
+use super::{ATTEMPTS, Companions, Registry, Written, create, empty_lists, owners, update};
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::request::Address;
 use crate::request::blocking::checkpoint;
@@ -68,6 +68,7 @@ impl Registry {
         let inherits_labels = kinds::default_job_labels(body_kind, &mut new);
         if !input.is_apply() {
             self.manage_fields(write, body_kind, old.as_ref(), &mut new);
+            empty_lists::normalize(body_kind, &mut new)?;
         }
         let name = if old.is_some() { &write.address.name } else { new.name() }.to_owned();
         let mut request = admission_request(write, &name, new, old);
@@ -155,6 +156,7 @@ impl Registry {
             warnings.extend(owners::deduplicate(&mut new, ""));
         }
         kind.strategy.default(&mut new);
+        kinds::default_input(kind, &mut new, old, self.clock.now());
         Ok((new, warnings))
     }
 
@@ -179,6 +181,7 @@ impl Registry {
         input: &Input<'_>,
         request: &mut Request<'_>,
     ) -> Result<Address, Status> {
+        let dry_run = request.dry_run;
         let (new, old) = objects(request)?;
         check_namespace(address, new)?;
         if let Some(old) = old {
@@ -189,7 +192,9 @@ impl Registry {
         if !matches!(input, Input::Create(_)) {
             check_name(address, input, new)?;
             update::parse_resource_version(new)?;
-            new.remove_at(&["metadata", "resourceVersion"]);
+            if !dry_run {
+                new.remove_at(&["metadata", "resourceVersion"]);
+            }
         }
         self.fill_system_fields(address, new)
     }
@@ -269,7 +274,9 @@ impl Registry {
         match current.zip(old) {
             Some((current, old)) => {
                 ignore_timestamps(new, old);
-                self.replace(write, current, new, companions).await
+                let changes_only_managers = matches!(input, Input::Patch(patch) if patch.changed_nothing)
+                    && super::patch::differs_only_in_managers(new, old);
+                self.replace(write, current, (new, changes_only_managers), companions).await
             }
             None => {
                 companions

@@ -169,3 +169,18 @@ async fn an_apply_to_the_status_owns_no_metadata() {
     let stored = expect(&apply(&rest, path, "user", &whole).await, 200);
     assert_eq!((stored["metadata"].get("labels"), &stored["status"]), (None, &whole["status"]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_answers_with_what_the_storage_version_would_keep() {
+    let (_plane, rest) = plane().await;
+    // Without a webhook, `old` has no place in v2.
+    define(&rest, &json!({"strategy": "None"}), true).await;
+    let spec = |a: &str| json!({"a": a, "old": "x"});
+    let tried = expect(&apply_spec(&rest, "v1", "m&dryRun=All", spec("1")).await, 201);
+    assert_eq!((&tried["spec"], tried["metadata"].get("resourceVersion")), (&json!({"a": "1"}), None));
+    let created = expect(&apply_spec(&rest, "v1", "m", spec("1")).await, 201);
+    let tried = expect(&apply_spec(&rest, "v1", "m&dryRun=All", spec("2")).await, 200);
+    assert_eq!(tried["spec"], json!({"a": "2"}));
+    assert_eq!(tried["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
+    assert_eq!(expect(&rest.get("/apis/x.io/v1/things/t").await.unwrap(), 200), created);
+}
