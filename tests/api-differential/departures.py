@@ -1,9 +1,14 @@
 """The differences from every stock version that docs/compatibility.md admits."""
 
+import json
+import re
 from collections.abc import Iterator
 
-from compare import Difference
-from skew import Exchange, Skew, is_bookkeeping
+from compare import Difference, message
+from scenario import ABSENT
+from skew import BUILT_IN, Exchange, Skew, is_bookkeeping
+
+WITHOUT_OMITEMPTY = r"(dataSource(Ref)?\.(f:)?apiGroup|azureFile\.(f:)?secretNamespace|requestPolicy\.(f:)?default)$"
 
 
 def reviews_have_no_managers(exchange: Exchange) -> Iterator[Difference]:
@@ -17,4 +22,47 @@ def divisor_is_omitted(exchange: Exchange) -> Iterator[Difference]:
     yield from (one for one in exchange.differences if found and is_bookkeeping(one))
 
 
-DEPARTURES: list[Skew] = [reviews_have_no_managers, divisor_is_omitted]
+def nothing_is_created_terminating(exchange: Exchange) -> Iterator[Difference]:
+    fields = ("metadata.deletionTimestamp", "metadata.deletionGracePeriodSeconds")
+    if exchange.stock.code == exchange.corten.code == 201:
+        yield from (one for one in exchange.differences if one.path in fields and one.corten == json.dumps(ABSENT))
+
+
+def null_is_omitted(exchange: Exchange) -> Iterator[Difference]:
+    """Go writes `null` for the few optional fields that lack `omitempty`."""
+    differences = [one for one in exchange.differences if one.corten == json.dumps(ABSENT)]
+    named = [one for one in differences if re.search(WITHOUT_OMITEMPTY, one.path)]
+    found = [one for one in named if one.stock == "null" or (one.stock == "{}" and is_bookkeeping(one))]
+    yield from found
+    yield from (one for one in exchange.differences if found and is_bookkeeping(one))
+
+
+def empty_is_no_change(exchange: Exchange) -> Iterator[Difference]:
+    """Stock counts an empty list or map in place of an absent one as a change, and then stores neither."""
+    if exchange.stock.is_success and re.search(r"(^|, )(add-blank|empty) spec\.", exchange.step.title):
+        if all(is_bookkeeping(one) for one in exchange.differences) and re.match(BUILT_IN, exchange.step.url):
+            yield from exchange.differences
+
+
+def stateful_sets_have_max_unavailable(exchange: Exchange) -> Iterator[Difference]:
+    """See docs/controllers.md. Stock drops the field before it validates it."""
+    if "/statefulsets" in exchange.step.url and "maxUnavailable" in f"{exchange.corten.body}":
+        if any("maxUnavailable" in f"{one.path} {one.corten}" for one in exchange.differences):
+            yield from exchange.differences
+
+
+def bounds_are_not_truncated(exchange: Exchange) -> Iterator[Difference]:
+    """Stock makes 0 of `multipleOf: 0.5` when the value is a whole number, and then refuses that."""
+    if "factor MultipleOf declared for" in message(exchange.stock):
+        yield from exchange.differences
+
+
+DEPARTURES: list[Skew] = [
+    reviews_have_no_managers,
+    divisor_is_omitted,
+    nothing_is_created_terminating,
+    null_is_omitted,
+    empty_is_no_change,
+    stateful_sets_have_max_unavailable,
+    bounds_are_not_truncated,
+]

@@ -88,7 +88,7 @@ def mutations_by_operation(generator: Generator, base: Object) -> list[list[Muta
 def random_write(generator: Generator, base: Object, mutations: list[list[Mutation]]) -> Step:
     pick, kind, url = generator.random.choice, generator.catalog.kind(base), object_url(generator, base)
     verb = pick(VERBS)
-    query = f"?fieldManager={pick('aab' if verb == 'apply' else 'abc')}"
+    query = f"?fieldManager={pick('aab' if verb == 'apply' else 'abc')}" + "&dryRun=All" * generator.chance(0.15)
     force = "&force=true" * generator.chance(0.6)
     if verb == "status" and kind.is_custom and "status" in kind.subresources:
         body = identity(base) | {"status": random_status(generator, kind)}

@@ -20,6 +20,7 @@ GATES_FOR_1_34 = """ContainerRestartRules DRAConsumableCapacity DRADeviceBinding
     ResourceHealthStatus StrictIPCIDRValidation"""
 # Corten has gang scheduling, which 1.36 has off.
 FLAGS_FOR_1_36 = ["--feature-gates=GenericWorkload=true", "--runtime-config=scheduling.k8s.io/v1alpha2=true"]
+BUILT_IN = r"/api/|/apis/(\w+|\w+(\.\w+)?\.k8s\.io)/"
 BUILT_IN_WITHOUT_CLAIMS = r"/api/|/apis/(\w+|(?!resource\.)\w+\.k8s\.io)/"
 
 
@@ -72,7 +73,8 @@ def apply_keeps_emptied_containers(exchange: Exchange) -> Iterator[Difference]:
     elif stock.is_success and corten.is_success:
         found = [one for one in exchange.differences if not is_bookkeeping(one) and is_emptied(exchange, one)]
         yield from found
-        yield from (one for one in exchange.differences if found and is_bookkeeping(one))
+        if found or owns_only_emptied(exchange):
+            yield from (one for one in exchange.differences if is_bookkeeping(one))
 
 
 def slices_separate_counters(exchange: Exchange) -> Iterator[Difference]:
@@ -122,6 +124,23 @@ def is_bookkeeping(one: Difference) -> bool:
 def is_emptied(exchange: Exchange, one: Difference) -> bool:
     paths = prefixes(parsed(one.path)) if one.outcome == Outcome.STORED else []
     return any(lookup(exchange.corten.body, path) in ({}, []) and has_owner(exchange.stock, path) for path in paths)
+
+
+def owns_only_emptied(exchange: Exchange) -> bool:
+    """A conversion webhook drops the null that 1.34 leaves for labels or annotations, and their owner with it."""
+    stock, corten = (owned(answer) for answer in (exchange.stock, exchange.corten))
+    metadata = exchange.corten.body.get("metadata", {})
+    emptied = [f"f:{name}" for name in ("labels", "annotations") if name not in metadata]
+
+    def without_emptied(fields: Object) -> Object:
+        rest = {key: below for key, below in fields.get("f:metadata", {}).items() if below or key not in emptied}
+        return {key: below for key, below in (fields | {"f:metadata": rest}).items() if below or key != "f:metadata"}
+
+    def comparable(sets: dict[str, Object]) -> dict[str, Object]:
+        return {name: rest for name, fields in sets.items() if (rest := without_emptied(fields))}
+
+    is_custom = not re.match(BUILT_IN, exchange.step.url)
+    return is_custom and stock != corten and comparable(stock) == comparable(corten)
 
 
 def is_missing(answer: Answer, path: FieldPath) -> bool:
