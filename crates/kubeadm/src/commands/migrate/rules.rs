@@ -8,6 +8,8 @@ use serde_json::Value;
 
 use super::inventory::{Inventory, Key};
 use super::report::{Outcome, Report};
+use crate::cluster::backup;
+use crate::cluster::configuration::ROTATION_CONFIG_MAP;
 
 const DEFAULTS: (Outcome, &str) =
     (Outcome::Replaced, "default objects, credentials and settings of the control plane");
@@ -29,14 +31,17 @@ const K3S_ADDONS: [&str; 11] = [
     "resource-reader",
     "rolebindings",
 ];
-const CONTROL_PLANE_CONFIG_MAPS: [&str; 7] = [
+const CONTROL_PLANE_CONFIG_MAPS: [&str; 10] = [
     "cluster-dns",
     "cluster-info",
+    backup::NAME,
     "extension-apiserver-authentication",
     "kube-apiserver-legacy-service-account-token-tracking",
     "kubeadm-config",
     "kubeadm-migration",
+    ROTATION_CONFIG_MAP,
     "kubelet-config",
+    client::revocation::CONFIG_MAP,
 ];
 
 /// Reduces `source` to the objects to copy, as they are to be stored.
@@ -152,7 +157,7 @@ fn is_default(key: &Key, object: &Object) -> bool {
         ("", "secrets") => {
             name.starts_with("bootstrap-token-")
                 || name.ends_with(".node-password.k3s")
-                || matches!(name, "k3s-serving" | "kubeadm-certs")
+                || matches!(name, "k3s-serving" | "kubeadm-certs" | backup::NAME)
         }
         ("rbac.authorization.k8s.io", _) => {
             label(object, "kubernetes.io/bootstrapping") == "rbac-defaults" || name.starts_with("kubeadm:")
@@ -257,6 +262,20 @@ mod tests {
             (Key::new(parts[0], parts[1], parts[2], parts[3]), Item { version: "v1".into(), object })
         };
         objects.iter().map(entry).collect()
+    }
+
+    #[test]
+    fn the_report_never_advises_deleting_the_state_of_the_control_plane() {
+        let target = inventory(&[
+            ("/configmaps/kube-system/corten-backup", json!({})),
+            ("/configmaps/kube-system/kubeadm-rotation", json!({})),
+            ("/configmaps/kube-system/revoked-certificates", json!({})),
+            ("/secrets/kube-system/corten-backup", json!({})),
+            ("/secrets/kube-system/dropped", json!({})),
+        ]);
+        let mut report = Report::default();
+        plan(&mut inventory(&[]), &target, true, &mut report);
+        assert_eq!(report.keys(Outcome::Check).map(|key| &key.name).collect::<Vec<_>>(), ["dropped"]);
     }
 
     #[test]
