@@ -107,6 +107,13 @@ fn render(template: Unit, daemon: &Daemon, program: &Path) -> Unit {
             *value = format!("/run/credentials/{}/{flag}", template.name);
         }
     }
+    // Without the disk of its store, an API server would found an empty cluster.
+    let store = daemon.flags.iter().find(|(flag, _)| flag == "data-dir");
+    let template = match store {
+        Some((_, path)) => template
+            .with("[Unit]", &format!("[Unit]\nRequiresMountsFor={}\n", quote(path).replace("$$", "$"))),
+        None => template,
+    };
     // The operator's flags come last, so that they win.
     let start = format!("{} \\\n  ${}\n", command(program, daemon.arguments()), extra_arguments(daemon.name));
     template.with("ExecStart=", &(credentials.concat() + &start))

@@ -47,6 +47,13 @@ fn all_but_the_kubelet_are_hardened_and_only_what_must_has_capabilities() {
 }
 
 #[test]
+fn the_api_server_waits_for_the_disk_of_its_store() {
+    let flags = vec![("data-dir".to_owned(), "/var/lib/corten/store".to_owned())];
+    let text = daemon(&Daemon { name: "kube-apiserver", flags }, Path::new("/x")).text;
+    assert!(text.contains("\n[Unit]\nRequiresMountsFor=/var/lib/corten/store\n"), "{text}");
+}
+
+#[test]
 fn arguments_stay_one_word_and_are_never_expanded() {
     for (argument, expected) in [
         ("--a=b", "--a=b"),
