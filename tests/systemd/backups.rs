@@ -1,4 +1,4 @@
-//! The backups of one host: the default schedule, destinations, keys, and an upgrade.
+//! The backups of one host: the default schedule, destinations, keys, an upgrade, and retention.
 //! With `CORTEN_BACKUPS_SUITE=offsite`, [`crate::offsite`] runs instead.
 
 use anyhow::{Context as _, ensure};
@@ -80,6 +80,43 @@ fn leaves_old_scripts_and_timers_as_they_were(host: &Machine) -> anyhow::Result<
     Ok(())
 }
 
+/// The backup from a clock that was ahead has no record, as if an earlier release had taken it.
+fn rotates_only_its_own_by_revision(host: &Machine) -> anyhow::Result<()> {
+    const FUTURE: &str = "corten-20990101T000000Z.backup";
+    host.run(&format!(
+        "set -e; kubeadm backup --dir /srv/site --keep 2; cd /srv/site; rm -r .catalog; mv corten-* {FUTURE}; \
+         cp {FUTURE} corten-mine.backup; kubeadm backup --dir .; kubeadm backup ./list"
+    ))?;
+    kubectl(host, "create configmap after-jump")?;
+    host.run("kubeadm backup --dir /srv/site --keep 2")?;
+    let output = host.run("kubeadm restore /srv/site --force")?;
+    ensure!(
+        output.contains("The newest backup in /srv/site is corten-") && !output.contains(FUTURE),
+        "{output}"
+    );
+    kubectl(host, "get configmap after-jump")?;
+    let output = host.run("kubeadm backup --dir /srv/site --keep 2")?;
+    ensure!(output.matches("removed").count() == 1 && output.contains(FUTURE), "{output}");
+    let listed = host.run("kubeadm backup list /srv/site")?;
+    ensure!(listed.matches("rotated").count() == 2 && listed.matches("kept").count() == 2, "{listed}");
+    host.run("kubeadm backup verify /srv/site && kubeadm backup verify /srv/site/list")?;
+    host.run("truncate --size=-1 /srv/site/corten-mine.backup")?;
+    ensure!(host.refused("kubeadm backup verify /srv/site")?.contains("failures: 1"));
+    Ok(())
+}
+
+fn spares_another_clusters_backups(host: &Machine) -> anyhow::Result<()> {
+    let before = host.run("ls /srv/site")?;
+    host.run("kubeadm reset --force && kubeadm init")?;
+    host.run("for n in 1 2 3; do kubeadm backup --dir /srv/site --keep 1 || exit; done")?;
+    let after = host.run("ls /srv/site")?;
+    ensure!(before.lines().all(|name| after.contains(name)), "{before}{after}");
+    ensure!(after.lines().count() == before.lines().count() + 1, "{after}");
+    let refusal = host.refused("kubeadm restore /srv/site --force")?;
+    ensure!(refusal.contains("several clusters") && refusal.matches("at revision").count() == 2, "{refusal}");
+    Ok(())
+}
+
 #[test]
 fn backups_are_safe_by_default() -> anyhow::Result<()> {
     if std::env::var_os("CORTEN_BACKUPS_SUITE").is_some() {
@@ -93,5 +130,7 @@ fn backups_are_safe_by_default() -> anyhow::Result<()> {
         .and_then(|()| {
             step("scripts and timers of release 0.2.0", leaves_old_scripts_and_timers_as_they_were(&host))
         })
+        .and_then(|()| step("rotation follows revisions", rotates_only_its_own_by_revision(&host)))
+        .and_then(|()| step("a second cluster in the directory", spares_another_clusters_backups(&host)))
         .inspect_err(|_| eprintln!("{}", host.last_words()))
 }

@@ -127,10 +127,58 @@ impl Site {
         Ok(listing.matches("<Key>").count())
     }
 
-    /// Empty objects that are older than any backup, so that the real ones are on the second page.
+    /// Empty objects that sort before any backup, so that the real ones are on the second page.
     fn add_old_backups(&self) -> anyhow::Result<()> {
         let names = format!("site/corten-2000[0001-{OLD_BACKUPS}].backup");
         self.curl(&["--request", "PUT", "--data", ""], &names).map(drop)
+    }
+
+    /// Another cluster, with the volumes of a migration from k3s and a prefix of its own.
+    fn saves_or_names_foreign_volumes(&mut self) -> anyhow::Result<()> {
+        self.boot(&[7])?;
+        let host = self.host(7)?;
+        host.write("/root/s3", &manual("aws_access_key_id")?)?;
+        host.write("/root/migrated.yaml", include_str!("migrated.yaml"))?;
+        host.run(&format!(
+            "kubeadm init --image-archives {IMAGES} && mkdir /srv/k3s && echo kept > /srv/k3s/file"
+        ))?;
+        wait_long("the Pod is admitted", || kubectl(host, "apply -f /root/migrated.yaml").map(|_| true))?;
+        let output = host.run(&format!("{} 2>&1", manual("--volumes --dir")?.replace("/site", "/edge")))?;
+        for line in ["Saved default/k3s from host7", "leave out the volume anywhere of default/anywhere"] {
+            ensure!(output.contains(line), "{output}");
+        }
+        ensure!(self.record(7)?["skippedVolumes"][0].is_string());
+        let file = host.run("rm -r /srv/k3s && kubeadm restore --volumes >&2 && cat /srv/k3s/file")?;
+        ensure!(file == "kept\n", "{file}");
+        Ok(())
+    }
+
+    fn limits_a_hook(&self) -> anyhow::Result<()> {
+        let host = self.host(7)?;
+        wait_long("the Pod runs", || kubectl(host, "exec tenant -- true").map(|_| true))?;
+        let hang = "annotate pod tenant backup.corten.dev/pre-hook='sleep 9999'";
+        kubectl(host, hang)?;
+        let error = host.refused("kubeadm backup --schedule yearly --max-hook-timeout 1s")?;
+        ensure!(error.contains("exceeded the schedule's --max-hook-timeout of 1s"), "{error}");
+        kubectl(host, "annotate pod tenant backup.corten.dev/pre-hook-")?;
+        host.run("kubeadm backup --schedule minutely --max-hook-timeout 1h")?;
+        kubectl(host, hang).map(drop)
+    }
+
+    fn saves_the_store_beside_a_hook(&mut self) -> anyhow::Result<()> {
+        wait_long("the store is saved while the hook runs", || {
+            Ok(self.record(7)?["error"]
+                .as_str()
+                .is_some_and(|error| error.contains("the previous run has not finished")))
+        })?;
+        self.destroy(7)
+    }
+
+    fn refuses_another_clusters_prefix(&self) -> anyhow::Result<()> {
+        self.host(1)?.write("/root/s3", &manual("aws_access_key_id")?)?;
+        let error = self.host(1)?.refused(&manual("--volumes --dir")?.replace("/site", "/edge"))?;
+        ensure!(error.contains("backups that are not of this cluster"), "{error}");
+        Ok(())
     }
 
     fn start(&mut self) -> anyhow::Result<()> {
@@ -189,7 +237,9 @@ impl Site {
         for line in ["Saved default/data-files-0 from host2", "Saved default/data-postgres-0 from host4"] {
             ensure!(output.contains(line), "{output}");
         }
-        ensure!(self.count("site/corten-")? == 2, "the listing's second page was not read");
+        let listed = host.run("kubeadm backup list")?;
+        ensure!(listed.matches("rotated").count() == 1, "the listing's second page was not read");
+        ensure!(listed.matches("kept: it is empty").count() == OLD_BACKUPS, "foreign objects were deleted");
         let record = self.record(1)?;
         ensure!(record["lastSuccess"]["bytes"].as_u64() > Some(8 << 20), "{record}");
         Ok(())
@@ -197,7 +247,8 @@ impl Site {
 
     fn survives_interruptions(&self) -> anyhow::Result<()> {
         self.interrupt(2, "kubeadm backup", &["bytes)", "Saved default/data-files-0"])?;
-        ensure!(self.count("site/corten-")? == 2);
+        ensure!(self.count("site/.catalog/")? == 2);
+        ensure!(self.run(2, "kubeadm backup list")?.matches("rotated").count() == 2);
         let left = self.kubectl(2, "get secrets -n kube-system -l corten.dev/volume-task -o name")?;
         ensure!(left.is_empty(), "{left}");
         Ok(())
@@ -234,7 +285,6 @@ impl Site {
     fn rebuild(&mut self) -> anyhow::Result<()> {
         let passphrase = self.run(3, "cat /etc/kubernetes/backup-passphrase")?;
         [2, 3, 4].into_iter().try_for_each(|number| self.destroy(number))?;
-        self.add_old_backups()?;
         self.boot(&[5])?;
         let host = self.host(5)?;
         host.write("/root/passphrase", &passphrase)?;
@@ -267,8 +317,27 @@ impl Site {
         Ok(())
     }
 
+    /// The host loses its copy of the repository's password too, so only the passphrase opens the volumes.
+    fn survives_a_deleted_secret(&self) -> anyhow::Result<()> {
+        self.kubectl(5, "delete secret -n kube-system corten-backup")?;
+        self.run(5, "rm /etc/kubernetes/backup-generation.json")?;
+        let output = self.run(5, &manual("--volumes --dir")?)?;
+        ensure!(output.contains("Saved default/data-postgres-0"), "{output}");
+        let verified = self.run(5, "! kubeadm backup verify 2>&1")?;
+        ensure!(
+            verified.contains(&format!("failures: {OLD_BACKUPS}\n")),
+            "more than the empty objects failed"
+        );
+        ensure!(verified.contains("volumes/ opens with the passphrase"), "{verified}");
+        Ok(())
+    }
+
     fn story(&mut self) -> anyhow::Result<()> {
+        step("volumes of k3s are saved, and others are named", self.saves_or_names_foreign_volumes())?;
+        step("the administrator limits hooks", self.limits_a_hook())?;
         step("four hosts run PostgreSQL", self.start())?;
+        step("a hook does not delay the store", self.saves_the_store_beside_a_hook())?;
+        step("another cluster's prefix is refused", self.refuses_another_clusters_prefix())?;
         step("wrong credentials change nothing", self.refuses_wrong_credentials())?;
         step("refused connections, and a listing of two pages", self.schedule_through_faults())?;
         step("an interrupted backup is run again", self.survives_interruptions())?;
@@ -276,7 +345,8 @@ impl Site {
         let rows = self.outlives_the_host_that_set_it().context("the schedule outlives its host")?;
         ensure!(rows.starts_with("9001|"), "{rows}");
         step("a new host restores from the bucket", self.rebuild())?;
-        step("the volumes come back", self.restore_volumes(&rows))
+        step("the volumes come back", self.restore_volumes(&rows))?;
+        step("the Secret is deleted", self.survives_a_deleted_secret())
     }
 }
 

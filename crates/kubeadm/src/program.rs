@@ -35,8 +35,8 @@ enum Command {
     /// Manage the Raft members of the store, one per control plane.
     #[command(subcommand)]
     Members(cli::members::Command),
-    /// Back up the running cluster, or set its backup schedule.
-    Backup(cli::backup::Flags),
+    /// Back up the running cluster, set its backup schedule, or list and verify backups.
+    Backup(Box<cli::backup::Flags>),
     /// Restore a backup on a control plane or a new host, and missing volumes.
     Restore(cli::backup::RestoreFlags),
     /// Copy the objects of a kubeadm or k3s cluster into this one.
@@ -98,7 +98,7 @@ fn run() -> anyhow::Result<()> {
         }
         Command::Token(command) => cli::token::run(command),
         Command::Members(command) => cli::members::run(command),
-        Command::Backup(flags) => cli::backup::run(flags),
+        Command::Backup(flags) => cli::backup::run(*flags),
         Command::Restore(flags) => cli::backup::restore(flags),
         Command::Migrate(flags) => cli::migrate::run(flags),
         Command::Upgrade(command) => cli::upgrade::run(command),

@@ -1,8 +1,9 @@
 //! `kubeadm backup` and `kubeadm restore`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use daemon::{Clock as _, SystemClock};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
@@ -10,25 +11,34 @@ use jiff::Timestamp;
 use super::confirm::ForceFlag;
 use super::{HostFlags, NodeFlags, block_on, say};
 use crate::commands::backup::{
-    self, BackupOptions, Console, Moment, Passphrase, RestoreOptions, S3Options, Source, VolumeOptions,
+    self, BackupOptions, Console, InspectOptions, Moment, Passphrase, RestoreOptions, S3Options, Source,
+    VolumeOptions,
 };
 
 #[derive(Args)]
+// After a flag, and for `help`, a word is the output file, as it was before there were subcommands.
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub(crate) struct Flags {
+    #[command(subcommand)]
+    command: Option<Command>,
     #[command(flatten)]
     host: HostFlags,
     /// Output file, s3://BUCKET/KEY, or - for standard output. Defaults to a timestamped name in --dir.
+    /// For a file named like a subcommand, write ./list.
     file: Option<PathBuf>,
     /// Backup directory, or s3://BUCKET/PREFIX [default: /var/lib/corten/backups; without any flag, the schedule's]
     #[arg(long, value_name = "DIR", conflicts_with = "file")]
     dir: Option<PathBuf>,
-    /// Number of backups to keep in --dir; older ones are deleted.
+    /// Number of backups to keep in --dir. Older ones are deleted if this cluster took them with --keep.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "file")]
     keep: Option<u32>,
     /// Set the cluster's schedule to this systemd calendar expression, such as daily or "Mon 03:00", and
     /// take a backup. Settings that are not given stay as they are.
     #[arg(long, value_name = "WHEN", conflicts_with = "file")]
     schedule: Option<String>,
+    /// With --schedule: the limit for the hook-timeout of any Pod [default: 1h]
+    #[arg(long, value_name = "DURATION", requires = "schedule", value_parser = api::duration::parse_flag)]
+    max_hook_timeout: Option<Duration>,
     /// Remove the cluster's schedule.
     #[arg(long, conflicts_with_all = ["file", "dir", "keep", "schedule", "passphrase_file", "unencrypted", "volumes"])]
     unschedule: bool,
@@ -42,7 +52,7 @@ pub(crate) struct Flags {
     /// Do not encrypt, and include the keys of Secrets in clear. The backup cannot rebuild a lost control plane.
     #[arg(long, conflicts_with = "passphrase_file")]
     unencrypted: bool,
-    /// Also save the local-path volumes of all nodes, with restic.
+    /// Also save the local volumes of all nodes, with restic.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     volumes: Option<bool>,
     #[command(flatten)]
@@ -50,6 +60,29 @@ pub(crate) struct Flags {
     /// Administrator's kubeconfig file.
     #[arg(long, env = "KUBECONFIG", default_value = "/etc/kubernetes/admin.conf", value_name = "FILE")]
     kubeconfig: PathBuf,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// List the backups of a destination, with their clusters and revisions.
+    List(InspectFlags),
+    /// Read and decrypt stored backups, and compare their checksums.
+    #[command(mut_arg("location", |location| location.value_name("FILE|DIR").help(
+        "One backup, or a directory or s3://BUCKET/PREFIX for all of its backups. Defaults to the schedule's"
+    )))]
+    Verify(InspectFlags),
+}
+
+#[derive(Args)]
+struct InspectFlags {
+    /// Directory or s3://BUCKET/PREFIX. Defaults to the schedule's.
+    #[arg(value_name = "DIR")]
+    location: Option<PathBuf>,
+    /// File with the passphrase [default: /etc/kubernetes/backup-passphrase, and the earlier ones beside it]
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    #[command(flatten)]
+    s3: S3Flags,
 }
 
 #[derive(Args)]
@@ -88,10 +121,10 @@ pub(crate) struct RestoreFlags {
 
 #[derive(Args)]
 struct VolumeFlags {
-    /// Bring back the local-path volumes that are missing. Without a file, the store stays as it is.
+    /// Bring back the local volumes that are missing. Without a file, the store stays as it is.
     #[arg(long)]
     volumes: bool,
-    /// Only list the local-path volumes that are missing.
+    /// Only list the local volumes that are missing.
     #[arg(long, conflicts_with_all = ["file", "volumes"])]
     list_volumes: bool,
     /// Restore only the volume of this PersistentVolumeClaim. Repeatable.
@@ -131,8 +164,33 @@ impl S3Flags {
     }
 }
 
+impl InspectFlags {
+    fn options(self) -> InspectOptions {
+        InspectOptions {
+            location: self.location,
+            passphrase_file: self.passphrase_file,
+            s3: self.s3.options(),
+        }
+    }
+}
+
 pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
     let host = flags.host.host()?;
+    match flags.command {
+        Some(Command::List(flags)) => return block_on(backup::list(&host, &flags.options(), &say)),
+        Some(Command::Verify(flags)) => {
+            return block_on(backup::verify_stored(&host, &flags.options(), &say));
+        }
+        None => {}
+    }
+    let warn = |text: &str| eprintln!("warning: {text}");
+    if let Some(word @ ("list" | "ls" | "verify" | "help")) =
+        flags.file.as_deref().and_then(|file| file.to_str())
+    {
+        warn(&format!(
+            "this writes a backup to the file ./{word}; for the subcommands, see kubeadm backup --help"
+        ));
+    }
     let options = BackupOptions {
         file: flags.file,
         directory: flags.dir,
@@ -151,14 +209,14 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
             bar.finish_and_clear();
         }
     };
-    let warn = |text: &str| eprintln!("warning: {text}");
     let console = Console { say: &say, warn: &warn, progress: &progress };
     let outcome = block_on(async {
         let session = client::Session::from_file(&flags.kubeconfig)?;
         if flags.unschedule {
             backup::remove_schedule(&host, &session, &say).await
         } else if let Some(expression) = &flags.schedule {
-            backup::set_schedule(&host, &session, expression, &options, &SystemClock, &console).await
+            let schedule = (expression.as_str(), flags.max_hook_timeout);
+            backup::set_schedule_with(&host, &session, schedule, &options, &SystemClock, &console).await
         } else {
             backup::run(&host, &session, &options, flags.scheduled, &SystemClock, &console).await
         }
@@ -188,7 +246,7 @@ pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
     let (force, replaces_cluster) = (flags.force, flags.replace_cluster);
     let confirm = |question: &crate::commands::members::Question| force.confirm(question);
     block_on(async {
-        let source = Source::fetch(&host, &file, &s3, &say).await?;
+        let source = Source::fetch_with(&host, &file, &s3, options.passphrase.as_ref(), &say).await?;
         if options.passphrase.is_none() {
             options.passphrase = source.host_passphrase(&host)?;
             if options.passphrase.is_some() {

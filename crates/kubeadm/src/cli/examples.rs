@@ -4,10 +4,10 @@ use clap::Command;
 
 const EXAMPLES: &str = include_str!("examples.txt");
 
-/// Gives each command the examples that run it. A command with subcommands shows the first of each.
+/// Gives each command the examples that run it. A command that needs a subcommand shows the first of each.
 pub(crate) fn add(command: Command, path: &str) -> Command {
     let child = |subcommand: &Command| format!("{path} {}", subcommand.get_name());
-    let examples: Vec<&str> = if command.has_subcommands() {
+    let examples: Vec<&str> = if command.is_subcommand_required_set() {
         command.get_subcommands().filter_map(|subcommand| running(&child(subcommand)).next()).collect()
     } else {
         running(path).collect()

@@ -43,6 +43,9 @@ pub(crate) struct Schedule {
     pub(crate) keep: usize,
     pub(crate) volumes: bool,
     pub(crate) unencrypted: bool,
+    /// A duration that no hook may exceed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_hook_timeout: Option<String>,
     /// When the first backup is due.
     pub(crate) first_run: Timestamp,
 }
@@ -105,13 +108,18 @@ struct HostGeneration {
 }
 
 impl Keys {
-    /// New keys. A passphrase that the host has already stays in use.
+    /// Keys for a cluster without the Secret. Those that the host has stay in use: existing backups need them.
     pub(crate) fn generate(host: &Host) -> Self {
         let random = || base64::engine::general_purpose::STANDARD.encode(rand::random::<[u8; 24]>());
         let existing = fs::read(passphrase_file(host)).ok();
         let existing = existing.filter(|bytes| bytes.trim_ascii().len() >= SHORTEST_PASSPHRASE);
         let passphrase = existing.unwrap_or_else(|| (random() + "\n").into_bytes());
-        Self { passphrase, generation: 0, restic_password: random(), s3: None }
+        // Without that file, the passphrase adds the new password to the repository.
+        let own = fs::read(host.configuration.join(GENERATION_FILE)).ok();
+        let own = own.and_then(|json| decode::<HostGeneration>(&json, GENERATION_FILE).ok());
+        let (restic_password, generation) =
+            own.map_or_else(|| (random(), 0), |own| (own.restic_password, own.generation));
+        Self { passphrase, generation, restic_password, s3: None }
     }
 
     pub(crate) fn set_passphrase(&mut self, passphrase: Vec<u8>) {
@@ -196,6 +204,18 @@ pub(crate) fn passphrase_file(host: &Host) -> PathBuf {
     host.configuration.join(PASSPHRASE_FILE)
 }
 
+/// The files with the host's passphrase and with those that it replaced, newest first.
+pub(crate) fn passphrase_files(host: &Host) -> Vec<PathBuf> {
+    let (current, prefix) = (passphrase_file(host), format!("{PASSPHRASE_FILE}.before-"));
+    let entries = fs::read_dir(&host.configuration).into_iter().flatten().flatten();
+    let earlier = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+    let mut paths: Vec<PathBuf> = earlier.map(|entry| entry.path()).collect();
+    paths.sort();
+    paths.extend(current.exists().then_some(current));
+    paths.reverse();
+    paths
+}
+
 /// The default destination.
 pub(crate) fn directory(host: &Host) -> PathBuf {
     host.data.with_file_name("backups")
@@ -217,6 +237,7 @@ pub(crate) async fn schedule_default(host: &Host, client: &Client, now: Timestam
         keep: DEFAULT_KEEP,
         volumes: false,
         unencrypted: false,
+        max_hook_timeout: None,
         first_run: calendar::next_elapse(DEFAULT_CALENDAR)?,
     };
     schedule.store(client).await
@@ -304,6 +325,17 @@ mod tests {
         assert!(!foreign.take_newer_passphrase(&host).unwrap());
         restored.set_passphrase(b"changed on another host\n".to_vec());
         assert!(!restored.take_newer_passphrase(&host).unwrap());
+    }
+
+    #[test]
+    fn a_deleted_secret_comes_back_with_the_same_keys() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let mut deleted = Keys::generate(&host);
+        deleted.set_passphrase(b"the second passphrase\n".to_vec());
+        deleted.save_passphrase(&host, fixtures::NOW).unwrap();
+        let content = |keys: Keys| (keys.passphrase, keys.generation, keys.restic_password);
+        assert_eq!(content(Keys::generate(&host)), content(deleted));
     }
 
     #[test]

@@ -5,7 +5,8 @@
 //! manifest, the last one is empty, and the store's backup is in between: so frames cannot be changed,
 //! reordered or cut off unnoticed.
 
-use std::io::{self, Read, Write};
+use std::fs::File;
+use std::io::{self, Read, Seek as _, Write};
 use std::num::NonZeroU32;
 use std::path::Path;
 
@@ -22,6 +23,7 @@ const LARGEST_FRAME: usize = 4 << 20;
 const LONGEST_PASSPHRASE: usize = 4096;
 
 /// The secret that a backup is encrypted with.
+#[derive(Clone)]
 pub struct Passphrase(Vec<u8>);
 
 impl Passphrase {
@@ -31,7 +33,7 @@ impl Passphrase {
     /// The file cannot be read, or is too short or too long.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let mut bytes = Vec::new();
-        std::fs::File::open(path)
+        File::open(path)
             .and_then(|file| file.take(4 * LONGEST_PASSPHRASE as u64).read_to_end(&mut bytes))
             .with_context(|| format!("cannot read the passphrase from {}", path.display()))?;
         Self::parse(bytes).with_context(|| format!("cannot use {}", path.display()))
@@ -91,10 +93,16 @@ impl Cipher {
 
 /// Whether a file is an encrypted backup, of any version.
 pub(super) fn is_encrypted(path: &Path) -> anyhow::Result<bool> {
+    File::open(path)
+        .and_then(|file| is_encrypted_file(&file))
+        .with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Like [`is_encrypted`], for an open file.
+pub(super) fn is_encrypted_file(mut file: &File) -> io::Result<bool> {
     let mut head = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(7).read_to_end(&mut head))
-        .with_context(|| format!("cannot read {}", path.display()))?;
+    file.rewind()?;
+    file.take(7).read_to_end(&mut head)?;
     Ok(head == MAGIC[..7])
 }
 

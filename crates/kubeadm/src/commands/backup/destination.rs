@@ -1,17 +1,19 @@
 //! A directory or a bucket prefix that holds backups.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 
 use super::location::Location;
 use super::s3::Bucket;
 use super::s3_options::S3Options;
-use super::{superfluous, verify};
+use super::{is_backup_name, verify};
 use crate::cluster::backup::S3Access;
+use crate::os::files;
 
 pub(super) struct Destination {
     pub(super) location: Location,
@@ -45,18 +47,56 @@ impl Destination {
         Ok(Self { location, access, backend })
     }
 
-    /// The file names in a subdirectory, which is empty or ends with a slash.
-    pub(super) async fn list(&self, subdirectory: &str) -> anyhow::Result<Vec<String>> {
-        let names = match &self.backend {
-            Backend::Directory(path) => list_directory(&path.join(subdirectory)),
+    /// The files in a subdirectory, which is empty or ends with a slash, and their sizes where known.
+    pub(super) async fn sizes(&self, subdirectory: &str) -> anyhow::Result<BTreeMap<String, Option<u64>>> {
+        let sizes = match &self.backend {
+            // The directory of a bare file name is the empty path.
+            Backend::Directory(path) => list_directory(&Path::new(".").join(path).join(subdirectory)),
             Backend::Bucket(bucket, prefix) => bucket.list(&format!("{prefix}{subdirectory}")).await,
         };
-        names.with_context(|| format!("cannot list {}", self.location))
+        sizes.map(BTreeMap::from_iter).with_context(|| format!("cannot list {}", self.location))
     }
 
-    /// The names of the backups, oldest first.
+    /// The names of [`Self::sizes`].
+    pub(super) async fn list(&self, subdirectory: &str) -> anyhow::Result<Vec<String>> {
+        Ok(self.sizes(subdirectory).await?.into_keys().collect())
+    }
+
+    /// The files that are named like backups.
     pub(super) async fn backups(&self) -> anyhow::Result<Vec<String>> {
-        Ok(superfluous(self.list("").await?, 0))
+        Ok(self.list("").await?.into_iter().filter(|name| is_backup_name(name)).collect())
+    }
+
+    /// The content of a small file.
+    pub(super) async fn read(&self, name: &str) -> anyhow::Result<String> {
+        let text = match &self.backend {
+            Backend::Directory(path) => fs::read_to_string(path.join(name)).map_err(Into::into),
+            Backend::Bucket(bucket, prefix) => bucket.get(&format!("{prefix}{name}")).await,
+        };
+        text.with_context(|| format!("cannot read {}", self.location.join(name)))
+    }
+
+    /// Replaces a small file.
+    pub(super) async fn write(&self, name: &str, text: String) -> anyhow::Result<()> {
+        match &self.backend {
+            Backend::Directory(path) => files::write(&path.join(name), text, 0o644),
+            Backend::Bucket(bucket, prefix) => {
+                let written = bucket.put(&format!("{prefix}{name}"), text.into()).await;
+                written.with_context(|| format!("cannot write {}", self.location.join(name)))
+            }
+        }
+    }
+
+    /// Opens a backup. One in a bucket is downloaded into `staging`, or else the temporary directory.
+    pub(super) async fn open_file(&self, name: &str, staging: &Path) -> anyhow::Result<File> {
+        if let Backend::Directory(directory) = &self.backend {
+            let path = directory.join(name);
+            ensure!(path.is_file() || !path.exists(), "{} is not a regular file", path.display());
+            return File::open(&path).with_context(|| format!("cannot read {}", path.display()));
+        }
+        let file = tempfile::tempfile_in(staging).or_else(|_| tempfile::tempfile());
+        let file = file.context("cannot create a temporary file")?;
+        self.download(name, &file).await.map(|()| file)
     }
 
     pub(super) async fn remove(&self, name: &str) -> anyhow::Result<()> {
@@ -93,10 +133,8 @@ impl Destination {
         let uploaded = bucket.upload(&format!("{prefix}{name}"), file).await;
         uploaded.with_context(|| format!("cannot upload {object}"))?;
         self.download(name, file).await.context("the backup was uploaded, but not verified")?;
-        if verify::digest(file)? != expected {
-            self.remove(name).await.context("the uploaded backup is damaged")?;
-            bail!("{object} differed from the backup that was uploaded, and was deleted");
-        }
+        // The object stays, because it may be the backup of another run that chose the same name.
+        ensure!(verify::digest(file)? == expected, "{object} differs from the backup that was uploaded");
         Ok(())
     }
 
@@ -111,9 +149,14 @@ impl Destination {
     }
 }
 
-fn list_directory(path: &Path) -> anyhow::Result<Vec<String>> {
-    match fs::read_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        entries => Ok(entries?.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()),
-    }
+fn list_directory(path: &Path) -> anyhow::Result<Vec<(String, Option<u64>)>> {
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?.collect::<io::Result<Vec<_>>>()?,
+    };
+    let size = |entry: &fs::DirEntry| fs::metadata(entry.path()).ok().map(|found| found.len());
+    Ok(entries
+        .iter()
+        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, size(entry))))
+        .collect())
 }

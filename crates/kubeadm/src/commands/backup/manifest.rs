@@ -26,6 +26,9 @@ pub(super) struct Manifest {
     pki: BTreeMap<String, String>,
     /// Only in an encrypted backup.
     pub(super) control_plane: Option<ControlPlane>,
+    /// Whether a run with `--keep` took the backup. Earlier releases do not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) is_rotated: Option<bool>,
 }
 
 /// The settings of the host on which the backup was taken.
@@ -45,7 +48,7 @@ pub(super) struct ControlPlane {
 impl Manifest {
     /// The CA's certificate, and no key.
     pub(super) fn without_keys(host: &Host) -> anyhow::Result<Self> {
-        Ok(Self { pki: [("ca.crt".to_owned(), read_pki(host, "ca.crt")?)].into(), control_plane: None })
+        Ok(Self { pki: [("ca.crt".to_owned(), read_pki(host, "ca.crt")?)].into(), ..Self::default() })
     }
 
     /// For a backup that cannot rebuild a host: the CA's certificate, and the keys without which its Secrets are lost.
@@ -74,7 +77,12 @@ impl Manifest {
             names.iter().copied().chain(host.pki.join(ENCRYPTION_FILE).exists().then_some(ENCRYPTION_FILE));
         let pki =
             names.map(|name| Ok((name.to_owned(), read_pki(host, name)?))).collect::<anyhow::Result<_>>()?;
-        Ok(Self { pki, control_plane: None })
+        Ok(Self { pki, ..Self::default() })
+    }
+
+    /// The manifest as it is stored.
+    pub(super) fn encode(self, is_rotated: bool) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(&Self { is_rotated: Some(is_rotated), ..self })
     }
 
     /// Whether the host's CA is the backup's, or replaced it in a rotation; `None` if either has none.

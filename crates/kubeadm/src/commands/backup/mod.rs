@@ -1,15 +1,23 @@
 //! `kubeadm backup` and `kubeadm restore`: the whole store as one file, and back.
 //!
 //! A backup is taken while the cluster works. It gets its final name only when it is on disk and verified.
-//! Start in `run.rs` for one backup, in `scheduler.rs` for the cluster's schedule, and in `source.rs` and
-//! `restore.rs` for the way back.
+//! Start in `run.rs` for one backup, in `scheduler.rs` for the cluster's schedule, in `retention` for what may
+//! be deleted, and in `source.rs` and `restore.rs` for the way back.
 
 mod archive;
+mod catalog;
+mod console;
+mod delivery;
 mod destination;
+mod identity;
+mod inspect;
 mod location;
 mod manifest;
+mod record;
 mod restore;
+mod retention;
 mod rollback;
+mod rotation;
 mod run;
 mod s3;
 mod s3_options;
@@ -29,6 +37,7 @@ use anyhow::{Context as _, ensure};
 use client::{Client, Session};
 use daemon::Clock;
 use jiff::Timestamp;
+use tempfile::NamedTempFile;
 
 use crate::cluster::backup as settings;
 use crate::cluster::configuration::CONFIG_MAP;
@@ -39,10 +48,14 @@ use crate::os::files;
 use crate::pki::certificate::Digest;
 
 pub use archive::Passphrase;
+pub use console::Console;
+pub(crate) use inspect::{InspectOptions, list, verify as verify_stored};
 use manifest::Manifest;
+use record::Record;
 pub use restore::{Moment, RestoreOptions, restore, restore_confirmed, restore_with};
-pub use run::{BackupOptions, Console, run};
+pub use run::{BackupOptions, run};
 pub use s3_options::S3Options;
+pub(crate) use scheduler::set_schedule_with;
 pub use scheduler::{remove_schedule, set_schedule};
 pub use source::{Source, restore_volumes};
 pub use volumes::VolumeOptions;
@@ -69,6 +82,10 @@ pub fn file_name(now: Timestamp) -> String {
     format!("{PREFIX}{}{SUFFIX}", now.strftime("%Y%m%dT%H%M%SZ"))
 }
 
+fn is_backup_name(name: &str) -> bool {
+    name.starts_with(PREFIX) && name.ends_with(SUFFIX)
+}
+
 /// Takes a backup of the store alone into `path`; `progress` hears how many bytes are done, and of how many.
 ///
 /// # Errors
@@ -76,7 +93,7 @@ pub fn file_name(now: Timestamp) -> String {
 pub async fn take(client: &Client, path: &Path, progress: &dyn Fn(u64, u64)) -> anyhow::Result<u64> {
     write_atomically(path, async |mut file| {
         download(client, progress, |part| file.write_all(part)).await?;
-        verify::verify(file, None)
+        verify::verify(file, None).map(drop)
     })
     .await
 }
@@ -97,7 +114,9 @@ pub async fn take_with_keys(
 ) -> anyhow::Result<u64> {
     let contents = passphrase
         .map_or(Contents::KeysInClear, |passphrase| Contents::Encrypted { passphrase, requires_pki: true });
-    write_atomically(path, async |file| fill(host, session, contents, file, progress, warn).await).await
+    let console = Console { say: &|_| {}, warn, progress };
+    write_atomically(path, async |file| fill(host, session, contents, false, file, &console).await.map(drop))
+        .await
 }
 
 /// Takes an upgrade's backup, apart from all others. It is encrypted if the host has the cluster's
@@ -114,8 +133,11 @@ pub(crate) async fn take_before_upgrade(
     let contents = passphrase
         .as_ref()
         .map_or(Contents::WithoutKeys, |passphrase| Contents::Encrypted { passphrase, requires_pki: false });
-    write_atomically(&path, async |file| fill(host, &session, contents, file, &|_, _| {}, &|_| {}).await)
-        .await?;
+    let console = Console { say, warn: &|_| {}, progress: &|_, _| {} };
+    write_atomically(&path, async |file| {
+        fill(host, &session, contents, false, file, &console).await.map(drop)
+    })
+    .await?;
     if passphrase.is_none() {
         say("\t[WARNING Backup]: it is unencrypted and holds no keys; see kubeadm backup --schedule");
     }
@@ -142,14 +164,15 @@ async fn fill(
     host: &Host,
     session: &Session,
     contents: Contents<'_>,
+    is_rotated: bool,
     mut file: &File,
-    progress: &dyn Fn(u64, u64),
-    warn: &dyn Fn(&str),
-) -> anyhow::Result<()> {
+    console: &Console<'_>,
+) -> anyhow::Result<Option<Record>> {
+    let Console { warn, progress, .. } = *console;
     let client = Client::new(session, "kubeadm")?.with_timeout(run::REQUEST_TIMEOUT);
     let passphrase = if let Contents::Encrypted { passphrase, requires_pki } = contents {
         let manifest = encrypted_manifest(host, session, &client, requires_pki, warn).await?;
-        let mut writer = archive::Writer::new(file, passphrase, &serde_json::to_vec(&manifest)?)?;
+        let mut writer = archive::Writer::new(file, passphrase, &manifest.encode(is_rotated)?)?;
         download(&client, progress, |part| writer.write(part)).await?;
         writer.finish()?;
         Some(passphrase)
@@ -157,7 +180,7 @@ async fn fill(
         let manifest = unencrypted_manifest(host, session, contents, warn);
         download(&client, progress, |part| file.write_all(part)).await?;
         if let Some(manifest) = manifest {
-            trailer::append(file, &serde_json::to_vec(&manifest)?)?;
+            trailer::append(file, &manifest.encode(is_rotated)?)?;
         }
         None
     };
@@ -247,8 +270,19 @@ async fn write_atomically(
     fill: impl AsyncFnOnce(&File) -> anyhow::Result<()>,
 ) -> anyhow::Result<u64> {
     let failed = || format!("write {}", path.display());
-    let folder = std::path::absolute(path).with_context(failed)?.with_file_name("");
     ensure!(path.is_file() || !path.exists(), "{} is not a regular file", path.display());
+    let file = write_partial(path, fill).await?.persist(path).with_context(failed)?;
+    files::sync_parent(path).with_context(failed)?;
+    Ok(file.metadata()?.len())
+}
+
+/// A complete and durable file beside `path`, under a temporary name.
+async fn write_partial(
+    path: &Path,
+    fill: impl AsyncFnOnce(&File) -> anyhow::Result<()>,
+) -> anyhow::Result<NamedTempFile> {
+    let failed = || format!("write {}", path.display());
+    let folder = std::path::absolute(path).with_context(failed)?.with_file_name("");
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     remove_partial_files(&folder);
     let file = tempfile::Builder::new()
@@ -260,9 +294,7 @@ async fn write_atomically(
     let _ = file.as_file().lock();
     fill(file.as_file()).await?;
     file.as_file().sync_all().with_context(failed)?;
-    let file = file.persist(path).with_context(failed)?;
-    files::sync_parent(path).with_context(failed)?;
-    Ok(file.metadata()?.len())
+    Ok(file)
 }
 
 /// Deletes the files of interrupted runs. A run locks its file before it writes to it.
@@ -280,7 +312,8 @@ fn remove_partial_files(folder: &Path) {
     }
 }
 
-/// Removes all but the newest backups of a folder; gives those that went.
+/// Removes all but the last backups of a folder by name, whichever cluster took them; gives those that went.
+/// [`run()`] deletes only what it can prove to be superseded.
 ///
 /// # Errors
 /// The folder cannot be read, or a file not be removed.
@@ -296,7 +329,7 @@ pub fn rotate(folder: &Path, keep: usize) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn superfluous(mut names: Vec<String>, keep: usize) -> Vec<String> {
-    names.retain(|name| name.starts_with(PREFIX) && name.ends_with(SUFFIX));
+    names.retain(|name| is_backup_name(name));
     names.sort_unstable();
     names.truncate(names.len().saturating_sub(keep));
     names

@@ -11,6 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use client::Client;
 use client::membership::{self, Answer, MemberFile, StoreCluster};
 
+use super::identity::StoreId;
 use super::manifest::Manifest;
 use crate::cluster::features::ENCRYPTION_FILE;
 use crate::commands::init;
@@ -62,6 +63,10 @@ impl Rollback {
         say: &dyn Fn(&str),
     ) -> anyhow::Result<Self> {
         membership::finish_swap(&host.data).context("cannot finish the previous restore")?;
+        let backed_up = survey::member_file(store)?.unwrap_or_default().cluster;
+        if backed_up.id != 0 {
+            say(&format!("[restore] It is a backup of the cluster {}", StoreId(backed_up.id).cluster()));
+        }
         let pki = if host.pki.join("ca.key").exists() {
             host.pki.clone()
         } else if manifest.control_plane.is_some() {
@@ -78,7 +83,6 @@ impl Rollback {
         };
         say("[restore] Checking the other control planes");
         let has_store = host.data.exists();
-        let backed_up = survey::member_file(store)?.unwrap_or_default().cluster;
         let own = if has_store { survey::own_cluster(host).await? } else { StoreCluster::default() };
         let cluster = predecessor(own, &backed_up, replaces_cluster)?;
         let mut found = Survey::take(cluster, &survey::credentials(&pki)?).await;

@@ -1,29 +1,33 @@
 //! One run of `kubeadm backup`: it saves the store, then the volumes, deletes old backups and records the outcome.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal as _, Seek as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use client::{Client, Session};
 use daemon::Clock;
 use jiff::{SignedDuration, Timestamp};
 
 use super::archive::Passphrase;
+use super::catalog::{Catalog, Reader};
+use super::console::Console;
+use super::delivery::{LISTING_TIMEOUT, Name, deliver};
 use super::destination::Destination;
 use super::location::Location;
+use super::record::{Backup, Record, is_timestamped};
 use super::s3_options::S3Options;
 use super::status::{self, Run, Success};
-use super::{Contents, check_own_cluster, file_name, fill, host_passphrase, volumes, write_atomically};
+use super::{Contents, check_own_cluster, fill, host_passphrase, retention, rotation, verify, volumes};
 use crate::cluster::backup::{self as settings, Keys, Schedule};
 use crate::host::{self, Host, node};
 use crate::os::calendar;
 
 /// How long the API server may take to return the settings, or to record a run.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the search for an unused name may take. The upload reports a bucket that cannot be reached.
-const NAME_TIMEOUT: Duration = Duration::from_secs(5);
+/// The ConfigMap with the records of runs must stay small.
+const SKIPPED_VOLUMES_RECORDED: usize = 50;
 /// The time to the next run if the calendar expression gives none.
 const FALLBACK_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 
@@ -40,20 +44,10 @@ pub struct BackupOptions {
     pub passphrase_file: Option<PathBuf>,
     /// Writes the objects and the keys of Secrets in clear.
     pub unencrypted: bool,
-    /// Whether local-path volumes are saved too.
+    /// Whether local volumes are saved too.
     pub volumes: Option<bool>,
     /// Access to S3.
     pub s3: S3Options,
-}
-
-/// Receives the output of a run.
-pub struct Console<'a> {
-    /// A line of standard output.
-    pub say: &'a dyn Fn(&str),
-    /// A warning.
-    pub warn: &'a dyn Fn(&str),
-    /// The bytes of the store that are saved, and their total.
-    pub progress: &'a dyn Fn(u64, u64),
 }
 
 struct Runner<'a> {
@@ -64,6 +58,16 @@ struct Runner<'a> {
     console: &'a Console<'a>,
     /// Whether this process can read the keys of a control plane of the session's cluster.
     has_pki: bool,
+    /// Whether this scheduled run ends after the store, because the previous one is still saving volumes.
+    is_store_only: bool,
+}
+
+/// A backup of the store that is in its destination, and verified.
+struct Saved {
+    name: String,
+    bytes: u64,
+    record: Option<Record>,
+    passphrase: Option<Passphrase>,
 }
 
 /// Takes a backup now. With `requires_schedule` it fails on a cluster that has no schedule.
@@ -80,8 +84,9 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     let client = Client::new(session, "kubeadm")?.with_timeout(REQUEST_TIMEOUT);
     let has_pki = check_own_cluster(host, session).is_ok() && File::open(host.pki.join("sa.key")).is_ok();
-    let runner = Runner { host, session, client, clock, console, has_pki };
-    let schedule = if has_pki && *options == BackupOptions::default() {
+    let is_store_only = requires_schedule && options.volumes == Some(false);
+    let runner = Runner { host, session, client, clock, console, has_pki, is_store_only };
+    let schedule = if has_pki && (*options == BackupOptions::default() || is_store_only) {
         match Schedule::load(&runner.client).await {
             // The store can be saved without a quorum, when no object can be read.
             Err(error) if !requires_schedule => {
@@ -97,20 +102,10 @@ pub async fn run(
     runner.run(options, schedule.as_ref()).await
 }
 
-/// The name for `time`, or for a later second if another backup has that one.
-async fn unused_name(destination: Option<&Destination>, mut time: Timestamp) -> anyhow::Result<String> {
-    // Credentials may allow writing without listing.
-    let taken = match destination {
-        Some(destination) => {
-            let listing = tokio::time::timeout(NAME_TIMEOUT, destination.backups()).await;
-            listing.ok().and_then(Result::ok).unwrap_or_default()
-        }
-        None => Vec::new(),
-    };
-    while taken.contains(&file_name(time)) {
-        time = time.checked_add(SignedDuration::from_secs(1))?;
-    }
-    Ok(file_name(time))
+/// It is read before the snapshot is taken, so that runs that overlap do not look out of order.
+async fn next_sequence(destination: Option<&Destination>) -> Option<u64> {
+    let catalog = tokio::time::timeout(LISTING_TIMEOUT, Catalog::read(destination?)).await.ok()?.ok()?;
+    Some(retention::next_sequence(&catalog.backups))
 }
 
 impl Runner<'_> {
@@ -130,24 +125,22 @@ impl Runner<'_> {
             let destination = (directory != Location::Stream)
                 .then(|| Destination::open(directory.clone(), &options.s3, stored))
                 .transpose()?;
-            let name = match given_name {
-                Some(name) => name,
-                None => unused_name(destination.as_ref(), started).await?,
-            };
-            let bytes = self.save_store(&options, keys.as_ref(), destination.as_ref(), &name).await?;
-            let Some(destination) = destination else { return anyhow::Ok((name, bytes)) };
-            (self.console.say)(&format!("{} ({bytes} bytes)", directory.join(&name)));
+            let name = given_name.map_or(Name::Timestamped(started), Name::Given);
+            let saved = self.save_store(&options, keys.as_ref(), destination.as_ref(), name).await?;
+            let Some(destination) = destination else { return anyhow::Ok(saved) };
+            (self.console.say)(&format!("{} ({} bytes)", directory.join(&saved.name), saved.bytes));
             // Retries for a volume that keeps failing would displace all older backups.
             run.next_attempt = self.next_time(schedule).await.or(run.next_attempt);
             let _ = run.store(&self.client, &key).await;
-            self.save_volumes_and_rotate(&options, keys.as_ref(), &destination, &name).await?;
-            Ok((name, bytes))
+            run.skipped_volumes = self.name_skipped_volumes(&options).await?;
+            self.save_volumes_and_rotate(&options, keys.as_ref(), &destination, &saved).await?;
+            Ok(saved)
         }
         .await;
 
         let now = self.clock.now();
         match &outcome {
-            Ok((name, bytes)) => {
+            Ok(Saved { name, bytes, .. }) => {
                 let success = Success { time: now, backup: directory.join(name).to_string(), bytes: *bytes };
                 (run.finished, run.error, run.last_success) = (Some(now), None, Some(success));
                 run.due = self.next_time(schedule).await;
@@ -206,14 +199,14 @@ impl Runner<'_> {
         Ok(loaded.inspect_err(|error| (self.console.warn)(&format!("{error:#}"))).unwrap_or_default())
     }
 
-    /// Returns the backup's size. Without a destination it goes to standard output.
+    /// Without a destination, the backup goes to standard output.
     async fn save_store(
         &self,
         options: &BackupOptions,
         keys: Option<&Keys>,
         destination: Option<&Destination>,
-        name: &str,
-    ) -> anyhow::Result<u64> {
+        name: Name,
+    ) -> anyhow::Result<Saved> {
         let passphrase = match (&options.passphrase_file, keys) {
             (Some(file), _) => Some(Passphrase::read(file)?),
             _ if options.unencrypted || !self.has_pki => None,
@@ -225,25 +218,16 @@ impl Runner<'_> {
             passphrase,
             requires_pki: keys.is_some() || options.passphrase_file.is_some(),
         });
-        let Console { warn, progress, .. } = *self.console;
-        if let Some(Location::Local(directory)) = destination.map(|destination| &destination.location) {
-            let write =
-                async |file: &File| fill(self.host, self.session, contents, file, progress, warn).await;
-            return write_atomically(&directory.join(name), write).await;
-        }
+        let sequence = next_sequence(destination.filter(|_| matches!(name, Name::Timestamped(_)))).await;
+        let (is_rotated, mut record) = (options.keep.is_some(), None);
+        let write = async |file: &File| -> anyhow::Result<()> {
+            record = fill(self.host, self.session, contents, is_rotated, file, self.console).await?;
+            Ok(())
+        };
         let staging = if self.has_pki { self.host.data.with_file_name("") } else { std::env::temp_dir() };
-        let mut file = tempfile::tempfile_in(&staging)
-            .with_context(|| format!("cannot create a temporary file in {}", staging.display()))?;
-        fill(self.host, self.session, contents, &file, progress, warn).await?;
-        let bytes = file.metadata()?.len();
-        if let Some(destination) = destination {
-            destination.upload(name, &file).await?;
-        } else {
-            file.rewind()?;
-            let copied = io::copy(&mut file, &mut io::stdout().lock()).and_then(|_| io::stdout().flush());
-            copied.context("cannot write to standard output")?;
-        }
-        Ok(bytes)
+        let (name, bytes) = deliver(destination, name, &staging, write).await?;
+        let record = record.map(|record| Record { is_rotated, sequence, ..record });
+        Ok(Saved { name, bytes, record, passphrase })
     }
 
     fn cluster_passphrase(&self, keys: &Keys) -> anyhow::Result<Passphrase> {
@@ -253,35 +237,50 @@ impl Runner<'_> {
         Passphrase::parse(keys.passphrase.clone()).context("the cluster's backup passphrase is invalid")
     }
 
+    async fn name_skipped_volumes(&self, options: &BackupOptions) -> anyhow::Result<Vec<String>> {
+        if options.volumes != Some(true) {
+            return Ok(Vec::new());
+        }
+        let mut skipped =
+            volumes::skipped(&self.client).await.context("the store is saved, but no volume")?;
+        skipped.iter().for_each(|text| (self.console.warn)(text));
+        skipped.truncate(SKIPPED_VOLUMES_RECORDED);
+        Ok(skipped)
+    }
+
     async fn save_volumes_and_rotate(
         &self,
         options: &BackupOptions,
         keys: Option<&Keys>,
         destination: &Destination,
-        name: &str,
+        saved: &Saved,
     ) -> anyhow::Result<()> {
-        let mut old = Vec::new();
-        let mut oldest_kept = None;
-        if let Some(keep) = options.keep {
-            // The new backup stays even if a wrong clock gave later names to others.
-            old = destination.backups().await?;
-            old.retain(|other| other != name);
-            let mut kept = old.split_off(old.len().saturating_sub(keep.saturating_sub(1)));
-            kept.push(name.to_owned());
-            oldest_kept = kept.into_iter().min();
+        if !is_timestamped(&saved.name) {
+            return Ok(());
         }
-        let saved = match keys.filter(|_| options.volumes == Some(true)) {
-            Some(keys) => {
-                volumes::save(self.host, destination, keys, name, oldest_kept.as_deref(), self.console.say)
-                    .await
-            }
-            None => Ok(()),
+        let reader = Reader::new(self.host, destination, saved.passphrase.as_ref());
+        let registered = async {
+            let record = saved.record.clone().context(verify::UNKNOWN_FORMAT)?;
+            rotation::register(&reader, Backup { name: saved.name.clone(), record }, self.console).await
         };
-        for other in &old {
-            destination.remove(other).await?;
-            (self.console.say)(&format!("removed {}", destination.location.join(other)));
+        let keys = keys.filter(|_| options.volumes == Some(true));
+        let new = match registered.await.context("the store is saved, but not entered into the catalog") {
+            Err(error) if options.keep.is_none() && keys.is_none() => {
+                (self.console.warn)(&format!("{error:#}"));
+                return Ok(());
+            }
+            registered => registered?,
+        };
+        if self.is_store_only {
+            bail!("the store is saved, but no volume: the previous run has not finished with them");
         }
-        saved
+        let rotate = async || match options.keep {
+            Some(keep) => rotation::rotate(&reader, &new, keep, self.console).await,
+            None => Ok(Vec::new()),
+        };
+        let Some(keys) = keys else { return rotate().await.map(drop) };
+        let run = volumes::VolumeRun { host: self.host, destination, keys, backup: &new, keep: options.keep };
+        volumes::save(&run, rotate, self.console.say).await
     }
 }
 

@@ -73,8 +73,8 @@ impl Bucket {
         Ok(Self { signer, credentials: credentials(access), http })
     }
 
-    /// The names of the objects directly below a prefix, which is empty or ends with a slash.
-    pub(super) async fn list(&self, prefix: &str) -> anyhow::Result<Vec<String>> {
+    /// The names and sizes of the objects directly below a prefix, which is empty or ends with a slash.
+    pub(super) async fn list(&self, prefix: &str) -> anyhow::Result<Vec<(String, Option<u64>)>> {
         let (mut names, mut token) = (Vec::new(), None::<String>);
         loop {
             let mut request = self.signer.list_objects_v2(Some(&self.credentials));
@@ -85,13 +85,20 @@ impl Bucket {
             }
             let reply = self.call(Method::GET, request.sign(SIGNATURE_LIFETIME), Bytes::new()).await?;
             let page = ListObjectsV2::parse_response(&reply.text).context("the response is not a listing")?;
-            let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(prefix));
-            names.extend(keys.map(str::to_owned));
+            for object in &page.contents {
+                names.extend(object.key.strip_prefix(prefix).map(|name| (name.to_owned(), object.size)));
+            }
             token = page.next_continuation_token;
             if token.is_none() {
                 return Ok(names);
             }
         }
+    }
+
+    /// The content of a small object.
+    pub(super) async fn get(&self, key: &str) -> anyhow::Result<String> {
+        let url = self.signer.get_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
+        self.call(Method::GET, url, Bytes::new()).await.map(|reply| reply.text)
     }
 
     pub(super) async fn put(&self, key: &str, body: Bytes) -> anyhow::Result<()> {

@@ -13,14 +13,17 @@ use api::types::core::v1::{ConfigMap, Node};
 use client::{Client, DeleteOptions, Session};
 use daemon::Clock;
 use jiff::Timestamp;
+use tokio::process::Command;
 
 use super::archive::Passphrase;
+use super::catalog::Reader;
+use super::console::Console;
 use super::destination::Destination;
 use super::location::Location;
-use super::run::{BackupOptions, Console, REQUEST_TIMEOUT, run};
+use super::run::{BackupOptions, REQUEST_TIMEOUT, run};
 use super::s3_options::S3Options;
 use super::status::{self, Run};
-use super::{check_own_cluster, rollback, volumes};
+use super::{check_own_cluster, rollback, rotation, volumes};
 use crate::cluster::backup::{self as settings, Keys, NAME, NAMESPACE, Schedule};
 use crate::commands::init;
 use crate::host::units::{self, BACKUP};
@@ -37,6 +40,18 @@ pub async fn set_schedule(
     host: &Host,
     session: &Session,
     expression: &str,
+    options: &BackupOptions,
+    clock: &dyn Clock,
+    console: &Console<'_>,
+) -> anyhow::Result<()> {
+    set_schedule_with(host, session, (expression, None), options, clock, console).await
+}
+
+/// Like [`set_schedule`], with a new limit for the timeouts of hooks.
+pub(crate) async fn set_schedule_with(
+    host: &Host,
+    session: &Session,
+    (expression, max_hook_timeout): (&str, Option<Duration>),
     options: &BackupOptions,
     clock: &dyn Clock,
     console: &Console<'_>,
@@ -64,6 +79,9 @@ pub async fn set_schedule(
         keep: options.keep.or(previous.as_ref().map(|old| old.keep)).unwrap_or(settings::DEFAULT_KEEP),
         volumes: options.volumes.or(previous.as_ref().map(|old| old.volumes)).unwrap_or(false),
         unencrypted: options.unencrypted,
+        max_hook_timeout: max_hook_timeout
+            .map(api::duration::format)
+            .or_else(|| previous.as_ref()?.max_hook_timeout.clone()),
         first_run: clock.now(),
     };
     if let Some(file) = &options.passphrase_file {
@@ -74,6 +92,12 @@ pub async fn set_schedule(
     }
     let destination = Destination::open(location, &options.s3, keys.s3.as_ref())?;
     destination.check_writable().await.context("the schedule was not changed")?;
+    // A host's own directory may have the backups of the cluster that it was in before a reset.
+    if schedule.is_shared() && previous.is_none_or(|old| old.destination != schedule.destination) {
+        let passphrase = Passphrase::parse(keys.passphrase.clone()).ok();
+        let reader = Reader::new(host, &destination, passphrase.as_ref());
+        rotation::check_not_foreign(&reader, &client).await.context("the schedule was not changed")?;
+    }
     keys.s3 = destination.access.or(keys.s3);
     keys.store(&client).await?;
     keys.save_passphrase(host, clock.now())?;
@@ -126,8 +150,8 @@ pub(super) async fn follow(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     }
 }
 
-/// Sends a separate cluster's backups to the default directory. In the original's destination they would
-/// displace its backups, and count as its newest.
+/// Sends a separate cluster's backups to the default directory. The original's destination must go on
+/// standing for the original.
 pub(super) async fn leave_destination(
     host: &Host,
     client: &Client,
@@ -140,8 +164,9 @@ pub(super) async fn leave_destination(
     let Some(old) = schedule.filter(|schedule| schedule.destination != own) else { return Ok(()) };
     let Schedule { calendar, destination, volumes, .. } = &old;
     let warning = format!(
-        "\t[WARNING Schedule]: this is a separate cluster, so its backups go to {own}, without volumes. If the \
-         original is lost, run: kubeadm backup --schedule '{calendar}' --volumes={volumes} --dir {destination}"
+        "\t[WARNING Schedule]: this is a separate cluster, so its backups go to {own}, without volumes, and not \
+         to {destination}. To give it a destination of its own: kubeadm backup --schedule '{calendar}' \
+         --volumes={volumes} --dir DIR"
     );
     Schedule { destination: own, volumes: false, ..old }.store(client).await?;
     say(&warning);
@@ -194,10 +219,12 @@ async fn check(
     let key = status::key(&schedule, &node);
     let mut previous = Run::of(&map, &key);
     let is_due = previous.as_ref().map_or(schedule.first_run <= now, |run| run.is_followed(&node, now));
-    if !is_due
-        || systemd::systemctl(&["show", "--value", "--property=ActiveState", &service])?.trim()
-            == "activating"
-    {
+    if !is_due {
+        return Ok(());
+    }
+    let is_busy =
+        systemd::systemctl(&["show", "--value", "--property=ActiveState", &service])?.trim() == "activating";
+    if is_busy && !schedule.volumes {
         return Ok(());
     }
     if let Some(run) = previous.as_mut().filter(|run| run.finished.is_none()) {
@@ -211,14 +238,35 @@ async fn check(
         Err(status) if status.reason == Reason::Conflict => return Ok(()),
         claimed => claimed.context("cannot claim the scheduled backup")?,
     };
-    say(&format!("starting the scheduled backup; see journalctl -u {BACKUP}"));
-    let started =
-        install_service(host, say).and_then(|()| systemd::systemctl(&["start", "--no-block", &service]));
+    let started = if is_busy {
+        say(&format!(
+            "{service} is still saving volumes; taking the scheduled backup of the store beside it"
+        ));
+        save_store_only(host).await
+    } else {
+        say(&format!("starting the scheduled backup; see journalctl -u {BACKUP}"));
+        install_service(host, say)
+            .and_then(|()| systemd::systemctl(&["start", "--no-block", &service]))
+            .map(drop)
+    };
     if let Err(error) = &started {
         run.fail(error, now);
         run.store(&client, &key).await?;
     }
-    started.map(drop)
+    started
+}
+
+/// Keeps a slow volume or hook from delaying the store's backups. The run records its own outcome.
+async fn save_store_only(host: &Host) -> anyhow::Result<()> {
+    let program = installation::Installation::require(host)?.host.program("kubeadm")?;
+    let status = Command::new(program).args(scheduled_arguments(host)).arg("--volumes=false").status().await;
+    status.map(drop).context("cannot run kubeadm backup")
+}
+
+fn scheduled_arguments(host: &Host) -> Vec<String> {
+    // Unlike admin.conf, this file cannot lose its rights.
+    let kubeconfig = format!("--kubeconfig={}", host.kubeconfig("super-admin.conf").display());
+    vec!["backup".to_owned(), "--scheduled".to_owned(), kubeconfig]
 }
 
 /// Records of deleted Nodes, or of another kind of destination, would stay overdue for ever.
@@ -243,11 +291,8 @@ async fn remove_obsolete_records(
 
 /// Writes the service that runs the schedule, in the place of a timer from an earlier release.
 fn install_service(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    // Unlike admin.conf, this file cannot lose its rights.
-    let kubeconfig = format!("--kubeconfig={}", host.kubeconfig("super-admin.conf").display());
-    let arguments = vec!["backup".to_owned(), "--scheduled".to_owned(), kubeconfig];
     let programs = installation::Installation::require(host)?.host;
-    let [service, timer] = units::backup(&programs.program("kubeadm")?, arguments, "");
+    let [service, timer] = units::backup(&programs.program("kubeadm")?, scheduled_arguments(host), "");
     if host.units.join(&timer.name).exists() {
         say(&format!("The cluster's schedule replaces this host's {}.", timer.name));
         systemd::remove(&host.units, &[timer.name])?;

@@ -9,12 +9,14 @@ use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 
 use super::archive::{self, Passphrase};
+use super::catalog::{Catalog, Reader};
 use super::destination::Destination;
 use super::location::Location;
+use super::record::Backup;
 use super::run::REQUEST_TIMEOUT;
 use super::s3_options::S3Options;
 use super::volumes::{self, VolumeOptions};
-use super::{SUFFIX, host_passphrase, scheduler};
+use super::{SUFFIX, host_passphrase, scheduler, verify};
 use crate::cluster::backup::{Keys, S3Access};
 use crate::commands::init;
 use crate::host::{Host, systemd};
@@ -33,11 +35,22 @@ impl Source {
     /// Fetches a file, `-` or an `s3://` URL. A directory or a prefix stands for its newest backup.
     ///
     /// # Errors
-    /// There is no such backup, or it cannot be downloaded.
+    /// There is no such backup, it is unclear which one is the newest, or it cannot be downloaded.
     pub async fn fetch(
         host: &Host,
         given: &Path,
         s3: &S3Options,
+        say: &dyn Fn(&str),
+    ) -> anyhow::Result<Self> {
+        Self::fetch_with(host, given, s3, None, say).await
+    }
+
+    /// Like [`Self::fetch`], with a passphrase for backups that must be read to be identified.
+    pub(crate) async fn fetch_with(
+        host: &Host,
+        given: &Path,
+        s3: &S3Options,
+        passphrase: Option<&Passphrase>,
         say: &dyn Fn(&str),
     ) -> anyhow::Result<Self> {
         let location = Location::parse(given)?;
@@ -51,19 +64,37 @@ impl Source {
         let open = |location: Location| Destination::open(location, s3, stored.as_ref());
         let mut newest = None;
         if given.is_dir() || is_remote && !given.to_string_lossy().ends_with(SUFFIX) {
-            newest = open(location.clone())?.backups().await?.pop();
+            newest = find_newest(&Reader::new(host, &open(location.clone())?, passphrase), say).await?;
             let is_directory = !is_remote || location.split().is_err();
             ensure!(newest.is_some() || !is_directory, "{location} holds no backup");
         }
-        let (directory, name) =
-            newest.map_or_else(|| location.split(), |name| Ok((location.clone(), name)))?;
-        let origin = open(directory)?;
-        if let Location::Local(path) = origin.location.join(&name) {
+        let Some(newest) = newest else {
+            let (directory, name) = location.split()?;
+            return Self::fetch_file(host, open(directory)?, &name, say).await;
+        };
+        let source = Self::fetch_file(host, open(location.clone())?, &newest.name, say).await?;
+        let file =
+            File::open(&source.path).with_context(|| format!("cannot read {}", source.path.display()))?;
+        ensure!(
+            verify::matches(&file, &newest.record)?,
+            "{} is damaged, or was replaced since it was verified. Name a file; see kubeadm backup verify",
+            location.join(&newest.name)
+        );
+        Ok(source)
+    }
+
+    async fn fetch_file(
+        host: &Host,
+        origin: Destination,
+        name: &str,
+        say: &dyn Fn(&str),
+    ) -> anyhow::Result<Self> {
+        if let Location::Local(path) = origin.location.join(name) {
             return Ok(Self { path, origin: Some(origin), _download: None });
         }
-        say(&format!("[restore] Downloading {}", origin.location.join(&name)));
+        say(&format!("[restore] Downloading {}", origin.location.join(name)));
         let (download, path, file) = create_download(host)?;
-        origin.download(&name, &file).await?;
+        origin.download(name, &file).await?;
         Ok(Self { path, origin: Some(origin), _download: Some(download) })
     }
 
@@ -130,8 +161,28 @@ pub async fn restore_volumes(
     volumes::restore(host, options, s3, None, say).await
 }
 
+async fn find_newest(reader: &Reader<'_>, say: &dyn Fn(&str)) -> anyhow::Result<Option<Backup>> {
+    let location = &reader.destination.location;
+    let mut catalog = Catalog::read(reader.destination).await?;
+    if catalog.doubtful().next().is_some() {
+        say(&format!("[restore] Identifying the backups that the catalog of {location} lacks"));
+    }
+    catalog.identify(reader, |_| true).await;
+    let newest = catalog.newest().with_context(|| format!("cannot choose a backup from {location}"))?;
+    let Some(newest) = newest else { return Ok(None) };
+    if let Some(file) = catalog.doubtful().last() {
+        let count = catalog.doubtful().count();
+        say(&format!(
+            "\t[WARNING Backups]: {count} cannot be identified, such as {}: {}",
+            file.name, file.reason
+        ));
+    }
+    say(&format!("[restore] The newest backup in {location} is {newest}"));
+    Ok(Some(newest.clone()))
+}
+
 /// The schedule's access to S3, if this host has an API server that answers.
-async fn stored_access(host: &Host) -> Option<S3Access> {
+pub(super) async fn stored_access(host: &Host) -> Option<S3Access> {
     Keys::load(&init::admin(host).ok()?.with_timeout(REQUEST_TIMEOUT)).await.ok()??.s3
 }
 

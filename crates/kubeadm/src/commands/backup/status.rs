@@ -42,6 +42,9 @@ pub(super) struct Run {
     pub(super) due: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) next_attempt: Option<Timestamp>,
+    /// The first of the volumes that backups leave out, each with the reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) skipped_volumes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -125,6 +128,7 @@ mod tests {
             keep: 2,
             volumes: false,
             unencrypted: false,
+            max_hook_timeout: None,
             first_run: NOW,
         };
         assert_eq!(key(&schedule, "one"), key(&schedule, "two"));

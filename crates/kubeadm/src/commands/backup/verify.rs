@@ -1,4 +1,4 @@
-//! Reads a backup back after it was written.
+//! Reads a whole backup, to verify and identify it.
 
 use std::fs::File;
 use std::io::{self, BufReader, Seek as _, Write};
@@ -8,23 +8,53 @@ use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use sha2::{Digest as _, Sha256};
 
 use super::archive::{self, Passphrase};
+use super::identity::Scanner;
+use super::manifest::Manifest;
+use super::record::Record;
+use super::trailer;
 
+pub(super) const UNKNOWN_FORMAT: &str = "its snapshot has a format that needs a newer release";
 const DIGEST: usize = 32;
 
-/// Syncs a backup, decrypts it, and compares the store's snapshot with the SHA-256 that the store computed.
-pub(super) fn verify(mut file: &File, passphrase: Option<&Passphrase>) -> anyhow::Result<()> {
+/// Syncs a backup, and [`read`]s it from the disk.
+pub(super) fn verify(file: &File, passphrase: Option<&Passphrase>) -> anyhow::Result<Option<Record>> {
     file.sync_all().context("cannot write the backup")?;
     // Reads then come from the disk. Where the advice fails, they come from the page cache.
     let _ = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    read(file, passphrase)
+}
+
+/// Decrypts a backup, and compares the store's snapshot with the SHA-256 that the store computed. Returns what
+/// the file says about itself, or `None` for a snapshot of an unknown format.
+pub(super) fn read(mut file: &File, passphrase: Option<&Passphrase>) -> anyhow::Result<Option<Record>> {
     file.rewind()?;
     let mut checksum = Checksum::default();
-    if let Some(passphrase) = passphrase {
-        archive::decrypt(BufReader::new(file), passphrase, &mut checksum)?;
+    let manifest = if let Some(passphrase) = passphrase {
+        Some(archive::decrypt(BufReader::new(file), passphrase, &mut checksum)?)
     } else {
         io::copy(&mut file, &mut checksum)?;
-    }
+        trailer::read(file)?
+    };
     ensure!(checksum.digest.finalize()[..] == checksum.tail[..], "the backup does not match its checksum");
-    Ok(())
+    let Some((store, revision)) = checksum.scanner.finish() else { return Ok(None) };
+    let manifest = manifest.map(|json| serde_json::from_slice::<Manifest>(&json)).transpose();
+    let manifest = manifest.context("cannot read its manifest")?.unwrap_or_default();
+    Ok(Some(Record {
+        store,
+        revision,
+        bytes: file.metadata()?.len(),
+        sha256: hex::encode(digest(file)?),
+        // Earlier releases rotated every backup with a timestamped name.
+        is_rotated: manifest.is_rotated.unwrap_or(true),
+        has_pki: manifest.control_plane.is_some(),
+        sequence: None,
+        stores: Vec::new(),
+    }))
+}
+
+/// Whether a file is the one that a record describes.
+pub(super) fn matches(file: &File, record: &Record) -> anyhow::Result<bool> {
+    Ok(hex::encode(digest(file).context("cannot read the backup")?) == record.sha256)
 }
 
 /// The SHA-256 of a whole file.
@@ -40,10 +70,12 @@ pub(super) fn digest(mut file: &File) -> io::Result<Vec<u8>> {
 struct Checksum {
     digest: Sha256,
     tail: Vec<u8>,
+    scanner: Scanner,
 }
 
 impl Write for Checksum {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.scanner.feed(bytes);
         self.tail.extend_from_slice(bytes);
         let length = self.tail.len().saturating_sub(DIGEST);
         self.digest.update(&self.tail[..length]);

@@ -146,6 +146,7 @@ fn is_missing(path: &str) -> bool {
 fn directory_to_save(volume: &str, has_hook: bool) -> anyhow::Result<String> {
     // An operator may have linked the volume to another disk. Links inside it are the Pod's, and not followed.
     let volume = fs::canonicalize(volume).with_context(|| format!("cannot find {volume}"))?;
+    ensure!(volume.is_dir(), "{} is not a directory", volume.display());
     let export = volume.join(EXPORT);
     let is_exported = has_hook && fs::symlink_metadata(&export).is_ok_and(|found| found.is_dir());
     Ok(if is_exported { export } else { volume }.display().to_string())

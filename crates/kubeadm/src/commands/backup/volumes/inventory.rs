@@ -1,19 +1,22 @@
-//! The cluster's local-path volumes, and whether their nodes have them.
+//! The cluster's local volumes, whether their nodes have them, and the volumes that backups leave out.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::Context as _;
-use api::types::core::v1::{Node, PersistentVolume, Pod};
+use api::types::core::v1::{Node, NodeSelectorTerm, PersistentVolume, PersistentVolumeSpec, Pod};
 use client::{Client, ListOptions};
 use futures::{StreamExt as _, stream};
 
 use super::task::{self, Action};
 
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
-const PROVISIONER: &str = "corten.dev/local-path";
+/// The annotation of a PersistentVolume that backups leave out.
+const SKIP: &str = "backup.corten.dev/skip";
+const KERNEL_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
 const NODES_ASKED_AT_ONCE: usize = 32;
 
-/// A bound local-path PersistentVolume.
+/// A claim's `local` or `hostPath` PersistentVolume on one node, whoever provisioned it.
 #[derive(Clone, Debug)]
 pub(super) struct Volume {
     pub(super) name: String,
@@ -38,24 +41,33 @@ pub(super) enum State {
 impl Volume {
     /// The volume, as if its Node were deleted; `None` for any other kind of PersistentVolume.
     pub(super) fn of(volume: &PersistentVolume) -> Option<Self> {
-        let provisioner = volume.metadata.annotations.as_ref()?.get("pv.kubernetes.io/provisioned-by")?;
-        let phase = volume.status.as_ref().and_then(|status| status.phase.as_deref());
-        if provisioner != PROVISIONER || matches!(phase, Some("Released" | "Failed")) {
-            return None;
-        }
+        Self::classify(volume)?.ok()
+    }
+
+    /// The volume, or why backups leave it out; `None` if it has never had a claim.
+    fn classify(volume: &PersistentVolume) -> Option<Result<Self, &'static str>> {
         let spec = volume.spec.as_ref()?;
-        let claim = spec.claim_ref.as_ref()?;
-        let local = spec.local.as_ref().map(|source| &source.path);
-        let terms = &spec.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms;
-        let mut expressions = terms.iter().flat_map(|term| term.match_expressions.iter().flatten());
-        Some(Self {
-            name: volume.metadata.name.clone()?,
-            namespace: claim.namespace.clone()?,
-            claim: claim.name.clone()?,
-            path: local.or_else(|| Some(&spec.host_path.as_ref()?.path))?.clone(),
-            node: expressions.find(|one| one.key == HOSTNAME)?.values.as_ref()?.first()?.clone(),
-            state: State::NodeDeleted,
-        })
+        let reference = spec.claim_ref.as_ref()?;
+        let (name, namespace, claim) =
+            (volume.metadata.name.clone()?, reference.namespace.clone()?, reference.name.clone()?);
+        if matches!(
+            volume.status.as_ref().and_then(|status| status.phase.as_deref()),
+            Some("Released" | "Failed")
+        ) {
+            return Some(Err("its claim was deleted"));
+        }
+        Some(directory(spec).and_then(|path| {
+            let node =
+                only_node(spec).ok_or("its nodeAffinity does not name exactly one kubernetes.io/hostname")?;
+            Ok(Self {
+                name,
+                namespace,
+                claim,
+                path: path.clone(),
+                node: node.clone(),
+                state: State::NodeDeleted,
+            })
+        }))
     }
 
     /// `NAMESPACE/CLAIM`.
@@ -95,13 +107,90 @@ pub(super) fn hostname(node: &Node) -> Option<&String> {
     node.metadata.labels.as_ref().and_then(|labels| labels.get(HOSTNAME)).or(node.metadata.name.as_ref())
 }
 
-/// The volumes in the API; [`inspect`] finds their states.
-pub(super) async fn list(client: &Client) -> anyhow::Result<Vec<Volume>> {
-    let listed = client.list::<PersistentVolume>(&ListOptions::default()).await;
-    let listed = listed.context("cannot list the PersistentVolumes")?;
-    let mut volumes: Vec<Volume> = listed.items.iter().filter_map(Volume::of).collect();
-    volumes.sort_by_key(Volume::label);
-    Ok(volumes)
+/// The volumes in the API.
+#[derive(Default)]
+pub(super) struct Inventory {
+    /// Those that backups save; [`inspect`] finds their states.
+    pub(super) volumes: Vec<Volume>,
+    /// Those that they would save without the annotation. They can be restored from earlier snapshots.
+    pub(super) opted_out: Vec<Volume>,
+    /// A sentence about each volume that backups leave out.
+    pub(super) skipped: Vec<String>,
+    /// The names of all PersistentVolumes.
+    pub(super) names: Vec<String>,
+}
+
+impl Inventory {
+    pub(super) async fn load(client: &Client) -> anyhow::Result<Self> {
+        let listed = client.list::<PersistentVolume>(&ListOptions::default()).await;
+        Ok(Self::of(&listed.context("cannot list the PersistentVolumes")?.items))
+    }
+
+    fn of(objects: &[PersistentVolume]) -> Self {
+        let mut inventory = Self::default();
+        for object in objects {
+            let name = object.metadata.name.clone().unwrap_or_default();
+            let annotation = object.metadata.annotations.as_ref().and_then(|all| all.get(SKIP));
+            let reason = match Volume::classify(object) {
+                Some(Ok(volume)) if annotation.is_some_and(|value| value == "true") => {
+                    inventory.opted_out.push(volume);
+                    Some("it has the annotation backup.corten.dev/skip")
+                }
+                Some(Ok(volume)) => {
+                    inventory.volumes.push(volume);
+                    None
+                }
+                Some(Err(reason)) => Some(reason),
+                None => None,
+            };
+            let claim = object.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
+            if let (Some(reason), Some(claim)) = (reason, claim) {
+                let [namespace, claim] =
+                    [&claim.namespace, &claim.name].map(|text| text.as_deref().unwrap_or_default());
+                inventory
+                    .skipped
+                    .push(format!("backups leave out the volume {name} of {namespace}/{claim}: {reason}"));
+            }
+            inventory.names.push(name);
+        }
+        inventory.volumes.sort_by_key(Volume::label);
+        inventory
+    }
+}
+
+/// A sentence about each volume that backups leave out.
+pub(in crate::commands::backup) async fn skipped(client: &Client) -> anyhow::Result<Vec<String>> {
+    Ok(Inventory::load(client).await?.skipped)
+}
+
+fn directory(spec: &PersistentVolumeSpec) -> Result<&String, &'static str> {
+    let (path, kind) = match (&spec.local, &spec.host_path) {
+        (Some(local), _) => (&local.path, None),
+        (None, Some(host_path)) => (&host_path.path, host_path.type_.as_deref()),
+        (None, None) => return Err("it is neither local nor hostPath"),
+    };
+    if spec.volume_mode.as_deref() == Some("Block")
+        || !matches!(kind, None | Some("" | "Directory" | "DirectoryOrCreate"))
+    {
+        return Err("it is not a directory");
+    }
+    let is_system = Path::new(path).parent().is_none()
+        || KERNEL_DIRECTORIES.iter().any(|directory| Path::new(path).starts_with(directory));
+    if is_system { Err("it is the host's root directory, or below /dev, /proc or /sys") } else { Ok(path) }
+}
+
+/// The host name that every term of the node affinity requires.
+fn only_node(spec: &PersistentVolumeSpec) -> Option<&String> {
+    fn required(term: &NodeSelectorTerm) -> Option<&String> {
+        let found = term
+            .match_expressions
+            .iter()
+            .flatten()
+            .find(|one| one.key == HOSTNAME && one.operator == "In")?;
+        if let [only] = found.values.as_deref()? { Some(only) } else { None }
+    }
+    let terms = &spec.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms;
+    required(terms.first()?).filter(|node| terms.iter().all(|term| required(term) == Some(*node)))
 }
 
 /// Asks the nodes which of the volumes they have. Returns the volumes in the order of their nodes.
@@ -133,4 +222,72 @@ async fn inspect_node(client: &Client, node: Option<&str>, mut volumes: Vec<Volu
         };
     }
     volumes
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn every_volume_with_a_claim_is_saved_or_named() {
+        let on = |operator: &str, nodes: &[&str]| {
+            let term =
+                json!({"matchExpressions": [{"key": HOSTNAME, "operator": operator, "values": nodes}]});
+            json!({"required": {"nodeSelectorTerms": [term]}})
+        };
+        let (one, disk) = (on("In", &["one"]), json!({"path": "/mnt/disk"}));
+        let k3s = json!({"pv.kubernetes.io/provisioned-by": "rancher.io/local-path"});
+        for (annotations, mut spec, reason) in [
+            (k3s.clone(), json!({"local": disk, "nodeAffinity": one}), None),
+            (
+                k3s,
+                json!({"hostPath": {"path": "/a", "type": "DirectoryOrCreate"}, "nodeAffinity": one}),
+                None,
+            ),
+            (Value::Null, json!({"hostPath": disk, "nodeAffinity": one}), None),
+            (json!({SKIP: "true"}), json!({"local": disk, "nodeAffinity": one}), Some("annotation")),
+            (Value::Null, json!({"hostPath": disk}), Some("nodeAffinity")),
+            (
+                Value::Null,
+                json!({"local": disk, "nodeAffinity": on("In", &["one", "two"])}),
+                Some("nodeAffinity"),
+            ),
+            (
+                Value::Null,
+                json!({"local": disk, "nodeAffinity": on("NotIn", &["one"])}),
+                Some("nodeAffinity"),
+            ),
+            (
+                Value::Null,
+                json!({"local": disk, "volumeMode": "Block", "nodeAffinity": one}),
+                Some("directory"),
+            ),
+            (
+                Value::Null,
+                json!({"hostPath": {"path": "/s", "type": "Socket"}, "nodeAffinity": one}),
+                Some("directory"),
+            ),
+            (Value::Null, json!({"hostPath": {"path": "/"}, "nodeAffinity": one}), Some("root directory")),
+            (Value::Null, json!({"nfs": {"server": "nas", "path": "/a"}}), Some("neither")),
+        ] {
+            spec["claimRef"] = json!({"namespace": "shop", "name": "db"});
+            let metadata = json!({"name": "pv", "annotations": annotations});
+            let object =
+                json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec});
+            let Inventory { volumes, skipped, .. } =
+                Inventory::of(&[api::json::from_value(&object).unwrap()]);
+            match reason {
+                None => assert!(volumes[0].node == "one" && skipped.is_empty(), "{object}"),
+                Some(reason) => {
+                    assert!(volumes.is_empty(), "{object}");
+                    assert!(
+                        skipped[0].contains("pv of shop/db") && skipped[0].contains(reason),
+                        "{skipped:?}"
+                    );
+                }
+            }
+        }
+    }
 }

@@ -55,8 +55,7 @@ pub(super) async fn finish(client: &Client, record: &ConfigMap) -> anyhow::Resul
     let text = record.data.as_ref().and_then(|data| data.get(KEY)).map(String::as_bytes).unwrap_or_default();
     let Move { old_uid, node, replacement } = decode(text, &format!("the ConfigMap {record_name}"))?;
     let replacement: PersistentVolume = api::json::from_value(&replacement)?;
-    let volume =
-        Volume::of(&replacement).with_context(|| format!("{record_name} holds no local-path volume"))?;
+    let volume = Volume::of(&replacement).with_context(|| format!("{record_name} holds no local volume"))?;
     let name = volume.name.as_str();
     let current_uid = async || {
         let found = client.find::<PersistentVolume>("", name).await;

@@ -1,7 +1,7 @@
 //! Runs the host's restic, 0.14 or later.
 
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
-use crate::cluster::backup::{Keys, S3Access};
+use crate::cluster::backup::S3Access;
 use crate::commands::backup::destination::Destination;
 use crate::commands::backup::location::Location;
 use crate::host::Host;
@@ -21,29 +21,39 @@ const DIRECTORY: &str = "volumes";
 const NOT_INSTALLED: &str = "cannot run restic; install the package restic on every host";
 /// restic's exit code for a snapshot that lacks some files.
 const INCOMPLETE: i32 = 3;
+const WRONG_PASSWORD: &str = "wrong password";
 
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Repository {
     url: String,
     password: String,
+    /// Used instead of the password. It never goes to a node.
+    #[serde(skip)]
+    password_file: Option<PathBuf>,
     s3: Option<S3Access>,
 }
 
 /// An entry of `restic snapshots --json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(super) struct Snapshot {
-    pub(super) id: String,
-    pub(super) time: Timestamp,
-    pub(super) paths: Vec<PathBuf>,
+pub(crate) struct Snapshot {
+    pub(crate) id: String,
+    pub(crate) time: Timestamp,
+    pub(crate) paths: Vec<PathBuf>,
     #[serde(default)]
-    pub(super) tags: Vec<String>,
+    pub(crate) tags: Vec<String>,
 }
 
 impl Snapshot {
-    /// The value of a tag `NAME=VALUE`: `volume`, `claim` or `backup`.
-    pub(super) fn tag(&self, name: &str) -> Option<&str> {
+    /// The value of a tag `NAME=VALUE`: `volume`, `claim`, `backup`, `cluster` or `sequence`.
+    pub(crate) fn tag(&self, name: &str) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// The number of its run in the repository, which orders snapshots without the nodes' clocks. It is 0 for
+    /// those of earlier releases.
+    pub(crate) fn sequence(&self) -> u64 {
+        self.tag("sequence").and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 }
 
@@ -58,13 +68,36 @@ pub(super) async fn exists(destination: &Destination) -> anyhow::Result<bool> {
 }
 
 impl Repository {
-    pub(super) fn new(destination: &Destination, keys: &Keys) -> anyhow::Result<Self> {
+    pub(super) fn new(destination: &Destination, password: &str) -> anyhow::Result<Self> {
         let url = match (destination.location.join(DIRECTORY), &destination.access) {
             (Location::Local(path), _) => std::path::absolute(path)?.display().to_string(),
             (Location::S3 { bucket, key }, Some(access)) => format!("s3:{}/{bucket}/{key}", access.endpoint),
             (other, _) => bail!("{other} cannot hold volumes"),
         };
-        Ok(Self { url, password: keys.restic_password.clone(), s3: destination.access.clone() })
+        Ok(Self { url, password: password.to_owned(), password_file: None, s3: destination.access.clone() })
+    }
+
+    pub(super) fn password(&self) -> &str {
+        &self.password
+    }
+
+    pub(super) fn with_password_file(&self, file: &Path) -> Self {
+        Self { password_file: Some(file.to_owned()), ..self.clone() }
+    }
+
+    /// Whether the password is one of the repository's keys.
+    pub(super) async fn opens(&self, host: &Host) -> anyhow::Result<bool> {
+        let output = self.output(host, &["cat", "config", "--no-lock"]).await?;
+        if !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(WRONG_PASSWORD) {
+            return Ok(false);
+        }
+        check("cat", &output).map(|()| true)
+    }
+
+    /// Runs `restic key add` or `restic key passwd` for the password in a file.
+    pub(super) async fn set_key(&self, host: &Host, verb: &str, file: &Path) -> anyhow::Result<()> {
+        self.run(host, &["unlock"]).await?;
+        self.run(host, &["key", verb, "--new-password-file", &file.to_string_lossy()]).await.map(drop)
     }
 
     /// Creates the repository, unless it exists.
@@ -87,14 +120,14 @@ impl Repository {
         let snapshots: Option<Vec<Snapshot>> =
             serde_json::from_slice(&json).context("cannot read the output of restic snapshots")?;
         let mut snapshots = snapshots.unwrap_or_default();
-        snapshots.sort_by_key(|snapshot| snapshot.time);
+        snapshots.sort_by_key(|snapshot| (snapshot.sequence(), snapshot.time));
         Ok(snapshots)
     }
 
     /// Takes a snapshot of a directory. Files that are deleted meanwhile are no error.
     pub(super) async fn back_up(&self, host: &Host, path: &str, tags: &[String]) -> anyhow::Result<()> {
         ensure!(
-            self.s3.is_some() || std::path::Path::new(&self.url).join("config").exists(),
+            self.s3.is_some() || Path::new(&self.url).join("config").exists(),
             "{} is not on this node; volumes need a bucket, or a directory that all nodes mount",
             self.url
         );
@@ -122,7 +155,11 @@ impl Repository {
             }
         }
         command.args(arguments).arg("--quiet");
-        command.env("RESTIC_REPOSITORY", &self.url).env("RESTIC_PASSWORD", &self.password);
+        command.env("RESTIC_REPOSITORY", &self.url);
+        match &self.password_file {
+            Some(file) => command.env("RESTIC_PASSWORD_FILE", file),
+            None => command.env("RESTIC_PASSWORD", &self.password),
+        };
         command.env("RESTIC_CACHE_DIR", host.kubelet.join("restic-cache"));
         let mut ca_file = None;
         if let Some(access) = &self.s3 {
@@ -162,7 +199,7 @@ impl Drop for InterruptOnDrop {
 fn check(subcommand: &str, output: &Output) -> anyhow::Result<()> {
     let errors = String::from_utf8_lossy(&output.stderr);
     let hint =
-        if errors.contains("wrong password") { "; the repository belongs to another cluster" } else { "" };
+        if errors.contains(WRONG_PASSWORD) { "; the repository belongs to another cluster" } else { "" };
     ensure!(
         output.status.success(),
         "restic {subcommand} failed ({}): {}{hint}",

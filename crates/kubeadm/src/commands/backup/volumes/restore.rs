@@ -7,12 +7,13 @@ use anyhow::{Context as _, bail, ensure};
 use api::types::core::v1::Node;
 use client::Client;
 
-use super::inventory::{self, State, Volume};
-use super::relocate;
+use super::inventory::{self, Inventory, State, Volume};
 use super::restic::{self, Repository, Snapshot};
 use super::task::{self, Action};
+use super::{password, relocate};
 use crate::cluster::backup::{Keys, Schedule};
 use crate::commands::backup::destination::Destination;
+use crate::commands::backup::identity::StoreId;
 use crate::commands::backup::location::Location;
 use crate::commands::backup::s3_options::S3Options;
 use crate::commands::init;
@@ -40,6 +41,8 @@ struct Restorer<'a> {
     options: &'a VolumeOptions,
     repository: Repository,
     snapshots: Vec<Snapshot>,
+    /// The ID of this cluster.
+    cluster: String,
     /// The Node that [`VolumeOptions::node`] names.
     new_node: Option<Node>,
     say: &'a dyn Fn(&str),
@@ -61,11 +64,11 @@ pub(in crate::commands::backup) async fn restore(
         for record in relocate::pending(client).await? {
             relocate::finish(client, &record).await.context("cannot finish an interrupted move")?;
         }
-        let volumes = select(client, options).await?;
+        let volumes = select(client, options, say).await?;
         let total = volumes.len();
         let wanted: Vec<Volume> = volumes.into_iter().filter(|volume| needs_work(volume, options)).collect();
         if wanted.is_empty() {
-            say(&format!("[volumes] No local-path volume is missing ({total} checked)"));
+            say(&format!("[volumes] No local volume is missing ({total} checked)"));
             return anyhow::Ok(());
         }
         if !options.restores {
@@ -75,22 +78,30 @@ pub(in crate::commands::backup) async fn restore(
             );
             return Ok(());
         }
-        let repository = find_repository(client, options, s3, origin).await?;
+        let repository = find_repository(host, client, options, s3, origin).await?;
+        password::ensure_password(host, &repository).await?;
         let new_node = match &options.node {
             Some(name) => Some(client.get::<Node>("", name).await.context("--to-node")?),
             None => None,
         };
         let snapshots = repository.snapshots(host).await?;
-        Restorer { client, options, repository, snapshots, new_node, say }.restore_all(&wanted).await
+        let store = client.store_report().await.context("cannot read this cluster's ID")?.cluster.id;
+        let cluster = StoreId(store).cluster().to_string();
+        Restorer { client, options, repository, snapshots, cluster, new_node, say }.restore_all(&wanted).await
     };
     task::exclusively(client, say, work).await
 }
 
-async fn select(client: &Client, options: &VolumeOptions) -> anyhow::Result<Vec<Volume>> {
-    let mut volumes = inventory::list(client).await?;
+async fn select(client: &Client, options: &VolumeOptions, say: &dyn Fn(&str)) -> anyhow::Result<Vec<Volume>> {
+    let Inventory { mut volumes, opted_out, skipped, .. } = Inventory::load(client).await?;
+    if options.claims.is_empty() {
+        skipped.iter().for_each(|text| say(&format!("\t[WARNING Volumes]: not checked, because {text}")));
+    } else {
+        volumes.extend(opted_out);
+    }
     for claim in &options.claims {
         let is_known = volumes.iter().any(|volume| volume.label() == *claim);
-        ensure!(is_known, "--claim {claim} is not the NAMESPACE/NAME of a claim with a local-path volume");
+        ensure!(is_known, "--claim {claim} is not the NAMESPACE/NAME of a claim with a local volume");
     }
     volumes.retain(|volume| options.claims.is_empty() || options.claims.contains(&volume.label()));
     inventory::inspect(client, volumes).await
@@ -104,16 +115,17 @@ fn needs_work(volume: &Volume, options: &VolumeOptions) -> bool {
 
 /// The repository of `--dir`, else the one beside the restored backup, else the schedule's.
 async fn find_repository(
+    host: &Host,
     client: &Client,
     options: &VolumeOptions,
     s3: &S3Options,
     origin: Option<Destination>,
 ) -> anyhow::Result<Repository> {
-    let keys = Keys::load(client).await?.context("this cluster has taken no backup of its volumes")?;
+    let keys = Keys::load(client).await?.unwrap_or_else(|| Keys::generate(host));
     if let Some(origin) = origin.filter(|_| options.directory.is_none())
         && restic::exists(&origin).await?
     {
-        return Repository::new(&origin, &keys);
+        return Repository::new(&origin, &keys.restic_password);
     }
     let location = match &options.directory {
         Some(directory) => Location::parse(directory)?,
@@ -125,7 +137,7 @@ async fn find_repository(
     };
     let destination = Destination::open(location, s3, keys.s3.as_ref())?;
     ensure!(restic::exists(&destination).await?, "{} holds no backup of volumes", destination.location);
-    Repository::new(&destination, &keys)
+    Repository::new(&destination, &keys.restic_password)
 }
 
 impl Restorer<'_> {
@@ -142,7 +154,7 @@ impl Restorer<'_> {
 
     async fn restore_one(&self, volume: &Volume) -> anyhow::Result<()> {
         let node = target_node(volume, self.options)?;
-        let snapshot = choose(&self.snapshots, &volume.name, self.options.snapshot.as_deref())?;
+        let snapshot = choose(&self.snapshots, volume, &self.cluster, self.options.snapshot.as_deref())?;
         let (label, path) = (volume.label(), volume.path.clone());
         let action =
             Action::Restore { repository: self.repository.clone(), path, snapshot: snapshot.clone() };
@@ -175,15 +187,31 @@ fn target_node<'a>(volume: &'a Volume, options: &'a VolumeOptions) -> anyhow::Re
     }
 }
 
-/// `snapshots` are oldest first.
-fn choose<'a>(snapshots: &'a [Snapshot], volume: &str, id: Option<&str>) -> anyhow::Result<&'a Snapshot> {
+/// `snapshots` are oldest first. A hand-made volume's name may have served another claim or another cluster, so
+/// their snapshots need an `id`. Only a copy of a cluster, which has none of its own, gets the original's.
+fn choose<'a>(
+    snapshots: &'a [Snapshot],
+    volume: &Volume,
+    cluster: &str,
+    id: Option<&str>,
+) -> anyhow::Result<&'a Snapshot> {
     let own: Vec<&Snapshot> =
-        snapshots.iter().filter(|snapshot| snapshot.tag("volume") == Some(volume)).collect();
+        snapshots.iter().filter(|snapshot| snapshot.tag("volume") == Some(volume.name.as_str())).collect();
     ensure!(!own.is_empty(), "the volume has no snapshot");
-    let found = own.iter().copied().rfind(|snapshot| snapshot.id.starts_with(id.unwrap_or_default()));
+    let (claim, has_own) =
+        (volume.label(), snapshots.iter().any(|snapshot| snapshot.tag("cluster") == Some(cluster)));
+    let is_wanted = |snapshot: &&Snapshot| match id {
+        Some(id) => snapshot.id.starts_with(id),
+        None => {
+            snapshot.tag("claim") == Some(claim.as_str())
+                && (!has_own || snapshot.tag("cluster").is_none_or(|tag| tag == cluster))
+        }
+    };
+    let found = own.iter().copied().rfind(is_wanted);
     found.with_context(|| {
         let known: Vec<String> = own.iter().map(|snapshot| describe(snapshot)).collect();
-        format!("the volume has no such snapshot, only {}", known.join(", "))
+        let wanted = if id.is_some() { "such snapshot" } else { "snapshot of this claim and cluster" };
+        format!("the volume has no {wanted}, only {}", known.join(", "))
     })
 }
 
@@ -220,6 +248,21 @@ mod tests {
         assert_eq!(target(State::Present, db, new), "refused");
         assert_eq!(target(State::Present, db, Some("old")), "untouched");
         assert_eq!(target(State::Present, &[], new), "untouched");
+    }
+
+    #[test]
+    fn a_reused_name_does_not_get_the_data_of_another_claim_or_cluster() {
+        let [name, namespace, claim, path, node] = ["disk", "shop", "db", "/disk", "one"].map(str::to_owned);
+        let volume = Volume { name, namespace, claim, path, node, state: State::Missing };
+        let snapshots = [("a", "shop/db", "own"), ("b", "shop/db", "other"), ("c", "blog/db", "own")];
+        let snapshots = snapshots.map(|(id, claim, cluster)| {
+            let tags = vec!["volume=disk".to_owned(), format!("claim={claim}"), format!("cluster={cluster}")];
+            Snapshot { id: id.to_owned(), time: crate::fixtures::NOW, paths: Vec::new(), tags }
+        });
+        assert_eq!(choose(&snapshots, &volume, "own", None).unwrap().id, "a");
+        assert_eq!(choose(&snapshots, &volume, "own", Some("c")).unwrap().id, "c");
+        assert_eq!(choose(&snapshots[..1], &volume, "copy", None).unwrap().id, "a");
+        assert!(choose(&snapshots[1..], &volume, "own", None).is_err());
     }
 
     #[test]

@@ -1,30 +1,42 @@
-//! Saves every local-path volume, expires old snapshots, and checks the repository.
+//! Saves every local volume, expires old snapshots, and checks the repository.
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use api::types::core::v1::Pod;
 use client::Client;
 use futures::{StreamExt as _, stream};
 
-use super::hooks;
-use super::inventory::{self, State, Volume};
-use super::restic::{Repository, Snapshot};
+use super::expiry::Expiry;
+use super::inventory::{self, Inventory, State, Volume};
+use super::restic::Repository;
 use super::task::{self, Action};
-use crate::cluster::backup::Keys;
+use super::{hooks, password};
+use crate::cluster::backup::{Keys, Schedule};
 use crate::commands::backup::destination::Destination;
+use crate::commands::backup::record::Backup;
 use crate::commands::init;
 use crate::host::Host;
 
 const NODES_AT_ONCE: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The run that the volumes are saved for.
+pub(crate) struct VolumeRun<'a> {
+    pub(in crate::commands::backup) host: &'a Host,
+    pub(in crate::commands::backup) destination: &'a Destination,
+    pub(in crate::commands::backup) keys: &'a Keys,
+    /// The store's backup that the snapshots belong to.
+    pub(in crate::commands::backup) backup: &'a Backup,
+    pub(in crate::commands::backup) keep: Option<usize>,
+}
+
 struct Saver<'a> {
-    host: &'a Host,
-    client: Client,
+    run: &'a VolumeRun<'a>,
+    client: &'a Client,
     repository: Repository,
-    /// The name of the store's backup that the snapshots belong to.
-    backup: &'a str,
+    sequence: u64,
+    max_hook_timeout: Duration,
     say: &'a dyn Fn(&str),
 }
 
@@ -35,29 +47,36 @@ struct Problem {
     volume: Option<String>,
 }
 
-/// Saves the volumes as part of `backup`. The snapshots of backups before `oldest_kept` expire.
+/// Saves the volumes, then has `rotate` delete old backups, whose snapshots expire. Unless the repository
+/// opens, nothing is deleted: only older backups may hold its password.
 pub(in crate::commands::backup) async fn save(
-    host: &Host,
-    destination: &Destination,
-    keys: &Keys,
-    backup: &str,
-    oldest_kept: Option<&str>,
+    run: &VolumeRun<'_>,
+    rotate: impl AsyncFnOnce() -> anyhow::Result<Vec<String>>,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    let client = init::admin(host)?.with_timeout(REQUEST_TIMEOUT);
-    let saver = Saver { host, client, repository: Repository::new(destination, keys)?, backup, say };
+    let client = &init::admin(run.host)?.with_timeout(REQUEST_TIMEOUT);
     let work = async {
-        saver.repository.create(host, destination).await?;
-        let volumes = inventory::inspect(&saver.client, inventory::list(&saver.client).await?).await?;
+        let failed = "the store is saved, but no volume, and no old backup was deleted";
+        let saver = Saver::open(run, client, say).await.context(failed)?;
+        let Inventory { volumes, names, .. } = Inventory::load(client).await.context(failed)?;
+        let volumes = inventory::inspect(client, volumes).await.context(failed)?;
+        let keyed = password::ensure_passphrase(run.host, &saver.repository).await;
         let mut nodes = Vec::new();
         for of_node in volumes.chunk_by(|one, other| one.node == other.node) {
             nodes.push(saver.save_node(of_node));
         }
         let problems: Vec<Vec<Problem>> = stream::iter(nodes).buffer_unordered(NODES_AT_ONCE).collect().await;
         let problems: Vec<Problem> = problems.into_iter().flatten().collect();
-        let maintained = saver.expire_and_check(&volumes, &problems, oldest_kept).await;
+        let removed = rotate().await;
+        let maintained =
+            saver.expire_and_check(&names, &problems, removed.as_deref().unwrap_or_default()).await;
         let mut texts: Vec<String> = problems.into_iter().map(|problem| problem.text).collect();
-        texts.extend(maintained.err().map(|error| format!("{error:#}")));
+        let errors = [
+            keyed.context("the passphrase does not open the volumes").err(),
+            removed.err(),
+            maintained.err(),
+        ];
+        texts.extend(errors.iter().flatten().map(|error| format!("{error:#}")));
         ensure!(
             texts.is_empty(),
             "the store is saved, but the backup of volumes failed:\n\t{}",
@@ -65,10 +84,19 @@ pub(in crate::commands::backup) async fn save(
         );
         anyhow::Ok(())
     };
-    task::exclusively(&saver.client, say, work).await
+    task::exclusively(client, say, work).await
 }
 
-impl Saver<'_> {
+impl<'a> Saver<'a> {
+    async fn open(run: &'a VolumeRun<'a>, client: &'a Client, say: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
+        let max_hook_timeout = hooks::max_timeout(Schedule::load(client).await?.as_ref())?;
+        let repository = Repository::new(run.destination, &run.keys.restic_password)?;
+        repository.create(run.host, run.destination).await?;
+        password::ensure_password(run.host, &repository).await?;
+        let last = repository.snapshots(run.host).await?.pop().map_or(0, |snapshot| snapshot.sequence());
+        Ok(Self { run, client, repository, sequence: last.saturating_add(1), max_hook_timeout, say })
+    }
+
     /// All volumes of a Pod are saved between one run of its hooks.
     async fn save_node(&self, volumes: &[Volume]) -> Vec<Problem> {
         let mut problems = Vec::new();
@@ -78,7 +106,7 @@ impl Saver<'_> {
                 problems.push(Problem { text: volume.describe(), volume: None });
                 continue;
             }
-            let pod = match volume.pods(&self.client).await {
+            let pod = match volume.pods(self.client).await {
                 Ok(pods) => pods.into_iter().find(hooks::has_any),
                 Err(error) => {
                     problems.push(Problem { text: format!("{}: {error:#}", volume.label()), volume: None });
@@ -91,6 +119,8 @@ impl Saver<'_> {
                 None => groups.push((pod, vec![volume])),
             }
         }
+        // Volumes without hooks wait for none.
+        groups.sort_by_key(|(pod, _)| pod.is_some());
         for (pod, volumes) in &groups {
             self.save_group(pod.as_ref(), volumes, &mut problems).await;
         }
@@ -99,7 +129,7 @@ impl Saver<'_> {
 
     async fn save_group(&self, pod: Option<&Pod>, volumes: &[&Volume], problems: &mut Vec<Problem>) {
         let prepared = match pod {
-            Some(pod) => hooks::run(self.host, pod, hooks::PRE).await,
+            Some(pod) => hooks::run(self.run.host, pod, hooks::PRE, self.max_hook_timeout).await,
             None => Ok(false),
         };
         for volume in volumes {
@@ -119,7 +149,7 @@ impl Saver<'_> {
         }
         // Also after a failure: the pre-hook may hold a lock.
         if let Some(pod) = pod
-            && let Err(error) = hooks::run(self.host, pod, hooks::POST).await
+            && let Err(error) = hooks::run(self.run.host, pod, hooks::POST, self.max_hook_timeout).await
         {
             problems.push(Problem { text: format!("{error:#}"), volume: None });
         }
@@ -129,70 +159,39 @@ impl Saver<'_> {
         let tags = vec![
             format!("volume={}", volume.name),
             format!("claim={}", volume.label()),
-            format!("backup={}", self.backup),
+            format!("backup={}", self.run.backup.name),
+            format!("cluster={}", self.run.backup.cluster()),
+            format!("sequence={}", self.sequence),
         ];
         let action =
             Action::Save { repository: self.repository.clone(), path: volume.path.clone(), tags, has_hook };
-        task::run(&self.client, &volume.node, action).await.map(drop)
+        task::run(self.client, &volume.node, action).await.map(drop)
     }
 
     async fn expire_and_check(
         &self,
-        volumes: &[Volume],
+        existing: &[String],
         problems: &[Problem],
-        oldest_kept: Option<&str>,
+        removed: &[String],
     ) -> anyhow::Result<()> {
-        let existing: Vec<&str> = volumes.iter().map(|volume| volume.name.as_str()).collect();
+        let VolumeRun { host, destination, backup, keep, .. } = *self.run;
         let failed: Vec<&str> = problems.iter().filter_map(|problem| problem.volume.as_deref()).collect();
-        self.repository.run(self.host, &["unlock"]).await?;
-        let snapshots = self.repository.snapshots(self.host).await?;
-        let expired = expired(&snapshots, (self.backup, &failed[..]), oldest_kept, &existing);
-        if !expired.is_empty() {
-            self.repository.run(self.host, &[&["forget", "--prune"][..], &expired[..]].concat()).await?;
-        }
-        self.repository.run(self.host, &["check", "--read-data-subset=5%"]).await.map(drop)
-    }
-}
-
-/// The IDs of this run's failed snapshots, and of those whose backup is deleted. An existing volume always
-/// keeps its newest snapshot. `snapshots` are oldest first.
-fn expired<'a>(
-    snapshots: &'a [Snapshot],
-    (this_backup, failed): (&str, &[&str]),
-    oldest_kept: Option<&str>,
-    existing: &[&str],
-) -> Vec<&'a str> {
-    let (mut expired, mut seen) = (Vec::new(), Vec::new());
-    for snapshot in snapshots.iter().rev() {
-        let (Some(volume), Some(backup)) = (snapshot.tag("volume"), snapshot.tag("backup")) else { continue };
-        if backup == this_backup && failed.contains(&volume) {
-            expired.push(snapshot.id.as_str());
-        } else if existing.contains(&volume) && !seen.contains(&volume) {
-            seen.push(volume);
-        } else if oldest_kept.is_some_and(|oldest| backup < oldest) {
-            expired.push(snapshot.id.as_str());
-        }
-    }
-    expired
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixtures::NOW;
-
-    #[test]
-    fn snapshots_expire_with_their_backup_but_never_the_last_of_a_volume() {
-        let snapshot = |id: &str| {
-            let (volume, backup) = id.split_once('@').unwrap();
-            let tags = vec![format!("volume={volume}"), format!("backup={backup}")];
-            Snapshot { id: id.to_owned(), time: NOW, paths: Vec::new(), tags }
+        let (cluster, present) = (backup.cluster().to_string(), destination.backups().await?);
+        let expiry = Expiry {
+            cluster: &cluster,
+            sequence: self.sequence,
+            failed: &failed,
+            existing,
+            removed,
+            present: &present,
+            keep,
         };
-        let ids = ["good@1", "failing@1", "deleted@1", "good@2", "deleted@2", "good@3", "failing@3"];
-        let mut snapshots = Vec::from(ids.map(snapshot));
-        snapshots.push(Snapshot { tags: Vec::new(), ..snapshot("foreign@0") });
-        let (run, existing) = (("3", &["failing"][..]), ["good", "failing"]);
-        assert_eq!(expired(&snapshots, run, Some("2"), &existing), ["failing@3", "deleted@1", "good@1"]);
-        assert_eq!(expired(&snapshots, run, None, &existing), ["failing@3"]);
+        self.repository.run(host, &["unlock"]).await?;
+        let snapshots = self.repository.snapshots(host).await?;
+        let expired = expiry.select(&snapshots);
+        if !expired.is_empty() {
+            self.repository.run(host, &[&["forget", "--prune"][..], &expired[..]].concat()).await?;
+        }
+        self.repository.run(host, &["check", "--read-data-subset=5%"]).await.map(drop)
     }
 }

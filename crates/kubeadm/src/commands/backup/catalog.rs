@@ -1,0 +1,188 @@
+//! The backups of a destination, and their records in its subdirectory `.catalog`.
+//!
+//! The backups stay as earlier releases read them. A record is written after its backup was verified, and
+//! deleted after it. A backup without one is identified by reading it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+
+use anyhow::{Context as _, bail};
+use futures::{StreamExt as _, stream};
+
+use super::archive::{self, Passphrase};
+use super::destination::Destination;
+use super::record::{Backup, Record, is_timestamped};
+use super::{is_backup_name, retention, verify};
+use crate::cluster::backup::{decode, encode, passphrase_files};
+use crate::host::Host;
+
+const DIRECTORY: &str = ".catalog/";
+const RECORD_SUFFIX: &str = ".json";
+const REQUESTS_AT_ONCE: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Catalog {
+    pub(super) backups: Vec<Backup>,
+    /// The other files that are named like backups, by name.
+    pub(super) unidentified: Vec<Unidentified>,
+    /// Records whose backups are gone.
+    pub(super) orphans: Vec<Backup>,
+}
+
+pub(super) struct Unidentified {
+    pub(super) name: String,
+    pub(super) reason: String,
+    /// Whether a record of its name is unreadable, or describes another file.
+    pub(super) has_other_record: bool,
+    is_empty: bool,
+}
+
+impl Catalog {
+    /// Reads the records, and no backup.
+    pub(super) async fn read(destination: &Destination) -> anyhow::Result<Self> {
+        // In this order, a backup that is being written cannot look like an orphan.
+        let mut records = read_records(destination).await?;
+        let mut catalog = Self::default();
+        for (name, size) in destination.sizes("").await?.into_iter().filter(|(name, _)| is_backup_name(name))
+        {
+            let found = records.remove(&name);
+            let has_other_record = found.is_some();
+            let reason = match found {
+                Some(Ok(record)) if size.is_none_or(|size| size == record.bytes) => {
+                    catalog.backups.push(Backup { name, record });
+                    continue;
+                }
+                Some(Ok(_)) => "it differs from its record".to_owned(),
+                Some(Err(error)) => format!("{error:#}"),
+                None => "it has no record".to_owned(),
+            };
+            catalog.unidentified.push(Unidentified {
+                name,
+                reason,
+                has_other_record,
+                is_empty: size == Some(0),
+            });
+        }
+        let orphans =
+            records.into_iter().filter_map(|(name, record)| Some(Backup { name, record: record.ok()? }));
+        catalog.orphans = orphans.collect();
+        Ok(catalog)
+    }
+
+    /// Reads and verifies the unidentified files that `is_wanted` selects. Returns those that are backups.
+    pub(super) async fn identify(
+        &mut self,
+        reader: &Reader<'_>,
+        is_wanted: impl Fn(&Unidentified) -> bool,
+    ) -> &[Backup] {
+        let known = self.backups.len();
+        for mut file in std::mem::take(&mut self.unidentified) {
+            if file.is_empty {
+                "it is empty".clone_into(&mut file.reason);
+            } else if is_wanted(&file) {
+                match reader.verify(&file.name).await {
+                    Ok(record) => {
+                        self.backups.push(Backup::identified(file.name, record, file.has_other_record));
+                        continue;
+                    }
+                    Err(error) => file.reason = format!("{error:#}"),
+                }
+            }
+            self.unidentified.push(file);
+        }
+        &self.backups[known..]
+    }
+
+    /// The unidentified files that kubeadm has probably written.
+    pub(super) fn doubtful(&self) -> impl Iterator<Item = &Unidentified> {
+        self.unidentified.iter().filter(|file| is_timestamped(&file.name))
+    }
+
+    /// The backup that the destination stands for; `None` if nothing is named like one.
+    pub(super) fn newest(&self) -> anyhow::Result<Option<&Backup>> {
+        let candidates = retention::newest(&self.backups);
+        // A name may rule a choice out, but never makes one.
+        let last_name = candidates.iter().map(|backup| &backup.name).max();
+        let doubtful = match last_name {
+            Some(last) => self.doubtful().filter(|file| file.name > *last).last(),
+            None => self.unidentified.last(),
+        };
+        if candidates.len() <= 1 && doubtful.is_none() {
+            return Ok(candidates.first().copied());
+        }
+        let mut lines: Vec<String> = candidates.iter().map(ToString::to_string).collect();
+        lines.extend(doubtful.map(|file| format!("{}: {}", file.name.escape_debug(), file.reason)));
+        let problem = match retention::clusters(&self.backups).len() {
+            0 => "none of its backups can be read",
+            1 => "it is unclear which backup is the newest",
+            _ => "it holds backups of several clusters",
+        };
+        bail!("{problem}. Name a file; kubeadm backup list shows them all:\n\t{}", lines.join("\n\t"))
+    }
+}
+
+/// Opens the backups of a destination.
+pub(super) struct Reader<'a> {
+    pub(super) host: &'a Host,
+    pub(super) destination: &'a Destination,
+    passphrases: Vec<Passphrase>,
+}
+
+impl<'a> Reader<'a> {
+    /// It tries `given`, then the host's current and earlier passphrases.
+    pub(super) fn new(host: &'a Host, destination: &'a Destination, given: Option<&Passphrase>) -> Self {
+        // Only root can read the host's. A backup that none opens is reported.
+        let of_host = passphrase_files(host).into_iter().filter_map(|file| Passphrase::read(&file).ok());
+        let mut passphrases: Vec<Passphrase> = given.cloned().into_iter().chain(of_host).collect();
+        passphrases.dedup_by(|one, other| one.to_line() == other.to_line());
+        Self { host, destination, passphrases }
+    }
+
+    /// Reads a whole backup, and checks it against the store's checksum.
+    pub(super) async fn verify(&self, name: &str) -> anyhow::Result<Record> {
+        let file = self.open(name).await?;
+        let outcome = if archive::is_encrypted_file(&file)? {
+            let mut attempts =
+                self.passphrases.iter().map(|passphrase| verify::read(&file, Some(passphrase)));
+            let first = attempts.next().context("it is encrypted; give --passphrase-file")?;
+            first.or_else(|error| attempts.find_map(Result::ok).ok_or(error))
+        } else {
+            verify::read(&file, None)
+        };
+        outcome?.context(verify::UNKNOWN_FORMAT)
+    }
+
+    /// Whether the file is still the one that its record describes.
+    pub(super) async fn is_unchanged(&self, backup: &Backup) -> anyhow::Result<bool> {
+        verify::matches(&self.open(&backup.name).await?, &backup.record)
+    }
+
+    async fn open(&self, name: &str) -> anyhow::Result<File> {
+        self.destination.open_file(name, &self.host.data.with_file_name("")).await
+    }
+}
+
+pub(super) async fn write_record(destination: &Destination, backup: &Backup) -> anyhow::Result<()> {
+    destination.write(&record_path(&backup.name), encode(&backup.record)?).await
+}
+
+pub(super) async fn remove_record(destination: &Destination, name: &str) -> anyhow::Result<()> {
+    destination.remove(&record_path(name)).await
+}
+
+fn record_path(name: &str) -> String {
+    format!("{DIRECTORY}{name}{RECORD_SUFFIX}")
+}
+
+/// The records by the names of their backups. One that cannot be read keeps its backup, and stops no other.
+async fn read_records(destination: &Destination) -> anyhow::Result<BTreeMap<String, anyhow::Result<Record>>> {
+    let files = destination.list(DIRECTORY).await?;
+    let mut reads = Vec::new();
+    for name in files.iter().filter_map(|file| file.strip_suffix(RECORD_SUFFIX)) {
+        reads.push(async move {
+            let json = destination.read(&record_path(name)).await;
+            (name.to_owned(), json.and_then(|json| decode::<Record>(json.as_bytes(), "its record")))
+        });
+    }
+    Ok(stream::iter(reads).buffer_unordered(REQUESTS_AT_ONCE).collect().await)
+}

@@ -1,0 +1,105 @@
+//! The order of backups, which of them may be deleted, and which one a directory stands for. Pure.
+//!
+//! Within one store, backups are ordered by revision. A restore founds a new store, whose revisions may be
+//! lower than those of the store before: restoring one backup twice starts both stores at the same revision.
+//! So stores are ordered by their first backup in the destination, which [`Record::stores`] carries along.
+//!
+//! **Invariant.** A run deletes a backup only if it is of the run's cluster, was taken by a run with `--keep`,
+//! and precedes `keep` such backups, the last of which this run has just verified. It never deletes the last
+//! of them that can rebuild a control plane. No time of day enters the decision.
+//!
+//! [`Record::stores`]: super::record::Record::stores
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use super::identity::{ClusterId, StoreId};
+use super::record::Backup;
+
+/// The backups to delete, oldest first, now that `new` is verified. `backups` are all of its destination.
+pub(super) fn superseded<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -> Vec<&'a Backup> {
+    let mut candidates = oldest_first(backups, new.cluster());
+    candidates.retain(|backup| backup.record.is_rotated);
+    let Some(last) = candidates.iter().position(|backup| *backup == new) else { return Vec::new() };
+    candidates.truncate(last + 1);
+    let last_with_pki = candidates.iter().copied().rfind(|backup| backup.record.has_pki);
+    candidates.truncate(candidates.len().saturating_sub(keep.max(1)));
+    candidates.retain(|backup| Some(*backup) != last_with_pki);
+    candidates
+}
+
+/// The backup that a destination stands for. Several are ambiguous: they are the newest of each cluster, or of
+/// two histories of one cluster.
+pub(super) fn newest(backups: &[Backup]) -> Vec<&Backup> {
+    let mut candidates = Vec::new();
+    for cluster in clusters(backups) {
+        let (mut own, recorded) = (oldest_first(backups, cluster), recorded_stores(backups, cluster));
+        let Some(last) = own.pop() else { continue };
+        candidates.extend(own.into_iter().rfind(|other| may_be_later(other, last, recorded)));
+        candidates.push(last);
+    }
+    candidates
+}
+
+/// The [`super::record::Record::stores`] of a new backup. A store that is new to the destination comes last.
+pub(super) fn stores_with(backups: &[Backup], store: StoreId) -> Vec<StoreId> {
+    let recorded = recorded_stores(backups, store.cluster());
+    if recorded.contains(&store) {
+        return recorded.to_vec();
+    }
+    let mut stores = store_order(backups, store.cluster());
+    stores.retain(|other| *other != store);
+    stores.push(store);
+    stores
+}
+
+/// The [`super::record::Record::sequence`] of a backup that begins now.
+pub(super) fn next_sequence(backups: &[Backup]) -> u64 {
+    backups.iter().filter_map(|backup| backup.record.sequence).max().unwrap_or(0).saturating_add(1)
+}
+
+pub(super) fn clusters(backups: &[Backup]) -> BTreeSet<ClusterId> {
+    backups.iter().map(Backup::cluster).collect()
+}
+
+/// The backups of a cluster. The sequence and the name only order those of the same state.
+pub(super) fn oldest_first(backups: &[Backup], cluster: ClusterId) -> Vec<&Backup> {
+    let stores = store_order(backups, cluster);
+    let mut own: Vec<&Backup> = backups.iter().filter(|backup| backup.cluster() == cluster).collect();
+    own.sort_by_key(|&Backup { name, record }| {
+        (stores.iter().position(|store| *store == record.store), record.revision, record.sequence, name)
+    });
+    own
+}
+
+/// Stores that no record lists follow the others, so that nothing supersedes their backups.
+fn store_order(backups: &[Backup], cluster: ClusterId) -> Vec<StoreId> {
+    let mut stores = recorded_stores(backups, cluster).to_vec();
+    let own = backups.iter().filter(|backup| backup.cluster() == cluster);
+    let by_revision: BTreeSet<_> = own.map(|backup| (backup.record.revision, backup.record.store)).collect();
+    for (_, store) in by_revision {
+        if !stores.contains(&store) {
+            stores.push(store);
+        }
+    }
+    stores
+}
+
+fn recorded_stores(backups: &[Backup], cluster: ClusterId) -> &[StoreId] {
+    let records = backups.iter().filter(|backup| backup.cluster() == cluster).map(|backup| &backup.record);
+    let longest = records.max_by_key(|record| (record.stores.len(), record.sequence));
+    longest.map(|record| &record.stores[..]).unwrap_or_default()
+}
+
+/// Whether `other` may have been taken after `last` although it precedes it, as on a copied or reverted disk.
+/// Without records, a store counts as the latest only if revisions and names agree.
+fn may_be_later(other: &Backup, last: &Backup, recorded: &[StoreId]) -> bool {
+    if let (Some(other), Some(last)) = (other.record.sequence, last.record.sequence) {
+        return other > last;
+    }
+    other.record.store != last.record.store
+        && !recorded.contains(&last.record.store)
+        && (recorded.contains(&other.record.store) || other.name > last.name)
+}
