@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 /// Names that stand for an optional struct in every built-in type that has a struct or a map of that name.
 /// Such a field is set even if it is empty, as `emptyDir: {}` and `labelSelector: {}` are.
 static OPTIONAL_STRUCTS: LazyLock<HashSet<String>> = LazyLock::new(|| {
-    let schema = crate::tables::schema();
+    let schema = crate::field_table::schema();
     let fields = || schema.iter().flat_map(|(_, of)| &of.fields);
     let is_optional = |field: &api::schema::Field| field.pointer && matches!(field.shape, Shape::Struct(_));
     let mut names: HashSet<String> =

@@ -1,7 +1,8 @@
 //! The catalogue: one declaration per kind.
 //!
-//! Layers, lowest first: `age`, `descriptions`, `fields`, `flow_control`, `internal`, `strategy`,
-//! `descriptor`, `ratcheting`, `metadata`, `tables`, `openapi`, `report`, `custom`, `kinds`, `catalogue`.
+//! Layers, lowest first: `age`, `descriptions`, `field_table`, `fields`, `flow_control`, `internal`,
+//! `strategy`, `descriptor`, `ratcheting`, `metadata`, `tables`, `openapi`, `report`, `custom`, `kinds`,
+//! `catalogue`.
 //!
 //! Everything that differs between kinds is one [`Descriptor`]: names, scope,
 //! verbs, subresources, shape, columns, and a [`Strategy`] of pure functions.
@@ -17,6 +18,7 @@ pub mod catalogue;
 pub mod custom;
 mod descriptions;
 pub mod descriptor;
+mod field_table;
 mod fields;
 pub mod flow_control;
 mod internal;

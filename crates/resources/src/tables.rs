@@ -1,36 +1,21 @@
-//! The API tables, read once into the schema and the descriptors.
+//! The API tables, read once into the descriptors.
 //!
 //! The tables are facts about Kubernetes v1.36 (see `tables/`), which `tests/api-tables`
 //! generates; nothing about a single kind stands in this module. What tells kinds apart
 //! in behaviour is looked up in [`crate::kinds`].
 
-mod schema;
-
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 
-use api::schema::{Schema, StructId};
+use api::schema::StructId;
 
 use crate::descriptor::ScalePaths;
+use crate::field_table::rows;
+pub use crate::field_table::schema;
 use crate::{Column, Descriptor, Strategy, Subresource};
 
 const RESOURCES: &str = include_str!("../tables/resources.tsv");
 const COLUMNS: &str = include_str!("../tables/columns.tsv");
-
-/// The shape of every built-in type. Read once per process: descriptors share it.
-#[must_use]
-pub fn schema() -> Arc<Schema> {
-    static SCHEMA: OnceLock<Arc<Schema>> = OnceLock::new();
-    SCHEMA.get_or_init(|| Arc::new(schema::read().schema)).clone()
-}
-
-/// The lines of a table without its heading, split into columns.
-fn rows(table: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
-    table
-        .lines()
-        .filter(|line| !line.starts_with('#') && !line.is_empty())
-        .map(|line| line.split('\t').collect())
-}
 
 /// The package of the schema that holds a group's types: `core/v1`, `rbac/v1`.
 #[must_use]

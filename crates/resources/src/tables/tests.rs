@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn every_go_type_resolves() {
-    assert_eq!(schema::read().unresolved, Vec::<String>::new());
+    assert_eq!(crate::field_table::read().unresolved, Vec::<String>::new());
 }
 
 #[test]

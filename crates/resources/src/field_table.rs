@@ -1,14 +1,13 @@
 //! The schema of all types, from `fields.tsv`.
 
 use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
 
 use api::schema::{
     Field, ListType, MapType, NestedProto, PatchStrategy, ProtoField, Schema, Shape, StructId,
 };
 
-use super::rows;
-
-const FIELDS: &str = include_str!("../../tables/fields.tsv");
+const FIELDS: &str = include_str!("../tables/fields.tsv");
 
 /// Structs without fields have no row.
 const WITHOUT_FIELDS: [(&str, &str); 2] = [
@@ -16,14 +15,29 @@ const WITHOUT_FIELDS: [(&str, &str); 2] = [
     ("scheduling/v1alpha2", "BasicSchedulingPolicy"),
 ];
 
+/// The shape of every built-in type. Read once per process: descriptors share it.
+#[must_use]
+pub fn schema() -> Arc<Schema> {
+    static SCHEMA: OnceLock<Arc<Schema>> = OnceLock::new();
+    SCHEMA.get_or_init(|| Arc::new(read().schema)).clone()
+}
+
+/// The lines of a table without its heading, split into columns.
+pub(crate) fn rows(table: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
+    table
+        .lines()
+        .filter(|line| !line.starts_with('#') && !line.is_empty())
+        .map(|line| line.split('\t').collect())
+}
+
 /// What reading gave.
-pub(super) struct Read {
+pub(crate) struct Read {
     /// All types.
-    pub(super) schema: Schema,
+    pub(crate) schema: Schema,
     /// Go types that no row explains, as `package: type`. Empty, which a test
     /// keeps so.
     #[cfg_attr(not(test), expect(dead_code, reason = "the test of the tables reads it"))]
-    pub(super) unresolved: Vec<String>,
+    pub(crate) unresolved: Vec<String>,
 }
 
 struct Row {
@@ -82,7 +96,7 @@ struct Reader {
 }
 
 /// Reads the table.
-pub(super) fn read() -> Read {
+pub(crate) fn read() -> Read {
     let rows: Vec<Row> = rows(FIELDS).map(|columns| Row::read(&columns)).collect();
     let mut reader = Reader {
         schema: Schema::new(),
