@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use resources::Descriptor;
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
 use crate::egress::{Destination, EgressClient};
 use crate::storage::stored::{self, Stored};
@@ -70,9 +71,10 @@ fn is_in(object: &Stored, api_version: &str) -> bool {
     serde_json::from_slice::<Head<'_>>(&object.json).is_ok_and(|head| head.api_version == api_version)
 }
 
-/// A conversion is pruned by the schemas of both versions, so it ends with them.
-fn key(object: &Stored, kind: &Descriptor) -> cache::Key {
-    (object.uid().to_owned(), object.revision, kind.strategy.form().unwrap_or(&kind.version).to_owned())
+/// What a cached conversion depends on besides its object: the webhook, and the schemas that prune it.
+fn fingerprint(kind: &Descriptor, webhook: &Value) -> String {
+    let digest = hex::encode(&Sha256::digest(webhook.to_string())[..8]);
+    format!("{}/{digest}", kind.strategy.form().unwrap_or(&kind.version))
 }
 
 impl Converter {
@@ -131,9 +133,11 @@ impl Converter {
     ) -> Result<Vec<Arc<Stored>>, Status> {
         let Some(webhook) = &kind.conversion else { return Ok(objects) };
         let wanted = kind.api_version();
+        let fingerprint = fingerprint(kind, webhook);
+        let key = |object: &Stored| (object.uid().to_owned(), object.revision, fingerprint.clone());
         let mut others = Vec::new();
         for (at, object) in objects.iter_mut().enumerate().filter(|(_, object)| !is_in(object, &wanted)) {
-            match self.remembered.get(&key(object, kind)) {
+            match self.remembered.get(&key(object)) {
                 Some(known) => *object = known,
                 None => others.push(at),
             }
@@ -151,7 +155,7 @@ impl Converter {
                 let value = stored::encode_current(kind, &made);
                 let converted = Stored::read(object.name().as_bytes(), &value, object.revision);
                 let converted = converted.map_err(Status::internal)?;
-                self.remembered.put(key(object, kind), Arc::clone(&converted));
+                self.remembered.put(key(object), Arc::clone(&converted));
                 *object = converted;
             }
         }

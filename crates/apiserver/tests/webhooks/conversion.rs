@@ -224,3 +224,19 @@ async fn a_new_default_of_the_storage_version_is_converted() {
     .await
     .expect("in time");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_webhook_converts_an_unchanged_object_again() {
+    let (_plane, rest, server) = plane().await;
+    assert_eq!(rest.post(V1, &v1("a", "1x2")).await.expect("answers").code, 201);
+    let converter = || async {
+        rest.get(&format!("{V2}/a")).await.expect("answers").json()["metadata"]["labels"]["converted"].take()
+    };
+    assert_eq!(converter().await, "convert");
+    let patch =
+        json!({"spec": {"conversion": {"webhook": {"clientConfig": server.client_config("/repaired")}}}});
+    assert_eq!(rest.merge(&format!("{DEFINITIONS}/boxes.x.io"), &patch).await.expect("answers").code, 200);
+    testkit::eventually("the new webhook", || async { converter().await == "repaired" })
+        .await
+        .expect("in time");
+}
