@@ -140,17 +140,20 @@ impl Walk<'_> {
         if let Some(document) = kind.strategy.document() {
             // Whoever stored it wrote it from a value.
             let document = serde_json::from_str(document).unwrap_or_default();
-            return self.documented(kind, &document);
-        }
-        let of = self.schema.get(kind.shape.1).name.clone();
-        for (suffix, name) in [("", of.clone()), ("List", format!("{of}List"))] {
-            if let Some(definition) = self.named(&name) {
-                let tag = (kind.group.as_str(), kind.version.as_str(), format!("{}{suffix}", kind.kind));
-                self.tag(&definition, tag.0, tag.1, &tag.2);
+            self.documented(kind, &document);
+        } else {
+            let of = self.schema.get(kind.shape.1).name.clone();
+            for (suffix, name) in [("", of.clone()), ("List", format!("{of}List"))] {
+                if let Some(definition) = self.named(&name) {
+                    self.tag(&definition, &kind.group, &kind.version, &format!("{}{suffix}", kind.kind));
+                }
             }
         }
         // What a connection is told stands in its query.
         for sub in kind.subresources.iter().filter(|sub| !sub.kind.ends_with("Options")) {
+            if sub.kind == kind.kind && sub.group_version.is_none() {
+                continue;
+            }
             let (group, version) =
                 sub.group_version.clone().unwrap_or_else(|| (kind.group.clone(), kind.version.clone()));
             if let Some(definition) = self.named(&type_of(kind, sub)) {

@@ -238,7 +238,9 @@ impl EgressClient {
             }
             let Some(next) = to.redirect(response.status, &response.headers) else {
                 let text: String = String::from_utf8_lossy(&response.body).chars().take(512).collect();
-                return Err(format!("the server answered {}: {text}", response.status));
+                let verb =
+                    if response.status.is_client_error() { "rejected our request with" } else { "answered" };
+                return Err(format!("the server {verb} {}: {text}", response.status));
             };
             to = next;
         }
@@ -329,7 +331,6 @@ impl EgressClient {
                 .fold(Request::get(path), |request, (name, value)| request.header(*name, *value));
             let request = request
                 .header(header::HOST, to.authority())
-                .header(header::ACCEPT, "application/json")
                 .header(header::USER_AGENT, "kube-apiserver")
                 .body(Full::new(Bytes::new()));
             let request = request.map_err(|error| error.to_string())?;

@@ -73,7 +73,7 @@ pub fn versions(definition: &Object) -> Result<Versions, String> {
     let mut versions: Vec<&Value> = spec.list("versions").iter().collect();
     let stored = versions.iter().find(|version| version.flag("storage"));
     let stored = api_version(stored.ok_or("no version is the stored one")?);
-    versions.sort_by_key(|version| std::cmp::Reverse(priority(version.text("name"))));
+    versions.sort_by_key(|version| std::cmp::Reverse(version_rank(version.text("name"))));
     let schema =
         |version: &Value| Arc::new(VersionSchema::new(version.below(&["schema", "openAPIV3Schema"])));
     let schemas: Schemas =
@@ -102,7 +102,8 @@ pub fn converted_metadata_errors(field: &str, values: &Value) -> api::ErrorList 
 
 /// How much clients prefer a version: `v10` before `v2` before `v2beta1` before
 /// anything else, as upstream orders them.
-fn priority(name: &str) -> (u8, u64, u64, std::cmp::Reverse<String>) {
+#[must_use]
+pub fn version_rank(name: &str) -> impl Ord + use<> {
     let parsed = || -> Option<(u8, u64, u64)> {
         let rest = name.strip_prefix('v')?;
         let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
@@ -118,7 +119,7 @@ fn priority(name: &str) -> (u8, u64, u64, std::cmp::Reverse<String>) {
         };
         Some((rank, major, minor.parse().ok()?))
     };
-    let (rank, major, minor) = parsed().unwrap_or_default();
+    let (rank, major, minor): (u8, u64, u64) = parsed().unwrap_or_default();
     (rank, major, minor, std::cmp::Reverse(name.to_owned()))
 }
 

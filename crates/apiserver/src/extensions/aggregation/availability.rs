@@ -9,7 +9,7 @@ use daemon::{Shutdown, tasks};
 use resources::Part;
 use serde_json::{Value, json};
 
-use super::{Aggregation, GROUP, GROUPS, RESOURCE, Remote, USER, local};
+use super::{Aggregation, GROUP, GROUPS, RESOURCE, Remote, USER, discovery, local};
 use crate::egress::{Destination, EgressTarget};
 use crate::filters::authn::MASTERS;
 use crate::registry::{FieldManagement, UpdateOptions};
@@ -24,6 +24,7 @@ const SOON: Duration = Duration::from_millis(200);
 /// How long a server has for the list of its resources.
 const ANSWER: Duration = Duration::from_secs(5);
 
+const JSON: &str = "application/json";
 /// Whom the server asks as when it asks for itself.
 const SELF: [(&str, &str); 2] = [(USER, "system:kube-aggregator"), (GROUPS, MASTERS)];
 
@@ -114,11 +115,15 @@ impl Aggregation {
             return verdict;
         }
         let path = format!("/apis/{}/{}", remote.group, remote.version);
-        match self.ask(to, remote, &path).await {
+        match self.ask(to, remote, &path, JSON).await {
             Ok(list) => {
+                let aggregated = self.ask(to, remote, "/apis", discovery::ACCEPT).await.ok().flatten();
+                let resources = aggregated.and_then(|all| discovery::from_aggregated(remote, &all));
+                let resources =
+                    resources.or_else(|| list.map(|list| discovery::from_resource_list(remote, &list)));
                 // A server without a document is as good as others.
-                let document = self.ask(to, remote, "/openapi/v2").await.ok();
-                self.remember(remote, list, document);
+                let document = self.ask(to, remote, "/openapi/v2", JSON).await.ok().flatten();
+                self.remember(remote, resources, document);
                 (true, "Passed", "all checks passed".to_owned())
             }
             Err(why) => failed(
@@ -128,19 +133,28 @@ impl Aggregation {
         }
     }
 
-    async fn ask(&self, to: &Destination, remote: &Remote, path: &str) -> Result<Value, String> {
+    /// `None` for a successful answer that is not JSON.
+    async fn ask(
+        &self,
+        to: &Destination,
+        remote: &Remote,
+        path: &str,
+        accept: &'static str,
+    ) -> Result<Option<Value>, String> {
         let identity = (self.identity.clone(), remote.trust);
-        let bytes = self.outward.get(to, path, &SELF, identity, ANSWER).await?;
-        serde_json::from_slice(&bytes).map_err(|error| error.to_string())
+        let [user, groups] = SELF;
+        let bytes = self.outward.get(to, path, &[user, groups, ("Accept", accept)], identity, ANSWER).await?;
+        Ok(serde_json::from_slice(&bytes).ok())
     }
 
     /// Keeps what a server says; what it said before stays the same value, so that
     /// what was made of it stands.
-    fn remember(&self, remote: &Remote, list: Value, document: Option<Value>) {
+    fn remember(&self, remote: &Remote, resources: Option<Vec<Value>>, document: Option<Value>) {
         let mut all = self.said.write();
         let said = all.entry(remote.name.clone()).or_default();
-        if *said.resources != list {
-            said.resources = Arc::new(list);
+        said.is_stale = resources.is_none();
+        if let Some(resources) = resources {
+            said.resources = resources;
         }
         if said.document.as_deref() != document.as_ref() {
             said.document = document.map(Arc::new);

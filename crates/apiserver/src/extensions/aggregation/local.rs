@@ -16,11 +16,6 @@ use crate::storage::watch_cache::Selected;
 const MANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 /// Served without an APIService, so that metrics-server can create its own and take over.
 const METRICS_API: &str = "v1beta1.metrics.k8s.io";
-/// The priority of the first built-in group; each later one has a little less.
-const FIRST: i64 = 18_000;
-const STEP: i64 = 100;
-/// The priorities of custom resources.
-const CUSTOM: (i64, i64) = (1_000, 100);
 
 /// Makes what is missing, and takes away what is not served any more.
 pub(crate) async fn register(api_service: &Arc<ApiService>) -> Result<(), Status> {
@@ -29,25 +24,18 @@ pub(crate) async fn register(api_service: &Arc<ApiService>) -> Result<(), Status
     let known = registry.cache().resource(GROUP, RESOURCE);
     let address =
         |name: &str| Address { kind: Arc::clone(&kind), namespace: String::new(), name: name.to_owned() };
-    let mut groups: Vec<String> = Vec::new();
     let mut served: Vec<String> = Vec::new();
     for own in registry.kinds().all() {
         let name = format!("{}.{}", own.version, own.group);
         if served.contains(&name) || name == METRICS_API {
             continue;
         }
-        if !groups.contains(&own.group) {
-            groups.push(own.group.clone());
-        }
         let is_custom = own.strategy.document().is_some();
-        let version_priority = 15 - i64::try_from(served.len() % 15).unwrap_or_default();
         served.push(name.clone());
         if known.get("", &name).is_some() {
             continue;
         }
-        let rank = i64::try_from(groups.len() - 1).unwrap_or_default();
-        let (group_priority, version_priority) =
-            if is_custom { CUSTOM } else { (FIRST - rank * STEP, version_priority) };
+        let (group_priority, version_priority) = super::priority::local(&own.group, &own.version);
         let object = json!({
             "apiVersion": format!("{GROUP}/v1"), "kind": "APIService",
             "metadata": {"name": name, "labels": {MANAGED: if is_custom { "true" } else { "onstart" }}},

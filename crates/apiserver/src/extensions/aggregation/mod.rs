@@ -6,7 +6,9 @@
 //! say of themselves, [`local`] registers what this server serves.
 
 mod availability;
+mod discovery;
 mod local;
+pub(crate) mod priority;
 mod proxy;
 
 use std::collections::HashMap;
@@ -48,8 +50,10 @@ pub(crate) struct Aggregation {
 /// What a server says of a group version.
 #[derive(Default)]
 struct Said {
-    /// The list of its resources.
-    resources: Arc<Value>,
+    /// Its resources in the form of aggregated discovery.
+    resources: Vec<Value>,
+    /// Whether the last request for them failed.
+    is_stale: bool,
     /// Its OpenAPI v2 document, where it has one.
     document: Option<Arc<Value>>,
 }
@@ -132,9 +136,14 @@ impl Aggregation {
         remotes.iter().find(|remote| remote.group == group && remote.version == version).cloned()
     }
 
-    /// The resources of a group version, as its server told them last.
-    pub(crate) fn resources(&self, remote: &Remote) -> Option<Arc<Value>> {
-        self.said.read().get(&remote.name).map(|said| Arc::clone(&said.resources))
+    /// The `APIVersionDiscovery` of a group version, as its server told it last.
+    pub(crate) fn discovery(&self, remote: &Remote) -> Value {
+        let all = self.said.read();
+        let said = all.get(&remote.name);
+        let is_current = remote.is_available && said.is_some_and(|said| !said.is_stale);
+        let resources = said.map_or(&[][..], |said| &said.resources);
+        let freshness = if is_current { "Current" } else { "Stale" };
+        json!({"version": remote.version, "freshness": freshness, "resources": resources})
     }
 
     /// The OpenAPI v2 documents of servers that can be used.
@@ -145,79 +154,5 @@ impl Aggregation {
             remote.is_available.then(|| (Arc::clone(remote), Arc::clone(document)))
         };
         remotes.iter().filter_map(document).collect()
-    }
-}
-
-/// `apidiscovery.k8s.io/v2` `APIVersionDiscovery` of a group version, from its
-/// `APIResourceList`.
-pub(crate) fn discovery(remote: &Remote, list: Option<&Value>) -> Value {
-    let scope = |one: &Value| if one["namespaced"] == true { "Namespaced" } else { "Cluster" };
-    let kind = |one: &Value| {
-        let or = |field: &str, default: &str| match one[field].as_str().unwrap_or_default() {
-            "" => default.to_owned(),
-            given => given.to_owned(),
-        };
-        json!({"group": or("group", &remote.group), "version": or("version", &remote.version), "kind": one["kind"]})
-    };
-    let all = list.and_then(|list| list["resources"].as_array()).map(Vec::as_slice).unwrap_or_default();
-    let mut resources: Vec<Value> = Vec::new();
-    for one in all {
-        let name = one["name"].as_str().unwrap_or_default();
-        let Some((parent, part)) = name.split_once('/') else {
-            let mut resource = json!({
-                "resource": name, "responseKind": kind(one), "scope": scope(one),
-                "singularResource": one["singularName"], "verbs": one["verbs"],
-            });
-            for field in ["shortNames", "categories"] {
-                if one[field].is_array() {
-                    resource[field] = one[field].clone();
-                }
-            }
-            resources.push(resource);
-            continue;
-        };
-        if let Some(parent) = resources.iter_mut().find(|resource| resource["resource"] == parent) {
-            let part = json!({"subresource": part, "responseKind": kind(one), "verbs": one["verbs"]});
-            match parent["subresources"].as_array_mut() {
-                Some(parts) => parts.push(part),
-                None => parent["subresources"] = json!([part]),
-            }
-        }
-    }
-    let freshness = if remote.is_available && list.is_some() { "Current" } else { "Stale" };
-    json!({"version": remote.version, "freshness": freshness, "resources": resources})
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn resources_are_told_in_the_newer_form() {
-        let service = Object::from_value(json!({
-            "metadata": {"name": "v1.x.io"},
-            "spec": {"group": "x.io", "version": "v1", "service": {"namespace": "n", "name": "s"}},
-            "status": {"conditions": [{"type": "Available", "status": "True"}]},
-        }))
-        .expect("an object");
-        let remote = Remote::read(&service).expect("another server's");
-        let list = json!({"resources": [
-            {"name": "as", "singularName": "a", "namespaced": true, "kind": "A", "verbs": ["get"], "shortNames": ["x"]},
-            {"name": "as/status", "namespaced": true, "kind": "A", "verbs": ["update"]},
-        ]});
-        assert_eq!(
-            discovery(&remote, Some(&list)),
-            json!({"version": "v1", "freshness": "Current", "resources": [{
-                "resource": "as", "singularResource": "a", "scope": "Namespaced", "verbs": ["get"], "shortNames": ["x"],
-                "responseKind": {"group": "x.io", "version": "v1", "kind": "A"},
-                "subresources": [{
-                    "subresource": "status", "verbs": ["update"],
-                    "responseKind": {"group": "x.io", "version": "v1", "kind": "A"},
-                }],
-            }]})
-        );
-        assert_eq!(discovery(&remote, None)["freshness"], "Stale");
-        let own = json!({"metadata": {"name": "v1.apps"}, "spec": {"group": "apps", "version": "v1"}});
-        assert!(Remote::read(&Object::from_value(own).expect("an object")).is_none());
     }
 }

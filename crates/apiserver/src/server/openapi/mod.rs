@@ -36,14 +36,27 @@ mod tests {
 
     #[test]
     fn every_reference_resolves() {
-        let kinds: Vec<_> = Catalogue::built_in().iter().cloned().collect();
-        let document = document(&kinds, "apps", "v1");
-        let schemas = document["components"]["schemas"].as_object().expect("schemas");
-        let text = document.to_string();
-        for part in text.split("\"#/components/schemas/").skip(1) {
-            let name = part.split('"').next().expect("closed");
-            assert!(schemas.contains_key(name), "{name}");
-        }
+        let scale = json!({"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"});
+        let version = json!({"name": "v1", "served": true, "storage": true,
+            "subresources": {"status": {}, "scale": scale}, "schema": {"openAPIV3Schema": {"type": "object"}}});
+        let crd = json!({"spec": {"group": "x.io", "scope": "Cluster", "versions": [version]},
+            "status": {"acceptedNames": {"plural": "things", "singular": "thing", "kind": "Thing"}}});
+        let custom = resources::custom::descriptors(&api::Object::from_value(crd).expect("an object"));
+        let mut kinds: Vec<_> = Catalogue::built_in().iter().cloned().collect();
+        kinds.extend(custom.expect("valid").into_iter().map(std::sync::Arc::new));
+        let [_, document] = ["x.io", "apps"].map(|group| {
+            let document = document(&kinds, group, "v1");
+            for part in document.to_string().split("\"#/components/schemas/").skip(1) {
+                let name = part.split('"').next().expect("closed");
+                assert!(document["components"]["schemas"].get(name).is_some(), "{group}: {name}");
+            }
+            document
+        });
+        let schemas = &document["components"]["schemas"];
+        assert_eq!(
+            schemas["io.k8s.apimachinery.pkg.apis.meta.v1.Status"]["x-kubernetes-group-version-kind"][0]["kind"],
+            "Status"
+        );
         let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
         assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
         assert_eq!(

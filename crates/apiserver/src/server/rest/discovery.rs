@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use api::Status;
+use api::json::Fields;
 use http::{HeaderValue, Response, header};
 use parking_lot::Mutex;
 use resources::Descriptor;
@@ -14,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use super::negotiate::{Accept, Form};
 use super::request::RestRequest;
 use super::response::{encoded, json as json_answer, text};
-use crate::extensions::aggregation::{self, Aggregation, Remote};
+use crate::extensions::aggregation::{Aggregation, Remote, priority};
 use crate::registry::MediaType;
 use crate::request::body::HttpResponse;
 use crate::server::openapi::{self, wire};
@@ -272,7 +273,7 @@ fn group_versions(kinds: &[Arc<Descriptor>]) -> Vec<(String, Vec<String>)> {
     groups
 }
 
-/// The same, with those that other servers answer; their groups come last.
+/// The same, with those that other servers answer, by priority.
 fn all_group_versions(kinds: &[Arc<Descriptor>], remotes: &[Arc<Remote>]) -> Vec<(String, Vec<String>)> {
     let mut groups = group_versions(kinds);
     for remote in remotes {
@@ -282,16 +283,29 @@ fn all_group_versions(kinds: &[Arc<Descriptor>], remotes: &[Arc<Remote>]) -> Vec
             None => groups.push((remote.group.clone(), vec![remote.version.clone()])),
         }
     }
+    priority::sort(&mut groups, remotes);
     groups
 }
 
-/// Adds what other servers answer to the aggregated discovery document.
+/// Adds what other servers answer to the aggregated discovery document, and sorts it by priority.
 pub(crate) fn add_remotes(document: &mut Value, others: &Aggregation, remotes: &[Arc<Remote>]) {
     let Some(items) = document["items"].as_array_mut() else { return };
     for remote in remotes {
-        let list = others.resources(remote);
-        let version = aggregation::discovery(remote, list.as_deref());
-        put_version(items, &remote.group, version);
+        put_version(items, &remote.group, others.discovery(remote));
+    }
+    let name = |group: &Value| group["metadata"].text("name").to_owned();
+    let versions =
+        |group: &Value| group.list("versions").iter().map(|one| one.text("version").to_owned()).collect();
+    let mut order: Vec<(String, Vec<String>)> =
+        items.iter().map(|group| (name(group), versions(group))).collect();
+    priority::sort(&mut order, remotes);
+    let mut by_name: BTreeMap<String, Value> = items.drain(..).map(|group| (name(&group), group)).collect();
+    for (name, versions) in order {
+        let Some(mut group) = by_name.remove(&name) else { continue };
+        if let Some(entries) = group["versions"].as_array_mut() {
+            entries.sort_by_key(|entry| versions.iter().position(|version| entry["version"] == *version));
+        }
+        items.push(group);
     }
 }
 
