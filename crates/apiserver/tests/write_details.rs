@@ -109,3 +109,21 @@ async fn a_device_taint_gets_its_time() {
     assert!(taints[0]["timeAdded"].as_str().is_some_and(|time| time > given), "{taints}");
     assert_eq!(taints[1]["timeAdded"], given);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_eviction_may_be_v1beta1_and_cannot_be_patched() {
+    let (_plane, rest) = plane().await;
+    let pods = "/api/v1/namespaces/default/pods";
+    rest.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}}))
+        .await
+        .unwrap();
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    expect(&rest.post(pods, &pod).await.unwrap(), 201);
+    let path = format!("{pods}/p/eviction");
+    let eviction =
+        |version: &str| json!({"apiVersion": version, "kind": "Eviction", "metadata": {"name": "p"}});
+    expect(&apply(&rest, &path, "", &eviction("policy/v1")).await, 405);
+    expect(&rest.post(&path, &eviction("policy/v2")).await.unwrap(), 400);
+    expect(&rest.post(&path, &eviction("policy/v1beta1")).await.unwrap(), 201);
+    expect(&rest.get(&format!("{pods}/p")).await.unwrap(), 404);
+}

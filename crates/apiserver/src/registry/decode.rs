@@ -200,8 +200,10 @@ fn parse(media: MediaType, body: &[u8]) -> Result<Value, Status> {
 /// A body may leave its kind out; if it says one, it must be the path's.
 fn check_kind(of: &BodyKind<'_>, is_custom: bool, object: &mut Object) -> Result<(), Status> {
     let (api_version, given, kind) = (of.api_version(), object.api_version(), object.kind());
+    // Older drain tools send it, and it has the same fields.
+    let is_old_eviction = (of.group, of.kind, given) == ("policy", "Eviction", "policy/v1beta1");
     // The core group may be spelled as an empty one.
-    if !given.is_empty() && given.strip_prefix('/').unwrap_or(given) != api_version {
+    if !given.is_empty() && !is_old_eviction && given.strip_prefix('/').unwrap_or(given) != api_version {
         return Err(Status::bad_request(format!(
             "the API version in the data ({given}) does not match the expected API version ({api_version})"
         )));

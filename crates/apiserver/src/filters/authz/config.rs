@@ -209,8 +209,8 @@ fn parse(text: &str) -> anyhow::Result<Configuration> {
     ensure!(
         found.kind == "AuthorizationConfiguration"
             && matches!(
-                found.api_version.as_str(),
-                "apiserver.config.k8s.io/v1" | "apiserver.config.k8s.io/v1beta1"
+                found.api_version.strip_prefix("apiserver.config.k8s.io/"),
+                Some("v1" | "v1beta1" | "v1alpha1")
             ),
         "expected kind AuthorizationConfiguration, found {:?} of {:?}",
         found.kind,

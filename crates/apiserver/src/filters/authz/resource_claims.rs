@@ -54,8 +54,9 @@ impl UpdateAuthorizer {
 
     async fn refusal(&self, user: &User, needed: &RequestAttributes, field: &str) -> Option<FieldError> {
         let status = self.authorizer.check(user, needed).await.err()?;
+        let also = if field == "allocation" { " or status.reservedFor" } else { "" };
         let detail = format!(
-            "this change requires resource=\"resourceclaims/{}\", verb={:?} permission: {}",
+            "changing status.{field}{also} requires resource=\"resourceclaims/{}\", verb={:?} permission: {}",
             needed.subresource, needed.verb, status.message
         );
         Some(FieldError::forbidden(&Path::new("status").child(field), detail))

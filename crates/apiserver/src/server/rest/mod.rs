@@ -35,7 +35,7 @@ use crate::filters::audit;
 use crate::filters::chain::{RejectedRequest, RequestGuard, RequestOrigin};
 use crate::filters::timeout::within;
 use crate::request::body::{HttpResponse, RequestBody};
-use crate::request::{Caller, RequestAttributes};
+use crate::request::{Caller, RequestAttributes, blocking};
 use crate::service::ApiService;
 use crate::service::query::Query;
 use response::failure_in;
@@ -300,7 +300,10 @@ impl Rest {
                 if matches!(endpoint, "apis" | "openapi") {
                     self.api_service.registry().sync_kinds().await?;
                 }
-                self.documents.answer(&self.api_service, &self.aggregation, incoming, path)
+                let answer =
+                    async { self.documents.answer(&self.api_service, &self.aggregation, incoming, path) };
+                // Building an OpenAPI document would hold up the other requests of this worker.
+                if endpoint == "openapi" { blocking::run(Box::pin(answer)).await } else { answer.await }
             }
         }
     }

@@ -50,7 +50,14 @@ impl Rest {
                 self.show_written(&asked, &target, &written)
             }
             Method::PATCH => {
-                let kind = patch_kind(content_type(&parts.headers), &asked.query)?;
+                let kind = match patch_kind(content_type(&parts.headers), &asked.query) {
+                    Ok(kind) => kind,
+                    // A resource that takes no patch says that first.
+                    Err(status) => {
+                        let allowed = Box::pin(self.api_service.allow(&caller.user, "patch", &target)).await;
+                        return Err(allowed.err().unwrap_or(status));
+                    }
+                };
                 let patch = body.read().await?;
                 let options =
                     UpdateOptions { dry_run, field_validation: validation, ..UpdateOptions::default() };
