@@ -98,6 +98,14 @@ impl Catalog {
         self.unidentified.iter().filter(|file| is_timestamped(&file.name))
     }
 
+    /// The backups that were taken after all that are left of their cluster, and are gone.
+    pub(super) fn lost(&self) -> impl Iterator<Item = &Backup> {
+        self.orphans.iter().filter(|orphan| {
+            let mut left = self.backups.iter().filter(|backup| backup.cluster() == orphan.cluster());
+            left.all(|backup| backup.record.sequence < orphan.record.sequence)
+        })
+    }
+
     /// The backup that the destination stands for; `None` if nothing is named like one.
     pub(super) fn newest(&self) -> anyhow::Result<Option<&Backup>> {
         let candidates = retention::newest(&self.backups);

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 
 use super::archive::Passphrase;
 use super::catalog::{Catalog, Reader};
@@ -64,6 +64,9 @@ pub(crate) async fn verify(host: &Host, options: &InspectOptions, say: &dyn Fn(&
     };
     for name in &names {
         report(name, verify_one(&reader, &catalog, name).await.map(|backup| backup.to_string()));
+    }
+    for lost in catalog.lost().filter(|_| only.is_none()) {
+        report(&lost.name, Err(anyhow!("it is missing, and was taken after the backups that are left")));
     }
     if only.is_none()
         && let Some(counted) =

@@ -27,7 +27,7 @@ pub(super) async fn register(
     }
     // The order of stores is final, so it waits until the other backups have been read.
     if new.record.is_rotated || catalog.doubtful().next().is_none() {
-        new.record.stores = retention::stores_with(&catalog.backups, new.record.store);
+        new.record.stores = retention::stores_with(&catalog.backups, new.record.store, new.record.revision);
     }
     catalog::write_record(destination, &new).await?;
     if new.record.is_rotated {
@@ -105,6 +105,10 @@ fn warnings(catalog: &Catalog, new: &Backup) -> Vec<String> {
             "backups that are kept because they cannot be identified ({}: {})",
             file.name, file.reason
         ));
+    }
+    let mut own = catalog.backups.iter().filter(|backup| backup.cluster() == new.cluster());
+    if let Some(forked) = own.rfind(|backup| retention::is_forked(&catalog.backups, backup)) {
+        warnings.push(format!("backups of a copied or reverted disk, which are kept, such as {forked}"));
     }
     let last = retention::oldest_first(&catalog.backups, new.cluster()).pop();
     if let Some(last) = last.filter(|last| last.record.sequence < new.record.sequence) {

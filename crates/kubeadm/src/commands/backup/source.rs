@@ -177,6 +177,9 @@ async fn find_newest(reader: &Reader<'_>, say: &dyn Fn(&str)) -> anyhow::Result<
             file.name, file.reason
         ));
     }
+    for lost in catalog.lost() {
+        say(&format!("\t[WARNING Backups]: a later backup is missing: {lost}"));
+    }
     say(&format!("[restore] The newest backup in {location} is {newest}"));
     Ok(Some(newest.clone()))
 }

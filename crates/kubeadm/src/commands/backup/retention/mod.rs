@@ -6,7 +6,7 @@
 //!
 //! **Invariant.** A run deletes a backup only if it is of the run's cluster, was taken by a run with `--keep`,
 //! and precedes `keep` such backups, the last of which this run has just verified. It never deletes the last
-//! of them that can rebuild a control plane. No time of day enters the decision.
+//! of them that can rebuild a control plane, nor one that [`is_forked`]. No time of day enters the decision.
 //!
 //! [`Record::stores`]: super::record::Record::stores
 
@@ -26,8 +26,19 @@ pub(super) fn superseded<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -
     candidates.truncate(last + 1);
     let last_with_pki = candidates.iter().copied().rfind(|backup| backup.record.has_pki);
     candidates.truncate(candidates.len().saturating_sub(keep.max(1)));
-    candidates.retain(|backup| Some(*backup) != last_with_pki);
+    candidates.retain(|backup| Some(*backup) != last_with_pki && !is_forked(backups, backup));
     candidates
+}
+
+/// Whether two disks with one store's ID have written here: a later backup has a lower revision. Neither
+/// history then supersedes the other.
+pub(super) fn is_forked(backups: &[Backup], backup: &Backup) -> bool {
+    let own = &backup.record;
+    backups.iter().map(|other| &other.record).filter(|other| other.store == own.store).any(|other| {
+        let by_revision = own.revision.cmp(&other.revision);
+        let by_sequence = own.sequence.zip(other.sequence).map(|(own, other)| own.cmp(&other));
+        by_revision.is_ne() && by_sequence == Some(by_revision.reverse())
+    })
 }
 
 /// The backup that a destination stands for. Several are ambiguous: they are the newest of each cluster, or of
@@ -43,10 +54,15 @@ pub(super) fn newest(backups: &[Backup]) -> Vec<&Backup> {
     candidates
 }
 
-/// The [`super::record::Record::stores`] of a new backup. A store that is new to the destination comes last.
-pub(super) fn stores_with(backups: &[Backup], store: StoreId) -> Vec<StoreId> {
+/// The [`super::record::Record::stores`] of a new backup. A store that is new to the destination comes last,
+/// unless another new one has a higher revision and so may be its successor.
+pub(super) fn stores_with(backups: &[Backup], store: StoreId, revision: u64) -> Vec<StoreId> {
     let recorded = recorded_stores(backups, store.cluster());
-    if recorded.contains(&store) {
+    let may_be_replaced = backups.iter().filter(|backup| backup.cluster() == store.cluster()).any(|backup| {
+        let other = &backup.record;
+        other.store != store && !recorded.contains(&other.store) && other.revision > revision
+    });
+    if recorded.contains(&store) || may_be_replaced {
         return recorded.to_vec();
     }
     let mut stores = store_order(backups, store.cluster());
@@ -101,5 +117,7 @@ fn may_be_later(other: &Backup, last: &Backup, recorded: &[StoreId]) -> bool {
     }
     other.record.store != last.record.store
         && !recorded.contains(&last.record.store)
-        && (recorded.contains(&other.record.store) || other.name > last.name)
+        && (recorded.contains(&other.record.store)
+            || other.record.sequence.is_some()
+            || other.name > last.name)
 }

@@ -171,7 +171,7 @@ impl World {
         for backup in &backups {
             self.records.entry(backup.name.clone()).or_insert_with(|| backup.record.clone());
         }
-        new.record.stores = stores_with(&backups, state.id);
+        new.record.stores = stores_with(&backups, state.id, state.revision);
         self.records.insert(new.name.clone(), new.record.clone());
         new
     }
@@ -203,7 +203,7 @@ impl World {
         let older = backups.iter().filter(|old| {
             old.record.is_rotated && old.record.store == state.id && old.record.revision < state.revision
         });
-        assert!(older.count() <= keep, "backups pile up");
+        assert!(older.filter(|old| !is_forked(&backups, old)).count() <= keep, "backups pile up");
         self.save_volume(&new, &removed, keep);
     }
 
@@ -274,10 +274,39 @@ fn no_sequence_of_accidents_makes_rotation_delete_what_it_may_not() {
     }
 }
 
-/// Each backup is its name, store, revision, sequence and recorded stores. Store 1 << 32 is another cluster's.
+/// A backup's name, store, revision, sequence and recorded stores. Store 1 << 32 is another cluster's.
+type Row = (&'static str, u64, u64, Option<u64>, &'static [u64]);
+
+fn backup(&(name, store, revision, sequence, stores): &Row) -> Backup {
+    let (store, stores) = (StoreId(store), stores.iter().copied().map(StoreId).collect());
+    let sha256 = String::new();
+    let record =
+        Record { store, revision, bytes: 1, sha256, is_rotated: true, has_pki: true, sequence, stores };
+    Backup { name: name.to_owned(), record }
+}
+
+/// The last row is the new backup of a run with `--keep 1`.
+#[test]
+fn neither_a_copied_disk_nor_a_replaced_store_deletes_the_other_history() {
+    let copied: [Row; 4] = [
+        ("old", 1, 2, Some(1), &[1]),
+        ("copy", 1, 8, Some(2), &[1]),
+        ("original", 1, 5, Some(3), &[1]),
+        ("new", 1, 9, Some(4), &[]),
+    ];
+    let replaced: [Row; 3] =
+        [("old", 1, 2, None, &[]), ("successor", 2, 1000, None, &[]), ("new", 1, 9, Some(1), &[])];
+    for rows in [&copied[..], &replaced] {
+        let mut backups: Vec<Backup> = rows.iter().map(backup).collect();
+        let mut new = backups.pop().unwrap();
+        new.record.stores = stores_with(&backups, new.record.store, new.record.revision);
+        backups.push(new.clone());
+        assert_eq!(superseded(&backups, &new, 1), [&backups[0]], "{rows:?}");
+    }
+}
+
 #[test]
 fn a_destination_stands_for_one_backup_or_names_the_candidates() {
-    type Row = (&'static str, u64, u64, Option<u64>, &'static [u64]);
     let cases: [(&str, &[Row], &[&str]); 8] = [
         ("a clock that was ahead", &[("z", 1, 5, Some(1), &[1]), ("a", 1, 9, Some(2), &[1])], &["a"]),
         ("the same, without records", &[("z", 1, 5, None, &[]), ("a", 1, 9, None, &[])], &["a"]),
@@ -289,21 +318,6 @@ fn a_destination_stands_for_one_backup_or_names_the_candidates() {
         ("a second cluster", &[("a", 1, 9, None, &[]), ("b", 1 << 32, 5, Some(1), &[1 << 32])], &["a", "b"]),
     ];
     for (case, rows, expected) in cases {
-        let backup = |&(name, store, revision, sequence, stores): &Row| {
-            let (store, stores) = (StoreId(store), stores.iter().copied().map(StoreId).collect());
-            let sha256 = String::new();
-            let record = Record {
-                store,
-                revision,
-                bytes: 1,
-                sha256,
-                is_rotated: true,
-                has_pki: true,
-                sequence,
-                stores,
-            };
-            Backup { name: name.to_owned(), record }
-        };
         let backups: Vec<Backup> = rows.iter().map(backup).collect();
         let candidates = newest(&backups);
         assert_eq!(

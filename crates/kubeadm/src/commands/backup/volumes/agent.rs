@@ -127,8 +127,15 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Vec<String>> {
     match action {
         // A path that cannot be checked is not known to be missing.
         Action::FindMissing { paths } => Ok(paths.into_iter().filter(|path| is_missing(path)).collect()),
-        Action::Save { repository, path, tags, has_hook } => {
-            repository.back_up(host, &directory_to_save(&path, has_hook)?, &tags).await?;
+        Action::Save { repository, path, mut tags, has_hook } => {
+            let directory = directory_to_save(&path, has_hook)?;
+            let secrets = [host.configuration.clone(), host.data.clone()];
+            check_not_system(Path::new(&directory), &secrets)?;
+            let mut entries = fs::read_dir(&directory).with_context(|| format!("cannot read {directory}"))?;
+            if entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
+                tags.push("empty=true".to_owned());
+            }
+            repository.back_up(host, &directory, &tags).await?;
             Ok(Vec::new())
         }
         Action::Restore { path, .. } if !is_missing(&path) => Ok(Vec::new()),
@@ -150,6 +157,22 @@ fn directory_to_save(volume: &str, has_hook: bool) -> anyhow::Result<String> {
     let export = volume.join(EXPORT);
     let is_exported = has_hook && fs::symlink_metadata(&export).is_ok_and(|found| found.is_dir());
     Ok(if is_exported { export } else { volume }.display().to_string())
+}
+
+/// Every node can read the repository, so the cluster's keys and its store must not get there, whatever links
+/// lead to them.
+fn check_not_system(resolved: &Path, secrets: &[PathBuf]) -> anyhow::Result<()> {
+    let overlaps = |secret: &PathBuf| {
+        let secret = fs::canonicalize(secret).unwrap_or_else(|_| secret.clone());
+        secret.starts_with(resolved) || resolved.starts_with(secret)
+    };
+    ensure!(
+        !super::inventory::is_system(resolved) && !secrets.iter().any(overlaps),
+        "{} holds files of the system or of the cluster; annotate its PersistentVolume with \
+         backup.corten.dev/skip=true",
+        resolved.display()
+    );
+    Ok(())
 }
 
 /// The directory gets its name only when it is complete, because its Pod starts as soon as it exists.
@@ -218,6 +241,24 @@ mod tests {
         fs::create_dir(&export).unwrap();
         assert_eq!(directory_to_save(&volume, true).unwrap(), export);
         assert_eq!(directory_to_save(&volume, false).unwrap(), volume);
+    }
+
+    #[test]
+    fn the_keys_of_the_cluster_are_not_saved_through_a_link() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        ["etc/keys/pki", "data"].iter().for_each(|name| fs::create_dir_all(at(name)).unwrap());
+        let targets = [at("data"), at("etc"), at("etc/keys"), at("etc/keys/pki"), "/".into(), "/proc".into()];
+        for (index, target) in targets.iter().enumerate() {
+            let link = at(&format!("link{index}"));
+            symlink(target, &link).unwrap();
+            let resolved = directory_to_save(link.to_str().unwrap(), false).unwrap();
+            assert_eq!(
+                check_not_system(Path::new(&resolved), &[at("etc/keys")]).is_ok(),
+                index == 0,
+                "{target:?}"
+            );
+        }
     }
 
     #[test]

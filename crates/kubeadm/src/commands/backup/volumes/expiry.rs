@@ -1,7 +1,8 @@
 //! Which snapshots of volumes may be deleted. Pure.
 //!
 //! **Invariant.** A snapshot expires only if it is this cluster's, and either this run failed to complete it
-//! or its backup is gone. An existing volume keeps its newest snapshot. No time of day enters the decision.
+//! or its backup is gone. An existing volume keeps its newest snapshot that is not empty. No time of day
+//! enters the decision.
 
 use super::restic::Snapshot;
 
@@ -33,7 +34,11 @@ impl Expiry<'_> {
             let is_expired = match snapshot.tag("cluster") {
                 Some(cluster) if cluster != self.cluster => false,
                 Some(_) if snapshot.sequence() == self.sequence && self.failed.contains(&volume) => true,
-                _ if has(self.existing, volume) && !seen.contains(&volume) => {
+                // An empty directory may be the mount point of a missing disk.
+                _ if has(self.existing, volume)
+                    && !seen.contains(&volume)
+                    && snapshot.tag("empty").is_none() =>
+                {
                     seen.push(volume);
                     false
                 }
@@ -85,13 +90,20 @@ mod tests {
             ("volume=good,backup=b5,cluster=own,sequence=5", false),
             ("volume=failing,backup=b5,cluster=own,sequence=5", true),
         ];
-        let snapshots = cases.map(|(id, _)| {
+        let snapshot = |id: &str| {
             let tags = id.split(',').map(str::to_owned).collect();
             Snapshot { id: id.to_owned(), time: NOW, paths: Vec::new(), tags }
-        });
+        };
+        let snapshots = cases.map(|(id, _)| snapshot(id));
         for (id, is_expired) in cases {
             assert_eq!(run.select(&snapshots).contains(&id), is_expired, "{id}");
         }
+        let unmounted = [
+            "volume=good,backup=b3,cluster=own,sequence=3",
+            "volume=good,backup=b5,cluster=own,sequence=5,empty=true",
+        ]
+        .map(snapshot);
+        assert_eq!(run.select(&unmounted), [""; 0]);
         assert_eq!(Expiry { keep: None, removed: &[], ..run }.select(&snapshots), [cases[12].0]);
     }
 }

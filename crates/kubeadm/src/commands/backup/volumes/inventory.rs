@@ -50,10 +50,7 @@ impl Volume {
         let reference = spec.claim_ref.as_ref()?;
         let (name, namespace, claim) =
             (volume.metadata.name.clone()?, reference.namespace.clone()?, reference.name.clone()?);
-        if matches!(
-            volume.status.as_ref().and_then(|status| status.phase.as_deref()),
-            Some("Released" | "Failed")
-        ) {
+        if matches!(phase(volume), Some("Released" | "Failed")) {
             return Some(Err("its claim was deleted"));
         }
         Some(directory(spec).and_then(|path| {
@@ -68,6 +65,13 @@ impl Volume {
                 state: State::NodeDeleted,
             })
         }))
+    }
+
+    fn lies_in(&self, outer: &PersistentVolume) -> bool {
+        let Some(spec) = &outer.spec else { return false };
+        let parent = Path::new(&self.path).parent();
+        directory(spec).is_ok_and(|path| parent.is_some_and(|parent| parent.starts_with(path)))
+            && only_node(spec).is_none_or(|node| *node == self.node)
     }
 
     /// `NAMESPACE/CLAIM`.
@@ -112,7 +116,7 @@ pub(super) fn hostname(node: &Node) -> Option<&String> {
 pub(super) struct Inventory {
     /// Those that backups save; [`inspect`] finds their states.
     pub(super) volumes: Vec<Volume>,
-    /// Those that they would save without the annotation. They can be restored from earlier snapshots.
+    /// Those that have opted out, or are not bound. They can be restored from earlier snapshots.
     pub(super) opted_out: Vec<Volume>,
     /// A sentence about each volume that backups leave out.
     pub(super) skipped: Vec<String>,
@@ -135,6 +139,14 @@ impl Inventory {
                 Some(Ok(volume)) if annotation.is_some_and(|value| value == "true") => {
                     inventory.opted_out.push(volume);
                     Some("it has the annotation backup.corten.dev/skip")
+                }
+                Some(Ok(volume)) if matches!(phase(object), Some("Pending" | "Available")) => {
+                    inventory.opted_out.push(volume);
+                    Some("it is not bound yet")
+                }
+                // A Pod of the outer volume could replace this one with a link to the host's files.
+                Some(Ok(volume)) if objects.iter().any(|outer| volume.lies_in(outer)) => {
+                    Some("it lies in the directory of another volume")
                 }
                 Some(Ok(volume)) => {
                     inventory.volumes.push(volume);
@@ -163,6 +175,14 @@ pub(in crate::commands::backup) async fn skipped(client: &Client) -> anyhow::Res
     Ok(Inventory::load(client).await?.skipped)
 }
 
+fn phase(volume: &PersistentVolume) -> Option<&str> {
+    volume.status.as_ref()?.phase.as_deref()
+}
+
+pub(super) fn is_system(path: &Path) -> bool {
+    path.parent().is_none() || KERNEL_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
+}
+
 fn directory(spec: &PersistentVolumeSpec) -> Result<&String, &'static str> {
     let (path, kind) = match (&spec.local, &spec.host_path) {
         (Some(local), _) => (&local.path, None),
@@ -174,9 +194,11 @@ fn directory(spec: &PersistentVolumeSpec) -> Result<&String, &'static str> {
     {
         return Err("it is not a directory");
     }
-    let is_system = Path::new(path).parent().is_none()
-        || KERNEL_DIRECTORIES.iter().any(|directory| Path::new(path).starts_with(directory));
-    if is_system { Err("it is the host's root directory, or below /dev, /proc or /sys") } else { Ok(path) }
+    if is_system(Path::new(path)) {
+        Err("it is the host's root directory, or below /dev, /proc or /sys")
+    } else {
+        Ok(path)
+    }
 }
 
 /// The host name that every term of the node affinity requires.
@@ -229,6 +251,31 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[test]
+    fn unbound_and_nested_volumes_are_named_and_not_saved() {
+        let volume = |(name, node, path, phase): (&str, &str, &str, &str)| {
+            let term = json!({"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": [node]}]});
+            let spec = json!({"local": {"path": path}, "claimRef": {"namespace": "shop", "name": name},
+                "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+            let object = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
+                "spec": spec, "status": {"phase": phase}});
+            api::json::from_value(&object).unwrap()
+        };
+        let objects = [
+            ("outer", "one", "/data/a", "Bound"),
+            ("nested", "one", "/data/a/b", "Bound"),
+            ("elsewhere", "two", "/data/a/b", "Bound"),
+            ("beside", "one", "/data/ab", "Bound"),
+            ("reserved", "one", "/data/c", "Available"),
+        ];
+        let Inventory { volumes, skipped, .. } = Inventory::of(&objects.map(volume));
+        assert_eq!(
+            volumes.iter().map(|volume| &*volume.name).collect::<Vec<_>>(),
+            ["beside", "elsewhere", "outer"]
+        );
+        assert!(skipped[0].contains("another volume") && skipped[1].contains("not bound"), "{skipped:?}");
+    }
 
     #[test]
     fn every_volume_with_a_claim_is_saved_or_named() {

@@ -45,7 +45,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// The value of a tag `NAME=VALUE`: `volume`, `claim`, `backup`, `cluster` or `sequence`.
+    /// The value of a tag `NAME=VALUE`: `volume`, `claim`, `backup`, `cluster`, `sequence` or `empty`.
     pub(crate) fn tag(&self, name: &str) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
     }

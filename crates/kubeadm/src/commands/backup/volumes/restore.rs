@@ -208,6 +208,16 @@ fn choose<'a>(
         }
     };
     let found = own.iter().copied().rfind(is_wanted);
+    // During an upgrade, a control plane of an earlier release takes snapshots without a sequence.
+    let unordered = own.iter().copied().filter(is_wanted).rfind(|snapshot| snapshot.sequence() == 0);
+    if let Some((found, unordered)) = found.zip(unordered) {
+        ensure!(
+            unordered.time <= found.time,
+            "it is unclear whether {} or {} is the newest; give --claim and --snapshot",
+            describe(found),
+            describe(unordered)
+        );
+    }
     found.with_context(|| {
         let known: Vec<String> = own.iter().map(|snapshot| describe(snapshot)).collect();
         let wanted = if id.is_some() { "such snapshot" } else { "snapshot of this claim and cluster" };
