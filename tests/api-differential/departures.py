@@ -39,16 +39,17 @@ def null_is_omitted(exchange: Exchange) -> Iterator[Difference]:
 
 def empty_is_no_change(exchange: Exchange) -> Iterator[Difference]:
     """Stock counts an empty list or map in place of an absent one as a change, and then stores neither."""
-    if exchange.stock.is_success and re.search(r"(^|, )(add-blank|empty) spec\.", exchange.step.title):
-        if all(is_bookkeeping(one) for one in exchange.differences) and re.match(BUILT_IN, exchange.step.url):
-            yield from exchange.differences
+    step = exchange.step
+    is_emptied = re.search(r"(^|, )(add-blank|empty) spec\.", step.title) and re.match(BUILT_IN, step.url)
+    if is_emptied and exchange.stock.is_success and all(map(is_bookkeeping, exchange.differences)):
+        yield from exchange.differences
 
 
 def stateful_sets_have_max_unavailable(exchange: Exchange) -> Iterator[Difference]:
     """See docs/controllers.md. Stock drops the field before it validates it."""
-    if "/statefulsets" in exchange.step.url and "maxUnavailable" in f"{exchange.corten.body}":
-        if any("maxUnavailable" in f"{one.path} {one.corten}" for one in exchange.differences):
-            yield from exchange.differences
+    is_named = any("maxUnavailable" in f"{one.path} {one.corten}" for one in exchange.differences)
+    if is_named and "/statefulsets" in exchange.step.url:
+        yield from exchange.differences
 
 
 def bounds_are_not_truncated(exchange: Exchange) -> Iterator[Difference]:
