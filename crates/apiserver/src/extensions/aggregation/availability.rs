@@ -115,14 +115,14 @@ impl Aggregation {
             return verdict;
         }
         let path = format!("/apis/{}/{}", remote.group, remote.version);
-        match self.ask(to, remote, &path, JSON).await {
+        match self.ask(to, remote, &path, None).await {
             Ok(list) => {
-                let aggregated = self.ask(to, remote, "/apis", discovery::ACCEPT).await.ok().flatten();
+                let aggregated = self.ask(to, remote, "/apis", Some(discovery::ACCEPT)).await.ok().flatten();
                 let resources = aggregated.and_then(|all| discovery::from_aggregated(remote, &all));
                 let resources =
                     resources.or_else(|| list.map(|list| discovery::from_resource_list(remote, &list)));
                 // A server without a document is as good as others.
-                let document = self.ask(to, remote, "/openapi/v2", JSON).await.ok().flatten();
+                let document = self.ask(to, remote, "/openapi/v2", Some(JSON)).await.ok().flatten();
                 self.remember(remote, resources, document);
                 (true, "Passed", "all checks passed".to_owned())
             }
@@ -139,11 +139,11 @@ impl Aggregation {
         to: &Destination,
         remote: &Remote,
         path: &str,
-        accept: &'static str,
+        accept: Option<&'static str>,
     ) -> Result<Option<Value>, String> {
         let identity = (self.identity.clone(), remote.trust);
-        let [user, groups] = SELF;
-        let bytes = self.outward.get(to, path, &[user, groups, ("Accept", accept)], identity, ANSWER).await?;
+        let headers: Vec<_> = SELF.into_iter().chain(accept.map(|accept| ("Accept", accept))).collect();
+        let bytes = self.outward.get(to, path, &headers, identity, ANSWER).await?;
         Ok(serde_json::from_slice(&bytes).ok())
     }
 

@@ -45,7 +45,9 @@ pub(crate) fn sort(groups: &mut [(String, Vec<String>)], remotes: &[Arc<Remote>]
         versions.sort_by_cached_key(|version| Reverse((priorities(group, version).1, version_rank(version))));
     }
     groups.sort_by_cached_key(|(group, versions)| {
-        (Reverse(versions.iter().map(|version| priorities(group, version).0).max()), group.clone())
+        let highest = versions.iter().map(|version| priorities(group, version).0).max();
+        // As upstream, only the core group precedes the aggregator's own.
+        (!group.is_empty(), group != super::GROUP, Reverse(highest), group.clone())
     });
 }
 
