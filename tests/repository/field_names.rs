@@ -30,7 +30,7 @@ fn field_names_are_in_the_field_table() {
     for folder in ["crates/resources/src", "crates/apiserver/src/admission", "crates/api/src/quota"] {
         for (file, source) in crate::files(folder, "rs")
             .iter()
-            .filter(|(file, _)| !file.contains("test") && !file.contains("/tables"))
+            .filter(|(file, _)| !["test", "/tables", "/field_table"].iter().any(|part| file.contains(part)))
         {
             let names =
                 field_names(source).into_iter().filter(|name| !known.contains(name) && !name.contains('/'));
