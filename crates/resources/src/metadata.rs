@@ -290,6 +290,21 @@ pub(crate) fn labels(labels: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     }
 }
 
+/// Rules for the metadata of a claim's template, which has only labels and annotations.
+pub(crate) fn claim_template(meta: &Value, path: &Path<'_>, errors: &mut ErrorList) {
+    annotations(meta.field("annotations"), &path.child("annotations"), errors);
+    labels(meta.field("labels"), &path.child("labels"), errors);
+    for (name, value) in meta.as_object().into_iter().flatten() {
+        let is_zero = value.is_null() || value == "" || (name == "generation" && value == 0);
+        if !is_zero && name != "labels" && name != "annotations" {
+            errors.push(FieldError::forbidden(
+                &path.child(if name == "uid" { "uID" } else { name }),
+                "cannot be set",
+            ));
+        }
+    }
+}
+
 /// Rules for annotations.
 pub(crate) fn annotations(annotations: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let mut size = 0;

@@ -408,3 +408,21 @@ fn fields_can_be_selected() {
     assert!(found.contains(&("status.phase", "Pending".to_owned())));
     assert!(create("pods", &valid(), json!({"metadata": {"name": "a.b"}})).is_empty());
 }
+
+#[test]
+fn a_claim_template_has_only_labels_and_annotations() {
+    let metadata = json!({"labels": {"a": "b"}, "creationTimestamp": null, "name": "data"});
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let volume =
+        json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"metadata": metadata, "spec": claim}}});
+    let pod = json!({"spec": {"containers": [{"name": "c", "image": "i"}], "volumes": [volume]}});
+    assert_eq!(
+        super::create("pods", &pod, json!({})),
+        ["spec.volumes[0].ephemeral.volumeClaimTemplate.metadata.name: Forbidden: cannot be set"]
+    );
+    let template = json!({"spec": {"metadata": metadata, "spec": {}}});
+    assert_eq!(
+        super::create("resource.k8s.io/resourceclaimtemplates", &template, json!({})),
+        ["spec.metadata.name: Forbidden: cannot be set"]
+    );
+}

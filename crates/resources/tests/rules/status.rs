@@ -138,3 +138,20 @@ fn a_type_checking_warning_names_a_json_path() {
         assert_eq!(found.len(), count, "{found:?}");
     }
 }
+
+#[test]
+fn claim_statuses_of_a_pod() {
+    let spec = json!({"containers": [{"name": "c", "image": "i"}], "resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "t"}]});
+    let old = made("pods", &json!({"spec": spec}), json!({}));
+    let write = |statuses: Value| {
+        updated("pods", Part::Status, &old, json!({"status": {"resourceClaimStatuses": statuses}})).1
+    };
+    assert_eq!(write(json!([{"name": "gpu", "resourceClaimName": "a-gpu-x"}])), NONE);
+    assert_eq!(
+        write(json!([{"name": "other"}])),
+        [
+            "status.resourceClaimStatuses[0].name: Invalid value: \"other\": must match the name of an entry in `spec.resourceClaims`"
+        ]
+    );
+    assert_eq!(write(json!([{"name": "gpu"}, {"name": "gpu", "resourceClaimName": "A"}])).len(), 2);
+}

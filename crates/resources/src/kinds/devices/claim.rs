@@ -69,10 +69,7 @@ pub(in crate::kinds) fn claim(object: &Object) -> ErrorList {
 pub(in crate::kinds) fn template(object: &Object) -> ErrorList {
     let mut errors = ErrorList::new();
     let spec = Path::new("spec");
-    let meta = spec.child("metadata");
-    let of = object.below(&["spec", "metadata"]);
-    metadata::labels(of.field("labels"), &meta.child("labels"), &mut errors);
-    metadata::annotations(of.field("annotations"), &meta.child("annotations"), &mut errors);
+    metadata::claim_template(object.below(&["spec", "metadata"]), &spec.child("metadata"), &mut errors);
     let inner = spec.child("spec");
     devices(object.below(&["spec", "spec", "devices"]), &inner.child("devices"), &mut errors);
     errors

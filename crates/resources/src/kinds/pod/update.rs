@@ -267,6 +267,7 @@ pub(super) fn status(new: &Object, old: &Object) -> ErrorList {
     if class != was && !was.is_empty() {
         errors.invalid(&path.child("qosClass"), class, crate::metadata::IMMUTABLE);
     }
+    claim_statuses(new, &path.child("resourceClaimStatuses"), &mut errors);
     let claim = after.field("extendedResourceClaimStatus");
     if claim.is_object() && claim != before.field("extendedResourceClaimStatus") {
         let at = path.child("extendedResourceClaimStatus");
@@ -294,6 +295,29 @@ fn addresses(status: &Value, list: &str, path: &Path<'_>, errors: &mut ErrorList
     if all.len() > 2 || (all.len() == 2 && six != 1) {
         let detail = "may specify no more than one IP for each IP family";
         errors.invalid(&path, all.to_vec(), detail);
+    }
+}
+
+/// Each status names one of the Pod's claims, once.
+fn claim_statuses(pod: &Object, path: &Path<'_>, errors: &mut ErrorList) {
+    let declared: HashSet<&str> =
+        pod.field("spec").list("resourceClaims").iter().map(|one| one.text("name")).collect();
+    let mut seen = HashSet::new();
+    for (index, status) in pod.field("status").list("resourceClaimStatuses").iter().enumerate() {
+        let (name, at) = (status.text("name"), path.index(index));
+        if !declared.contains(name) {
+            errors.invalid(
+                &at.child("name"),
+                name,
+                "must match the name of an entry in `spec.resourceClaims`",
+            );
+        }
+        if !seen.insert(name) {
+            errors.push(FieldError::duplicate(&at.child("name"), name));
+        }
+        if let Some(claim) = status.field("resourceClaimName").as_str() {
+            errors.invalid_all(&at.child("resourceClaimName"), claim, names::subdomain(claim));
+        }
     }
 }
 

@@ -80,6 +80,8 @@ fn source(volume: &Value, path: &Path<'_>, errors: &mut ErrorList) {
             "ephemeral" => {
                 let template = at.child("volumeClaimTemplate");
                 if source.has("volumeClaimTemplate") {
+                    let meta = source.below(&["volumeClaimTemplate", "metadata"]);
+                    crate::metadata::claim_template(meta, &template.child("metadata"), errors);
                     let spec = source.below(&["volumeClaimTemplate", "spec"]);
                     claims::spec(spec, &template.child("spec"), errors);
                 } else {
