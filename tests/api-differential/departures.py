@@ -58,6 +58,13 @@ def bounds_are_not_truncated(exchange: Exchange) -> Iterator[Difference]:
         yield from exchange.differences
 
 
+def duplicates_keep_their_managers(exchange: Exchange) -> Iterator[Difference]:
+    """Stock cannot convert a list with duplicates for a manager of another version, and then drops all managers."""
+    if re.search(r"(^|, )duplicate ", exchange.step.title):
+        lost = ("metadata.managedFields", json.dumps(ABSENT))
+        yield from (one for one in exchange.differences if (one.path, one.stock) == lost)
+
+
 DEPARTURES: list[Skew] = [
     reviews_have_no_managers,
     divisor_is_omitted,
@@ -66,4 +73,5 @@ DEPARTURES: list[Skew] = [
     empty_is_no_change,
     stateful_sets_have_max_unavailable,
     bounds_are_not_truncated,
+    duplicates_keep_their_managers,
 ]

@@ -37,6 +37,8 @@ class Lockstep:
     def run(self, scenario: Scenario) -> list[Result]:
         """Whether a write changes only a time in managedFields depends on the clock, so that is checked again."""
         results = self.attempt(scenario)
+        if any(map(has_stock_timed_out, results)):
+            results = self.attempt(scenario)
         if any(depends_on_clock(one) for one in results):
             steps = [replace(step, is_delayed=step.verb != "GET") for step in scenario.steps]
             return self.attempt(replace(scenario, steps=steps))
@@ -107,6 +109,10 @@ class Lockstep:
 
 
 REQUIRED: set[FieldPath] = {("apiVersion",), ("kind",), ("metadata",), ("metadata", "name")}
+
+
+def has_stock_timed_out(result: Result) -> bool:
+    return result.difference is not None and result.difference.stock.startswith("504 Timeout")
 
 
 def depends_on_clock(result: Result) -> bool:

@@ -22,7 +22,7 @@ class Report:
     def __init__(self) -> None:
         self.counts: dict[str, Counter[str]] = defaultdict(Counter)
         self.scenarios: Counter[str] = Counter()
-        # For each signature: the shortest example, and how often each mode has shown it.
+        # For each signature: the example that is least exotic and shortest, and how often each mode has shown it.
         self.examples: dict[tuple[Outcome, str], Result] = {}
         self.seen: dict[tuple[Outcome, str], Counter[str]] = defaultdict(Counter)
 
@@ -87,5 +87,5 @@ def shortened(text: str) -> str:
     return line if len(line) <= LONGEST_LINE else f"{line[:LONGEST_LINE]}..."
 
 
-def size(result: Result) -> int:
-    return sum(len(str(step)) for step in result.scenario.steps)
+def size(result: Result) -> tuple[bool, int]:
+    return result.scenario.mode in EXOTIC_MODES, sum(len(str(step)) for step in result.scenario.steps)
