@@ -12,6 +12,7 @@ const GONE: u8 = 4;
 const HELLO: u8 = 5;
 const FULL: u8 = 6;
 const RESIGNED: u8 = 7;
+const REVERTED: u8 = 8;
 
 /// A message between members.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +31,8 @@ pub(crate) enum PeerMessage {
     Full,
     /// The sender led and hears too few members to go on: another should lead.
     Resigned,
+    /// The sender's log ends at `last`, before entries that it has acknowledged: its disk was reverted.
+    Reverted { last: u64 },
 }
 
 impl PeerMessage {
@@ -60,6 +63,10 @@ impl PeerMessage {
             Self::Hello => data.u8(HELLO),
             Self::Full => data.u8(FULL),
             Self::Resigned => data.u8(RESIGNED),
+            Self::Reverted { last } => {
+                data.u8(REVERTED);
+                data.u64(*last);
+            }
         }
         data.into()
     }
@@ -74,6 +81,7 @@ impl PeerMessage {
             HELLO => Self::Hello,
             FULL => Self::Full,
             RESIGNED => Self::Resigned,
+            REVERTED => Self::Reverted { last: reader.u64()? },
             _ => return None,
         })
     }
@@ -94,6 +102,7 @@ mod tests {
             PeerMessage::Hello,
             PeerMessage::Full,
             PeerMessage::Resigned,
+            PeerMessage::Reverted { last: 1 },
         ] {
             assert_eq!(PeerMessage::decode(letter.encode()), Some(letter));
         }

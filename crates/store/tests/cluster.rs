@@ -313,3 +313,32 @@ async fn a_learner_that_never_answers_gets_no_vote() {
     }
     assert_eq!(store.members().voters().count(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_whose_disk_was_reverted_catches_up() {
+    let copy = |from: &Path, to: &Path| {
+        assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    };
+    // The leader's log still has the few writes, and the many need a snapshot.
+    for writes in [5, 400] {
+        let mut cluster = Cluster::start().await;
+        let leader = cluster.leader(&[1, 2, 3]).await;
+        let reverted = (1..=3).find(|member| *member != leader).unwrap();
+        let (data, image) = (cluster.dir.path().join(reverted.to_string()), cluster.dir.path().join("image"));
+        put_patiently(&*cluster.get(reverted), "before", "1").await;
+        cluster.stop(reverted);
+        copy(&data, &image);
+        cluster.open(reverted).await;
+        for number in 0..writes {
+            put_patiently(&*cluster.get(reverted), &format!("k/{number}"), &"v".repeat(4000)).await;
+        }
+        cluster.stop(reverted);
+        std::fs::remove_dir_all(&data).unwrap();
+        copy(&image, &data);
+
+        cluster.open(reverted).await;
+        assert_eq!(read_patiently(&*cluster.get(reverted), RangeRequest::prefix("k/")).await.count, writes);
+        cluster.stop(leader);
+        put_patiently(&*cluster.get(reverted), "after", "1").await;
+    }
+}

@@ -28,6 +28,7 @@ mod membership;
 mod pace;
 mod proposals;
 mod questions;
+mod reverted;
 
 use crate::apply::snapshot_maker::SnapshotMaker;
 use crate::apply::{Applier, Shared, Work};
@@ -91,6 +92,8 @@ pub(crate) struct Driver {
     ticks: u64,
     /// When the others were last heard, in ticks: a pause of this process is nobody's silence.
     heard: BTreeMap<MemberId, u64>,
+    /// Whether it has been logged that this member's log lacks acknowledged entries.
+    has_logged_revert: bool,
 }
 
 /// A turn that has begun.
@@ -166,6 +169,7 @@ impl Driver {
             full: None,
             ticks: 0,
             heard: BTreeMap::new(),
+            has_logged_revert: false,
             members,
             parts,
         };
@@ -296,7 +300,7 @@ impl Driver {
 
     fn open(&mut self, from: MemberId, letter: PeerMessage, weight: usize, now: Instant) {
         self.heard.insert(from, self.ticks);
-        let message = match letter {
+        let mut message = match letter {
             PeerMessage::Raft(message) => message,
             PeerMessage::Full => {
                 if from == self.raw.raft.leader_id {
@@ -305,6 +309,7 @@ impl Driver {
                 return;
             }
             PeerMessage::Resigned => return self.doubt_leader(from),
+            PeerMessage::Reverted { last } => return self.replicate_again(from, last),
             letter => {
                 if let PeerMessage::Ask { .. } = letter {
                     self.receivers.insert(from, now);
@@ -340,6 +345,7 @@ impl Driver {
                 }
             }
             MessageType::MsgReadIndex => self.renew_leases(&message, now),
+            MessageType::MsgHeartbeat => self.check_for_lost_entries(&mut message),
             _ => {}
         }
         self.step_raft(*message);

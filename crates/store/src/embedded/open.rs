@@ -64,7 +64,11 @@ pub(super) fn open_files(config: &Config, host: &Host) -> Result<Opened, StoreEr
     let state = dir.join("state");
     let engine = (host.engine)(&state, config.page_cache)?;
     let log_dir = dir.join("raft");
-    let is_new = host.disk.list(&log_dir).map_or(true, |files| files.is_empty());
+    let is_new = match host.disk.list(&log_dir) {
+        Ok(files) => files.is_empty(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
+        Err(error) => return Err(StoreError::io("list", log_dir, error)),
+    };
     if is_new && !config.joins && engine.get(META_KEY)?.is_none() {
         begin(&engine, config)?;
     }

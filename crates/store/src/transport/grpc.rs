@@ -14,6 +14,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status, Streaming};
@@ -27,6 +28,8 @@ const PART: usize = 1 << 20;
 /// No message is larger: the largest are several proposals of a follower.
 const MOST_ASSEMBLED: usize = 64 << 20;
 const RETRY: Duration = Duration::from_millis(200);
+/// While a member was heard from one address this recently, it cannot move to another.
+const INCUMBENCY: Duration = Duration::from_secs(2);
 const PROBE_EVERY: Duration = Duration::from_secs(30);
 
 static ROUND_TRIP: Histograms<1> = Histograms::seconds(
@@ -77,6 +80,8 @@ struct Peers {
     senders: HashMap<MemberId, (String, mpsc::Sender<Bytes>)>,
     /// Where members said that they are, which is newer than what the store knows.
     heard: HashMap<MemberId, String>,
+    /// The address of each member's open stream, and when it was last used.
+    speaking: HashMap<MemberId, (String, Instant)>,
 }
 
 impl GrpcTransport {
@@ -109,13 +114,34 @@ impl Shared {
         }
     }
 
-    /// Notes where a member says that it is.
-    fn hear(&self, id: MemberId, address: &str) {
-        let mut peers = self.peers.lock();
-        if !address.is_empty() && peers.senders.get(&id).is_none_or(|(known, _)| known != address) {
+    /// Notes where a member says that it is. Refuses a copy of a member that is speaking from another address.
+    fn hear(&self, id: MemberId, address: &str) -> Result<(), Status> {
+        if address.is_empty() {
+            return Ok(());
+        }
+        let (mut peers, now) = (self.peers.lock(), Instant::now());
+        match peers.speaking.get_mut(&id) {
+            Some((known, last)) if known == address => *last = now,
+            Some((known, last)) if now.duration_since(*last) < INCUMBENCY => {
+                return Err(Status::already_exists(format!("member {id:x} is running at {known}")));
+            }
+            _ => drop(peers.speaking.insert(id, (address.to_owned(), now))),
+        }
+        if peers.senders.get(&id).is_none_or(|(known, _)| known != address) {
             peers.heard.insert(id, address.to_owned());
             self.reach(&mut peers, Peer { id, address: address.to_owned() });
         }
+        Ok(())
+    }
+
+    /// Ends a member's stream. False if the member has moved to another address since.
+    fn end_stream(&self, id: MemberId, address: &str) -> bool {
+        let mut peers = self.peers.lock();
+        let is_current = peers.speaking.get(&id).is_none_or(|(known, _)| known == address);
+        if is_current {
+            peers.speaking.remove(&id);
+        }
+        is_current
     }
 
     /// Sends to a peer at its address from now on.
@@ -213,7 +239,7 @@ impl Sender {
     async fn probe(&self, mut client: RaftTransportClient<Channel>) -> std::convert::Infallible {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;
-            let started = tokio::time::Instant::now();
+            let started = Instant::now();
             if client.send(futures::stream::empty()).await.is_ok() {
                 ROUND_TRIP.with([&format!("{:x}", self.peer.id)]).observe(started.elapsed().as_secs_f64());
             }
@@ -290,7 +316,9 @@ impl RaftTransport for RaftService {
             self.shared.inbound.get().ok_or_else(|| Status::unavailable("the store is starting"))?;
         let mut from = None;
         let ended = receive(&self.shared, inbound, request.into_inner(), &mut from).await;
-        if let Some(from) = from {
+        if let Some((from, address)) = from
+            && self.shared.end_stream(from, &address)
+        {
             inbound.lost(from);
         }
         ended.map(|()| Response::new(RaftSummary {}))
@@ -302,7 +330,7 @@ async fn receive(
     shared: &Shared,
     inbound: &Inbound,
     mut batches: Streaming<RaftBatch>,
-    from: &mut Option<MemberId>,
+    from: &mut Option<(MemberId, String)>,
 ) -> Result<(), Status> {
     let mut parts = BytesMut::new();
     while let Some(batch) = batches.message().await? {
@@ -310,9 +338,8 @@ async fn receive(
             return Err(Status::permission_denied("the message is for another cluster"));
         }
         RECEIVED.with([&format!("{:x}", batch.from)]).inc_by(batch.encoded_len() as u64);
-        if from.replace(batch.from).is_none() {
-            shared.hear(batch.from, &batch.address);
-        }
+        shared.hear(batch.from, &batch.address)?;
+        from.get_or_insert((batch.from, batch.address));
         for message in batch.messages {
             if !inbound.deliver(batch.from, message) {
                 return Err(Status::invalid_argument("a message is not for this member"));
@@ -330,4 +357,27 @@ async fn receive(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_takes_a_members_address_only_while_that_is_silent() {
+        let transport =
+            GrpcTransport::new(&[Peer { id: 2, address: "original".to_owned() }], &connect_plain());
+        let shared = &transport.shared;
+        let address = || shared.peers.lock().senders[&2].0.clone();
+        shared.hear(2, "original").unwrap();
+        assert!(shared.hear(2, "copy").is_err());
+        assert_eq!(address(), "original");
+
+        tokio::time::advance(INCUMBENCY).await;
+        shared.hear(2, "copy").unwrap();
+        assert_eq!(address(), "copy");
+        assert!(!shared.end_stream(2, "original") && shared.end_stream(2, "copy"));
+        shared.hear(2, "original").unwrap();
+        assert_eq!(address(), "original", "the original's old stream leads back to it");
+    }
 }

@@ -135,7 +135,11 @@ impl Saver {
                 }
             }
             PeerMessage::Gone { .. } => self.snapshots.fetch = None,
-            PeerMessage::Raft(_) | PeerMessage::Hello | PeerMessage::Full | PeerMessage::Resigned => {}
+            PeerMessage::Raft(_)
+            | PeerMessage::Hello
+            | PeerMessage::Full
+            | PeerMessage::Resigned
+            | PeerMessage::Reverted { .. } => {}
         }
     }
 
