@@ -104,21 +104,28 @@ impl Aggregation {
     }
 
     async fn judge(&self, remote: &Remote) -> Verdict {
-        let failed = |reason, message: String| (false, reason, message);
+        let failed = |verdict: Verdict, resources| {
+            self.remember(remote, resources, None);
+            verdict
+        };
         let to = match &remote.to {
             Ok(to) => to,
-            Err(why) => return failed("ServiceNotFound", why.clone()),
+            Err(why) => return failed((false, "ServiceNotFound", why.clone()), None),
         };
         if let EgressTarget::Service { namespace, name, port } = &to.place
             && let Err(verdict) = self.judge_service(namespace, name, *port)
         {
-            return verdict;
+            return failed(verdict, None);
         }
         let path = format!("/apis/{}/{}", remote.group, remote.version);
-        match self.ask(to, remote, &path, None).await {
+        // As upstream, discovery does not depend on availability.
+        let (list, aggregated) = tokio::join!(
+            self.ask(to, remote, &path, None),
+            self.ask(to, remote, "/apis", Some(discovery::ACCEPT))
+        );
+        let resources = aggregated.ok().flatten().and_then(|all| discovery::from_aggregated(remote, &all));
+        match list {
             Ok(list) => {
-                let aggregated = self.ask(to, remote, "/apis", Some(discovery::ACCEPT)).await.ok().flatten();
-                let resources = aggregated.and_then(|all| discovery::from_aggregated(remote, &all));
                 let resources =
                     resources.or_else(|| list.map(|list| discovery::from_resource_list(remote, &list)));
                 // A server without a document is as good as others.
@@ -126,10 +133,10 @@ impl Aggregation {
                 self.remember(remote, resources, document);
                 (true, "Passed", "all checks passed".to_owned())
             }
-            Err(why) => failed(
-                "FailedDiscoveryCheck",
-                format!("failing or missing response from https://{}{path}: {why}", to.authority()),
-            ),
+            Err(why) => {
+                let why = format!("failing or missing response from https://{}{path}: {why}", to.authority());
+                failed((false, "FailedDiscoveryCheck", why), resources)
+            }
         }
     }
 

@@ -140,10 +140,14 @@ impl Aggregation {
     pub(crate) fn discovery(&self, remote: &Remote) -> Value {
         let all = self.said.read();
         let said = all.get(&remote.name);
-        let is_current = remote.is_available && said.is_some_and(|said| !said.is_stale);
+        let is_current = said.is_some_and(|said| !said.is_stale);
         let resources = said.map_or(&[][..], |said| &said.resources);
         let freshness = if is_current { "Current" } else { "Stale" };
-        json!({"version": remote.version, "freshness": freshness, "resources": resources})
+        let mut version = json!({"version": remote.version, "freshness": freshness});
+        if !resources.is_empty() {
+            version["resources"] = resources.into();
+        }
+        version
     }
 
     /// The OpenAPI v2 documents of servers that can be used.
