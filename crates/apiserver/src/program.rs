@@ -32,7 +32,14 @@ pub fn main() -> anyhow::Result<()> {
     if let Some(restore) = RestoreFlags::from_arguments() {
         return restore.run();
     }
-    let command_line: CommandLine = daemon::config::parse_from(upstream_config::arguments::<CommandLine>()?)?;
+    let mut arguments = upstream_config::arguments::<CommandLine>()?;
+    // As upstream, an empty word is ignored, as from an unset variable. One after a flag is its value.
+    let mut follows_flag = false;
+    arguments.retain(|word| {
+        let is_flag = word.to_str().is_some_and(|word| word.starts_with('-') && !word.contains('='));
+        std::mem::replace(&mut follows_flag, is_flag) || !word.is_empty()
+    });
+    let command_line: CommandLine = daemon::config::parse_from(arguments)?;
     let (common, options) = (command_line.flags.common.clone(), command_line.options.clone());
     daemon::shell::run_with_shutdown_delay(&common, options.shutdown_delay_duration, |shell| async move {
         let flags = command_line.complete(shell.clock.now())?;

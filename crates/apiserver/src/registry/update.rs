@@ -181,10 +181,9 @@ pub(super) async fn validate(write: WriteRequest<'_>, new: &Object, old: &Object
         errors.extend(metadata::validate_generate_name_update(kind, new, old));
     }
     errors.extend(ratcheting::validate_update(&*kind.strategy, write.part, new, old));
-    match &write.options.authorizer {
-        Some(authorizer) if errors.is_empty() => {
-            authorizer.forbidden_fields(&write.caller.user, new, old).await
-        }
-        _ => errors,
+    if let Some(authorizer) = &write.options.authorizer {
+        let forbidden = authorizer.forbidden_fields(&write.caller.user, new, old, errors.is_empty()).await;
+        errors.extend(forbidden);
     }
+    errors
 }

@@ -11,10 +11,18 @@ use crate::filters::authn::{User, service_account_of};
 use crate::request::RequestAttributes;
 
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
+/// An invalid status is refused anyway, and may name any number of drivers.
+const MAX_DRIVERS_IF_INVALID: usize = 8;
 
 impl UpdateAuthorizer {
     /// The changed fields that the user has no permission for.
-    pub(crate) async fn forbidden_fields(&self, user: &User, new: &Object, old: &Object) -> ErrorList {
+    pub(crate) async fn forbidden_fields(
+        &self,
+        user: &User,
+        new: &Object,
+        old: &Object,
+        is_valid: bool,
+    ) -> ErrorList {
         let RequestAttributes { group, resource, subresource, .. } = &self.request;
         let mut errors = ErrorList::new();
         if group != "resource.k8s.io" || resource != "resourceclaims" || subresource != "status" {
@@ -29,7 +37,8 @@ impl UpdateAuthorizer {
         if new["allocation"].is_null() {
             return errors;
         }
-        for driver in changed_drivers(new, old) {
+        let limit = if is_valid { usize::MAX } else { MAX_DRIVERS_IF_INVALID };
+        for driver in changed_drivers(new, old).into_iter().take(limit) {
             let associated = self.synthetic("driver", "associated-node:", driver);
             if runs_on_allocated_node(user, new)
                 && self.authorizer.decide(user, &associated).await.is_allowed()
