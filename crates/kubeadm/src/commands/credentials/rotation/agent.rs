@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use super::keys::Recipient;
 use super::protocol::{ANNOTATION, Announcement, Phase, Progress, Step, Turn};
 use super::state::State;
-use super::{apply, objects};
+use super::{apply, objects, preconditions};
 use crate::cluster::configuration::ROTATION_CONFIG_MAP;
 use crate::commands::credentials::{INTERVAL, NAMESPACE, REQUEST_TIMEOUT, has_ca_key, read};
 use crate::commands::join;
@@ -60,6 +60,15 @@ impl Agent {
             None => Ok(()),
         };
         let outcome = accepted.and(finish_pending(host, &mut state, clock, say).await);
+        if let Some(announced) =
+            announced.as_ref().filter(|announced| state.past.contains(&announced.step.id))
+        {
+            let error = Some("it had ended this rotation before a restore announced it again".to_owned());
+            let progress =
+                Progress { id: announced.step.id.clone(), error, has_ended: true, ..Progress::default() };
+            let reported = self.report(host, (progress, announced.clone())).await;
+            return outcome.and(reported).map(|()| TICK);
+        }
         if let Some(announced) = announced.filter(|announced| announced.step.id == state.id) {
             let progress = Progress {
                 public_key: state
@@ -71,6 +80,7 @@ impl Agent {
                 id: state.id,
                 done: state.done,
                 error: outcome.as_ref().err().map(|error| format!("{error:#}")),
+                has_ended: false,
             };
             let reported = self.report(host, (progress, announced)).await;
             return outcome.and(reported).map(|()| TICK);
@@ -123,6 +133,9 @@ fn accept(host: &Host, state: &mut State, announced: &Announcement) -> anyhow::R
     }
     if state.done.is_none() {
         apply::check(host, &Installation::require(host)?.daemons(), step)?;
+        if has_ca_key(host) {
+            preconditions::check_own_disks(host)?;
+        }
         state.done = Some(Phase::Check);
         state.write(host)?;
     }

@@ -8,6 +8,7 @@ mod apply;
 mod keys;
 mod objects;
 mod plan;
+mod preconditions;
 mod protocol;
 mod state;
 #[cfg(test)]
@@ -74,6 +75,7 @@ pub async fn rotate(
         "kubeadm does not encrypt this cluster's Secrets; see kubeadm reconfigure --enable=secrets-encryption"
     );
     let starting = with_retries(host, options, async |client| {
+        preconditions::check_disks(host, client).await?;
         check_skipped(client, &options.skipped).await?;
         warn_of_former_members(client, say).await?;
         init::ensure_roles(client).await?;
@@ -130,6 +132,24 @@ pub async fn rotate(
     }
     with_retries(host, options, async |client| rotation.withdraw(client).await).await?;
     conclude(credential, options, say);
+    Ok(())
+}
+
+/// Deletes the announcement of a rotation that has finished since the restored backup was taken.
+pub(crate) async fn withdraw_finished(
+    host: &Host,
+    client: &Client,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let Some(map) = client.find::<ConfigMap>(NAMESPACE, ROTATION_CONFIG_MAP).await? else { return Ok(()) };
+    let step = Announcement::of(&map)?.step;
+    if preconditions::is_finished(host, &step)? {
+        delete::<ConfigMap>(client, ROTATION_CONFIG_MAP).await?;
+        say(&format!(
+            "[rotate] The backup is from a rotation of the {}, which has finished since",
+            step.credential
+        ));
+    }
     Ok(())
 }
 
@@ -195,6 +215,7 @@ async fn begin(
     clock: &dyn Clock,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<(Announcement, Keys)> {
+    withdraw_finished(host, client, say).await?;
     let map = client.find::<ConfigMap>(NAMESPACE, ROTATION_CONFIG_MAP).await?;
     let announced = map.as_ref().map(Announcement::of).transpose()?;
     let unfinished = announced.filter(|one| one.step.phase > Phase::Check || one.replaces_unfinished);
@@ -207,11 +228,16 @@ async fn begin(
         let state = State::read(host)?;
         let is_journaled = state.id == *id && !state.keys.is_empty();
         let held = if is_journaled { Some(state.keys) } else { keys::in_use(host, &announced.step)? };
-        if let Some(keys) = held {
+        if preconditions::has_ended(host, client, &announced.step).await? {
+            say(
+                "[rotate] A restore has brought back a rotation that hosts have left; starting again with new keys",
+            );
+        } else if let Some(keys) = held {
             say("[rotate] Resuming the unfinished rotation");
             return Ok((announced.clone(), keys));
+        } else {
+            say("[rotate] This host lacks the keys of the unfinished rotation; starting again with new ones");
         }
-        say("[rotate] This host lacks the keys of the unfinished rotation; starting again with new ones");
     }
     let lock = installation::lock(host)?;
     let (keys, public) = keys::generate(host, credential, clock.now())?;

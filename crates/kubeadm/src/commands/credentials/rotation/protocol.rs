@@ -126,6 +126,9 @@ pub(super) struct Progress {
     pub(super) public_key: String,
     /// Why it has not finished the next phase.
     pub(super) error: Option<String>,
+    /// Whether it has left this rotation, and will take no further step of it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_ended: bool,
 }
 
 impl Progress {

@@ -166,3 +166,19 @@ async fn a_host_without_a_journal_finds_the_new_keys_in_its_files() {
         assert_eq!(keys::in_use(&host, &rotation.0).unwrap(), Some(rotation.1), "{credential}");
     }
 }
+
+#[tokio::test]
+async fn a_restored_announcement_is_withdrawn_only_once_the_old_credential_is_refused() {
+    for credential in [Credential::Ca, Credential::ServiceAccountKey] {
+        let root = tempfile::tempdir().unwrap();
+        let host = control_plane(&root, "host");
+        let rotation = start(&host, credential);
+        let is_finished = || preconditions::is_finished(&host, &rotation.0).unwrap();
+        assert!(!is_finished(), "{credential}: this host has not seen it");
+        State { past: vec![rotation.0.id.clone()], ..State::default() }.write(&host).unwrap();
+        for phase in [Phase::Trust, Phase::Switch, Phase::Retire] {
+            carry_out(&host, &rotation, phase).await;
+            assert_eq!(is_finished(), phase == Phase::Retire, "{credential}: {phase:?}");
+        }
+    }
+}
