@@ -59,3 +59,10 @@ pub(crate) fn control_plane(host: &Host) -> Installation {
     init::make_credentials(host, &options, NOW, &|_| {}).unwrap();
     options.installation(host, &Setup::default())
 }
+
+/// An unencrypted backup that a release took.
+pub(crate) fn released_backup(release: &str) -> Vec<u8> {
+    let crates = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+    let archive = format!("{crates}/apiserver/tests/persistence/release-{release}.tar.gz");
+    std::process::Command::new("tar").args(["-xzOf", &archive, "backup"]).output().unwrap().stdout
+}

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 
 use super::confirm::ForceFlag;
 use super::{HostFlags, NodeFlags, block_on, say};
+use crate::cluster::backup::VolumeLimits;
 use crate::commands::backup::{
     self, BackupOptions, Console, InspectOptions, Moment, Passphrase, RestoreOptions, S3Options, Source,
     VolumeOptions,
@@ -39,6 +40,12 @@ pub(crate) struct Flags {
     /// With --schedule: the limit for the hook-timeout of any Pod [default: 1h]
     #[arg(long, value_name = "DURATION", requires = "schedule", value_parser = api::duration::parse_flag)]
     max_hook_timeout: Option<Duration>,
+    /// With --schedule: the time after which a run gives up the volumes that it has not saved [default: 8h]
+    #[arg(long, value_name = "DURATION", requires = "schedule", value_parser = api::duration::parse_flag)]
+    volumes_timeout: Option<Duration>,
+    /// With --schedule: the share of the volumes' stored data that each run downloads and checks [default: 1]
+    #[arg(long, value_name = "PERCENT", requires = "schedule", value_parser = clap::value_parser!(u8).range(..=100))]
+    check_percent: Option<u8>,
     /// Remove the cluster's schedule.
     #[arg(long, conflicts_with_all = ["file", "dir", "keep", "schedule", "passphrase_file", "unencrypted", "volumes"])]
     unschedule: bool,
@@ -133,7 +140,7 @@ struct VolumeFlags {
     /// Move the volume of --claim, or else the volumes of deleted Nodes, to this Node.
     #[arg(long, value_name = "NAME", requires = "volumes")]
     to_node: Option<String>,
-    /// restic snapshot for --claim. Defaults to the newest.
+    /// restic snapshot for --claim. Defaults to the newest, or after a restore to that of the backup's run.
     #[arg(long, value_name = "ID", requires = "claim")]
     snapshot: Option<String>,
     /// Directory or s3://BUCKET/PREFIX that holds the volumes. Defaults to the file's, else the schedule's.
@@ -143,10 +150,10 @@ struct VolumeFlags {
 
 #[derive(Args)]
 struct S3Flags {
-    /// URL of the S3 server. Defaults to the schedule's, else to Amazon's.
+    /// URL of the S3 server. Defaults to the schedule's, else to $AWS_ENDPOINT_URL, else to Amazon's.
     #[arg(long = "s3-endpoint", value_name = "URL")]
     endpoint: Option<String>,
-    /// S3 region. Defaults to the schedule's, else to us-east-1.
+    /// S3 region. Defaults to the schedule's, else to $AWS_REGION, else to us-east-1.
     #[arg(long = "s3-region", value_name = "REGION")]
     region: Option<String>,
     /// AWS credentials file. Defaults to the schedule's credentials, else to the AWS environment variables.
@@ -155,12 +162,16 @@ struct S3Flags {
     /// CA bundle for the S3 server, instead of the system's.
     #[arg(long = "s3-ca-file", value_name = "FILE")]
     ca_file: Option<PathBuf>,
+    /// Whether URLs name the bucket in the path or in the host. Defaults to the schedule's, else to path.
+    #[arg(long = "s3-addressing-style", value_name = "STYLE", value_parser = ["path", "virtual"])]
+    addressing_style: Option<String>,
 }
 
 impl S3Flags {
     fn options(self) -> S3Options {
-        let Self { endpoint, region, credentials_file, ca_file } = self;
-        S3Options { endpoint, region, credentials_file, ca_file }
+        let Self { endpoint, region, credentials_file, ca_file, addressing_style } = self;
+        let is_virtual_hosted = addressing_style.map(|style| style == "virtual");
+        S3Options { endpoint, region, credentials_file, ca_file, is_virtual_hosted }
     }
 }
 
@@ -215,7 +226,12 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         if flags.unschedule {
             backup::remove_schedule(&host, &session, &say).await
         } else if let Some(expression) = &flags.schedule {
-            let schedule = (expression.as_str(), flags.max_hook_timeout);
+            let limits = VolumeLimits {
+                max_hook_timeout: flags.max_hook_timeout.map(api::duration::format),
+                volumes_timeout: flags.volumes_timeout.map(api::duration::format),
+                check_percent: flags.check_percent,
+            };
+            let schedule = (expression.as_str(), limits);
             backup::set_schedule_with(&host, &session, schedule, &options, &SystemClock, &console).await
         } else {
             backup::run(&host, &session, &options, flags.scheduled, &SystemClock, &console).await
@@ -254,8 +270,7 @@ pub(crate) fn restore(flags: RestoreFlags) -> anyhow::Result<()> {
             }
         }
         let now = SystemClock.now();
-        backup::restore_confirmed(&host, source.path(), &options, now, replaces_cluster, &confirm, &say)
-            .await?;
+        backup::restore_confirmed(&host, &source, &options, now, replaces_cluster, &confirm, &say).await?;
         source.finish(&host, &volumes, &s3, &say).await
     })
 }

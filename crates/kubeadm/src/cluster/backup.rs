@@ -22,6 +22,8 @@ use crate::os::{calendar, files};
 
 pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const NAME: &str = "corten-backup";
+/// The ConfigMap that names the backup that the store was restored from.
+pub(crate) const RESTORE_CONFIG_MAP: &str = "corten-restore";
 /// The passphrase's file in `/etc/kubernetes`.
 pub(crate) const PASSPHRASE_FILE: &str = "backup-passphrase";
 pub(crate) const GENERATION_FILE: &str = "backup-generation.json";
@@ -43,11 +45,36 @@ pub(crate) struct Schedule {
     pub(crate) keep: usize,
     pub(crate) volumes: bool,
     pub(crate) unencrypted: bool,
+    #[serde(flatten)]
+    pub(crate) limits: VolumeLimits,
+    /// When the first backup is due.
+    pub(crate) first_run: Timestamp,
+}
+
+/// The administrator's bounds for the volumes of a run. Unset ones have defaults.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct VolumeLimits {
     /// A duration that no hook may exceed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) max_hook_timeout: Option<String>,
-    /// When the first backup is due.
-    pub(crate) first_run: Timestamp,
+    /// The duration after which a run gives up the volumes that it has not saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) volumes_timeout: Option<String>,
+    /// The share of the repository's data that each run reads back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) check_percent: Option<u8>,
+}
+
+impl VolumeLimits {
+    /// These limits, and those of `previous` where they are unset.
+    pub(crate) fn or(self, previous: Self) -> Self {
+        Self {
+            max_hook_timeout: self.max_hook_timeout.or(previous.max_hook_timeout),
+            volumes_timeout: self.volumes_timeout.or(previous.volumes_timeout),
+            check_percent: self.check_percent.or(previous.check_percent),
+        }
+    }
 }
 
 impl Schedule {
@@ -86,6 +113,9 @@ pub(crate) struct S3Access {
     pub(crate) session_token: Option<String>,
     /// A CA bundle in PEM, which replaces the system's.
     pub(crate) ca: Option<String>,
+    /// Whether the bucket's name is part of the host name, and not of the path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_virtual_hosted: bool,
 }
 
 /// The Secret. It outlives the schedule, because existing backups need it.
@@ -237,7 +267,7 @@ pub(crate) async fn schedule_default(host: &Host, client: &Client, now: Timestam
         keep: DEFAULT_KEEP,
         volumes: false,
         unencrypted: false,
-        max_hook_timeout: None,
+        limits: VolumeLimits::default(),
         first_run: calendar::next_elapse(DEFAULT_CALENDAR)?,
     };
     schedule.store(client).await
@@ -271,7 +301,8 @@ fn check_version(version: u64, what: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn replace<K>(client: &Client, object: &K) -> anyhow::Result<()>
+/// Creates an object, or overwrites it.
+pub(crate) async fn replace<K>(client: &Client, object: &K) -> anyhow::Result<()>
 where
     K: Resource + Metadata<Ty = ObjectMeta> + Serialize + DeserializeOwned,
 {

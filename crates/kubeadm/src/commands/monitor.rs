@@ -22,6 +22,9 @@ const URGENT: Duration = Duration::from_hours(48);
 /// Checks the host until the process ends.
 pub async fn run(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     if host.pki.join("ca.key").exists() {
+        if let Err(error) = backup::recover_at_boot(host, clock.now()) {
+            say(&format!("error: {error:#}"));
+        }
         tokio::join!(
             keep_checking(host, clock, say),
             retire_legacy_bindings(host, say),

@@ -50,6 +50,24 @@ impl Passphrase {
         Ok(Self(bytes))
     }
 
+    /// Why the passphrase may differ from the one that its owner would type. Random bytes are never typed.
+    pub(super) fn warning(&self) -> Option<String> {
+        let text = str::from_utf8(&self.0).ok()?;
+        let is_invisible = |letter: char| {
+            letter != ' ' && (letter.is_whitespace() || letter.is_control())
+                || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+        };
+        let problem = match text.chars().find(|letter| is_invisible(*letter)) {
+            Some('\n' | '\r') => "has several lines".to_owned(),
+            Some(letter) => format!("contains the invisible character U+{:04X}", u32::from(letter)),
+            None if text.trim() != text => "begins or ends with a space".to_owned(),
+            None => return None,
+        };
+        Some(format!(
+            "the backup passphrase {problem}, and a restore needs that too; keep a copy of the file itself"
+        ))
+    }
+
     /// The content of a file with this passphrase.
     pub(super) fn to_line(&self) -> Vec<u8> {
         [&self.0[..], &b"\n"[..]].concat()
@@ -227,5 +245,20 @@ mod tests {
         assert!(failure(&archive).contains("passphrase is wrong"));
         archive[7] = b'2';
         assert!(failure(&archive).contains("format version CORTNBK2"));
+    }
+
+    #[test]
+    fn invisible_parts_of_a_passphrase_are_named() {
+        let warning = |text: &[u8]| Passphrase::parse(text.to_vec()).unwrap().warning();
+        for (text, expected) in [
+            ("correct horse \n", "ends with a space"),
+            (" correct horse", "begins or ends"),
+            ("correct\u{a0}horse\n", "U+00A0"),
+            ("correct horse\u{200b}", "U+200B"),
+            ("correct horse\n  \n", "several lines"),
+        ] {
+            assert!(warning(text.as_bytes()).is_some_and(|warning| warning.contains(expected)), "{text:?}");
+        }
+        assert_eq!([warning("grüne Wiese\r\n".as_bytes()), warning(b"\xff\n\x00 random ")], [None, None]);
     }
 }

@@ -81,7 +81,7 @@ impl Destination {
         match &self.backend {
             Backend::Directory(path) => files::write(&path.join(name), text, 0o644),
             Backend::Bucket(bucket, prefix) => {
-                let written = bucket.put(&format!("{prefix}{name}"), text.into()).await;
+                let written = bucket.put(&format!("{prefix}{name}"), text.into()).await.map(drop);
                 written.with_context(|| format!("cannot write {}", self.location.join(name)))
             }
         }
@@ -110,19 +110,36 @@ impl Destination {
         removed.with_context(|| format!("cannot remove {}", self.location.join(name)))
     }
 
-    /// Checks that backups can be written and deleted.
-    pub(super) async fn check_writable(&self) -> anyhow::Result<()> {
+    /// Checks that backups can be written and deleted. Returns warnings about what a schedule would run into.
+    pub(super) async fn check_for_schedule(&self) -> anyhow::Result<Vec<String>> {
         const PROBE: &str = "corten-write-test";
         let written = match &self.backend {
             Backend::Directory(path) => {
-                fs::create_dir_all(path).and_then(|()| fs::write(path.join(PROBE), PROBE)).map_err(Into::into)
+                let written = fs::create_dir_all(path).and_then(|()| fs::write(path.join(PROBE), PROBE));
+                written.map(|()| false).map_err(Into::into)
             }
             Backend::Bucket(bucket, prefix) => {
                 bucket.put(&format!("{prefix}{PROBE}"), Bytes::from(PROBE)).await
             }
         };
-        written.with_context(|| format!("cannot write to {}", self.location))?;
-        self.remove(PROBE).await
+        let is_versioned = written.with_context(|| format!("cannot write to {}", self.location))?;
+        self.remove(PROBE).await?;
+        let mut warnings = Vec::new();
+        if is_versioned {
+            warnings.push(format!(
+                "{} keeps the versions of deleted objects, so --keep frees no space unless a lifecycle rule expires \
+                 noncurrent versions",
+                self.location
+            ));
+        }
+        if self.access.as_ref().is_some_and(|access| access.session_token.is_some()) {
+            warnings.push(
+                "the S3 credentials have a session token, and scheduled backups will fail once it expires; give a \
+                 long-lived key as --s3-credentials-file"
+                    .to_owned(),
+            );
+        }
+        Ok(warnings)
     }
 
     /// Uploads a file to a bucket, and downloads it again to compare. That overwrites the file.

@@ -3,7 +3,11 @@
 use std::fmt;
 use std::num::ParseIntError;
 
+use anyhow::Context as _;
+use client::Client;
 use serde::{Deserialize, Serialize};
+
+use super::objects::Objects;
 
 const MAGIC: &[u8] = b"CORTNSN1";
 /// The record of the members: a version, then the store's ID.
@@ -23,6 +27,11 @@ pub(super) struct StoreId(pub(super) u64);
 pub(super) struct ClusterId(u64);
 
 impl StoreId {
+    /// The store of a running cluster.
+    pub(super) async fn running(client: &Client) -> anyhow::Result<Self> {
+        Ok(Self(client.store_report().await.context("cannot read this cluster's ID")?.cluster.id))
+    }
+
     pub(super) const fn cluster(self) -> ClusterId {
         ClusterId(self.0 >> 32)
     }
@@ -58,6 +67,8 @@ pub(super) struct Scanner {
     to_skip: usize,
     store: Option<u64>,
     revision: Option<u64>,
+    /// Collects the snapshot's objects, if it is set.
+    pub(super) objects: Option<Objects>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -70,6 +81,11 @@ enum State {
 }
 
 impl Scanner {
+    /// A scanner that also collects the objects as of a revision.
+    pub(super) fn with_objects(until: u64) -> Self {
+        Self { objects: Some(Objects::until(until)), ..Self::default() }
+    }
+
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         if matches!(self.state, State::Complete | State::Unreadable) {
             return;
@@ -109,7 +125,11 @@ impl Scanner {
         match &bytes[4..key_length + 4] {
             MEMBERS_KEY => self.store = field(bytes.get(start..end)?, &[1], 0),
             POSITION_KEY => self.revision = field(bytes.get(start..end)?, &[1, 2], 2),
-            _ => {}
+            key => {
+                if let Some(objects) = &mut self.objects {
+                    objects.add(key, bytes.get(start..end.min(start + Objects::HEAD))?);
+                }
+            }
         }
         Some(end)
     }
@@ -123,8 +143,6 @@ fn field(value: &[u8], versions: &[u8], index: usize) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-
     use super::*;
 
     fn scan(backup: &[u8], part: usize) -> Option<(StoreId, u64)> {
@@ -138,15 +156,28 @@ mod tests {
         for (release, store, revision) in
             [("0.1.0", 0x50b0_293a_52b2_3da6, 120), ("0.2.0", 0x2acc_8b68_46ae_462f, 389)]
         {
-            let crates = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-            let archive = format!("{crates}/apiserver/tests/persistence/release-{release}.tar.gz");
-            let mut backup = Command::new("tar").args(["-xzOf", &archive, "backup"]).output().unwrap().stdout;
+            let mut backup = crate::fixtures::released_backup(release);
             for part in [3, 4096, backup.len()] {
                 assert_eq!(scan(&backup, part), Some((StoreId(store), revision)), "{release} by {part}");
             }
             assert_eq!(scan(&backup[..backup.len() / 2], 4096), None, "cut off");
             backup[7] = b'2';
             assert_eq!(scan(&backup, 4096), None, "a newer format");
+        }
+    }
+
+    #[test]
+    fn the_backups_of_earlier_releases_name_their_objects() {
+        for release in ["0.1.0", "0.2.0"] {
+            let backup = crate::fixtures::released_backup(release);
+            let objects = |part: usize| {
+                let mut scanner = Scanner::with_objects(u64::MAX);
+                backup.chunks(part).for_each(|chunk| scanner.feed(chunk));
+                scanner.objects.unwrap()
+            };
+            let (whole, streamed) = (objects(backup.len()), objects(100));
+            assert!(whole.names("core/namespaces").any(|name| name == "kube-system"), "{release}");
+            assert!(whole.lost_to(&streamed).is_empty() && streamed.lost_to(&whole).is_empty(), "{release}");
         }
     }
 }

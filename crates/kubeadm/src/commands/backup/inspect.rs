@@ -14,7 +14,7 @@ use super::s3_options::S3Options;
 use super::source::stored_access;
 use super::{SUFFIX, retention, volumes};
 use crate::cluster::backup::{self as settings, Schedule};
-use crate::commands::init;
+use crate::commands::{init, token};
 use crate::host::Host;
 
 pub(crate) struct InspectOptions {
@@ -37,7 +37,7 @@ pub(crate) async fn list(host: &Host, options: &InspectOptions, say: &dyn Fn(&st
     if catalog.backups.is_empty() && catalog.unidentified.is_empty() {
         say(&format!("{} holds no backup", destination.location));
     } else {
-        table(&catalog).iter().for_each(|line| say(line));
+        table(&catalog).lines().for_each(say);
     }
     Ok(())
 }
@@ -48,7 +48,14 @@ pub(crate) async fn verify(host: &Host, options: &InspectOptions, say: &dyn Fn(&
     let passphrase = options.passphrase_file.as_deref().map(Passphrase::read).transpose()?;
     let (destination, only) = directory_and_file(host, location.clone(), options).await?;
     let reader = Reader::new(host, &destination, passphrase.as_ref());
-    let catalog = Catalog::read(&destination).await?;
+    let catalog = match Catalog::read(&destination).await {
+        // Credentials may allow reading one object without listing.
+        Err(error) if only.is_some() => {
+            say(&format!("WARNING the backup is not compared with its record: {error:#}"));
+            Catalog::default()
+        }
+        read => read?,
+    };
     let names = match &only {
         Some(name) => vec![name.clone()],
         None => destination.backups().await?,
@@ -69,13 +76,13 @@ pub(crate) async fn verify(host: &Host, options: &InspectOptions, say: &dyn Fn(&
         report(&lost.name, Err(anyhow!("it is missing, and was taken after the backups that are left")));
     }
     if only.is_none()
-        && let Some(counted) =
-            volumes::count_snapshots(host, &destination, passphrase.as_ref()).await.transpose()
+        && let Some(snapshots) =
+            volumes::read_snapshots(host, &destination, passphrase.as_ref()).await.transpose()
     {
         let describe = |count| {
             format!("volumes/ opens with the passphrase; snapshots: {count}, whose data was not read")
         };
-        report("volumes/", counted.map(describe));
+        report("volumes/", snapshots.map(|snapshots| snapshots.len()).map(describe));
     }
     ensure!(failures == 0, "{location} failed its verification; failures: {failures}");
     Ok(())
@@ -135,8 +142,8 @@ async fn directory_and_file(
     Ok((open(host, directory, options).await?, Some(name)))
 }
 
-fn table(catalog: &Catalog) -> Vec<String> {
-    let mut rows = vec![["NAME", "CLUSTER", "REVISION", "BYTES", "RETENTION"].map(str::to_owned)];
+fn table(catalog: &Catalog) -> String {
+    let mut rows = vec![["NAME", "CLUSTER", "REVISION", "BYTES", "VOLUMES", "RETENTION"].map(str::to_owned)];
     for cluster in retention::clusters(&catalog.backups) {
         for Backup { name, record } in retention::oldest_first(&catalog.backups, cluster) {
             rows.push([
@@ -144,20 +151,65 @@ fn table(catalog: &Catalog) -> Vec<String> {
                 cluster.to_string(),
                 record.revision.to_string(),
                 record.bytes.to_string(),
+                record
+                    .has_volumes
+                    .map_or("-", |has_all| if has_all { "all" } else { "incomplete" })
+                    .to_owned(),
                 if record.is_rotated { "rotated" } else { "kept" }.to_owned(),
             ]);
         }
     }
     for file in &catalog.unidentified {
         let (name, retention) = (file.name.escape_debug().to_string(), format!("kept: {}", file.reason));
-        rows.push([name.as_str(), "<unknown>", "-", "-", retention.as_str()].map(str::to_owned));
+        rows.push([name.as_str(), "<unknown>", "-", "-", "-", retention.as_str()].map(str::to_owned));
     }
-    let widths: Vec<usize> =
-        (0..5).map(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0)).collect();
-    let line = |row: &[String; 5]| {
-        let cells: Vec<String> =
-            row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}")).collect();
-        cells.join("   ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
+    token::table(&rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::fs;
+
+    use super::*;
+    use crate::commands::backup::{Source, catalog};
+    use crate::fixtures;
+
+    const OLDER: &str = "corten-20260101T000000Z.backup";
+
+    fn options(path: PathBuf) -> InspectOptions {
+        InspectOptions { location: Some(path), passphrase_file: None, s3: S3Options::default() }
+    }
+
+    #[tokio::test]
+    async fn one_file_is_verified_although_the_catalog_is_unreadable() {
+        let root = tempfile::tempdir().unwrap();
+        let (host, output) = (fixtures::host(root.path()), RefCell::new(String::new()));
+        let say = |line: &str| output.borrow_mut().push_str(line);
+        fs::write(root.path().join(OLDER), fixtures::released_backup("0.2.0")).unwrap();
+        fs::write(root.path().join(".catalog"), "no directory").unwrap();
+        verify(&host, &options(root.path().join(OLDER)), &say).await.unwrap();
+        assert!(output.borrow().starts_with("WARNING") && output.borrow().contains("OK  "), "{output:?}");
+        assert!(verify(&host, &options(root.path().to_owned()), &say).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_missing_newer_backup_fails_the_verification_and_warns_a_restore() {
+        let root = tempfile::tempdir().unwrap();
+        let (host, output) = (fixtures::host(root.path()), RefCell::new(String::new()));
+        let say = |line: &str| output.borrow_mut().push_str(line);
+        fs::write(root.path().join(OLDER), fixtures::released_backup("0.2.0")).unwrap();
+        let options = options(root.path().to_owned());
+        let destination = open(&host, Location::Local(root.path().to_owned()), &options).await.unwrap();
+        let mut record = Reader::new(&host, &destination, None).verify(OLDER).await.unwrap();
+        for (name, sequence) in [(OLDER, 2), ("corten-earlier.backup", 1), ("corten-later.backup", 3)] {
+            record.sequence = Some(sequence);
+            let backup = Backup { name: name.to_owned(), record: record.clone() };
+            catalog::write_record(&destination, &backup).await.unwrap();
+            let is_lost = sequence == 3;
+            assert_eq!(verify(&host, &options, &|_| {}).await.is_err(), is_lost, "{name}");
+            Source::fetch(&host, root.path(), &options.s3, &say).await.unwrap();
+            assert_eq!(output.take().contains("a later backup is missing: corten-later"), is_lost, "{name}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! A backup is taken while the cluster works. It gets its final name only when it is on disk and verified.
 //! Start in `run.rs` for one backup, in `scheduler.rs` for the cluster's schedule, in `retention` for what may
-//! be deleted, and in `source.rs` and `restore.rs` for the way back.
+//! be deleted, and in `source.rs`, `plan.rs` and `restore.rs` for the way back.
 
 mod archive;
 mod catalog;
@@ -13,6 +13,8 @@ mod identity;
 mod inspect;
 mod location;
 mod manifest;
+mod objects;
+mod plan;
 mod record;
 mod restore;
 mod retention;
@@ -24,6 +26,7 @@ mod s3_options;
 mod scheduler;
 mod source;
 mod status;
+mod swap;
 mod trailer;
 mod verify;
 mod volumes;
@@ -147,10 +150,19 @@ pub(crate) async fn take_before_upgrade(
 /// The part of `kubeadm monitor` that serves backups: volume tasks, and on a control plane the schedule.
 pub(crate) async fn serve(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     if host.kubeconfig("super-admin.conf").exists() {
-        tokio::join!(volumes::serve(host, say), scheduler::follow(host, clock, say));
+        tokio::join!(
+            swap::watch(host, clock, say),
+            volumes::serve(host, say),
+            scheduler::follow(host, clock, say)
+        );
     } else {
         volumes::serve(host, say).await;
     }
+}
+
+/// Finishes a restore that a power cut interrupted. It must run before the API server starts.
+pub(crate) fn recover_at_boot(host: &Host, now: Timestamp) -> anyhow::Result<()> {
+    swap::recover(host, now)
 }
 
 /// This host's copy of the cluster's passphrase.
@@ -261,7 +273,14 @@ async fn download(
     if let Some(error) = unwritten {
         anyhow::bail!("cannot write to the backup's destination: {error}");
     }
-    taken.map(drop).context("cannot back up the store")
+    match taken {
+        // etcd's text for a full disk, which the store repeats for etcd's clients.
+        Err(status) if status.to_string().contains("database space exceeded") => anyhow::bail!(
+            "cannot back up the store: the API server's disk is full, and a backup needs room there for a copy of \
+             the store. Free space in its --data-dir, by default /var/lib/corten/store"
+        ),
+        taken => taken.context("cannot back up the store"),
+    }
 }
 
 /// Creates a file with mode 0600 that gets its name once it is complete and durable; returns its size.

@@ -19,6 +19,9 @@ pub(super) struct Record {
     pub(super) is_rotated: bool,
     /// Whether it can rebuild a lost control plane.
     pub(super) has_pki: bool,
+    /// Whether its run saved every volume; unset if it was to save none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) has_volumes: Option<bool>,
     /// Higher than that of every record that the destination had when the run began.
     pub(super) sequence: Option<u64>,
     /// The cluster's stores, in the order in which they first wrote to the destination.

@@ -7,18 +7,23 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use client::membership;
 use jiff::Timestamp;
 
 use super::archive::{self, Passphrase};
 use super::manifest::{ControlPlane, Manifest};
+use super::plan::Plan;
 use super::rollback::{self, Rollback};
+use super::run::REQUEST_TIMEOUT;
+use super::source::Source;
+use super::swap::{self, Staged, UNIT};
+use super::volumes::{Forgotten, RestorePoint};
 use super::{scheduler, trailer};
 use crate::cluster::bootstrap_token::Token;
 use crate::cluster::configuration::Cluster;
 use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::Feature;
 use crate::cluster::network::NetworkConfig;
+use crate::commands::credentials::rotation;
 use crate::commands::init;
 use crate::commands::members::{Confirm, unattended};
 use crate::host::installation::{self, Installation};
@@ -26,8 +31,6 @@ use crate::host::preflight::fit_network;
 use crate::host::{self, Host};
 use crate::host::{node, systemd};
 use crate::os::files;
-
-const UNIT: &str = "kube-apiserver.service";
 
 /// Up to which moment a backup is restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,7 +91,7 @@ pub async fn restore_with(
     now: Timestamp,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    restore_confirmed(host, backup, options, now, false, &unattended, say).await
+    restore_confirmed(host, &Source::of_file(backup), options, now, false, &unattended, say).await
 }
 
 /// Like [`restore_with`], and rolls the other control planes back too if `confirm` agrees. On a host that is
@@ -98,13 +101,14 @@ pub async fn restore_with(
 /// As [`restore_with`], or `confirm` refuses.
 pub async fn restore_confirmed(
     host: &Host,
-    backup: &Path,
+    source: &Source,
     options: &RestoreOptions,
     now: Timestamp,
     replaces_cluster: bool,
     confirm: Confirm<'_>,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
+    let backup = source.path();
     ensure!(backup.exists(), "{} does not exist", backup.display());
     say(&format!("[restore] Reading {}", backup.display()));
     let parent = host.data.parent().context("the data directory has no parent")?;
@@ -112,8 +116,8 @@ pub async fn restore_confirmed(
     let _lock = rollback::lock(parent)?;
     let staging = tempfile::TempDir::with_prefix_in(rollback::STAGING_PREFIX, parent)?;
     let store = staging.path().join("store");
-    let (manifest, summary) =
-        unpack(host, backup, options, &store).context("the backup was not restored; nothing was changed")?;
+    let (manifest, mut plan) =
+        unpack(host, source, options, &store).context("the backup was not restored; nothing was changed")?;
     let is_installed = host.units.join(UNIT).exists();
     ensure!(
         manifest.control_plane.is_none() || manifest.has_ca_of(host) != Some(false),
@@ -121,9 +125,15 @@ pub async fn restore_confirmed(
         host.pki.display()
     );
     let is_complete = is_installed && !rollback::rebuilding_file(host).exists();
+    {
+        // `kubeadm monitor` may be at it too.
+        let _lock = is_installed.then(|| installation::lock(host)).transpose()?;
+        swap::finish(&host.data, now)?;
+    }
+    plan.show_objects(host, is_complete, say).await;
+    plan.show_snapshots(host, source.origin(), options.passphrase.as_ref(), say).await;
     let others =
         Rollback::confirm(host, &manifest, &store, is_complete, replaces_cluster, confirm, say).await?;
-    say(summary.trim_end());
     match (&manifest.control_plane, manifest.has_ca_of(host)) {
         (Some(lost), _) if !is_complete => {
             rebuild(host, (&manifest, lost), &store, options, others.is_separate, now, say).await?;
@@ -138,24 +148,31 @@ pub async fn restore_confirmed(
                 ));
             }
             others.add_encryption_keys(host, &manifest)?;
+            Forgotten::note(host, plan.forgotten)?;
             match is_installed {
                 true => restart_with(host, &manifest, &store, others.is_separate, now, say).await?,
-                false => swap_store(host, &store, now, say)?,
+                false => swap_store(host, swap::stage(&host.data, &store)?, now, say)?,
             }
         }
+    }
+    if host.units.join(UNIT).exists() {
+        reconcile(host, &plan.point, now, say)
+            .await
+            .context("the store is restored; to finish, restore again")?;
     }
     others.finish(host, say).await?;
     say("[restore] Done.");
     Ok(())
 }
 
-/// Verifies the backup, and makes the data directory `store` from it. Also returns a line about its revision.
+/// Verifies the backup, and makes the data directory `store` from it.
 fn unpack(
     host: &Host,
-    backup: &Path,
+    source: &Source,
     options: &RestoreOptions,
     store: &Path,
-) -> anyhow::Result<(Manifest, String)> {
+) -> anyhow::Result<(Manifest, Plan)> {
+    let backup = source.path();
     let mut decrypted = tempfile::NamedTempFile::new_in(store.with_file_name(""))?;
     let (manifest, snapshot) = if archive::is_encrypted(backup)? {
         let passphrase = options.passphrase.as_ref().context("it is encrypted; give --passphrase-file")?;
@@ -172,24 +189,31 @@ fn unpack(
     ensure!(output.status.success(), "kube-apiserver restore failed");
     let manifest = manifest.map(|json| serde_json::from_slice(&json)).transpose();
     let summary = String::from_utf8_lossy(&output.stdout).into_owned();
-    Ok((manifest.context("cannot read its manifest")?.unwrap_or_default(), summary))
+    let until =
+        summary.split_once("restored revision ").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
+    let until = until.with_context(|| format!("kube-apiserver restore names no revision: {summary}"))?;
+    let plan = Plan::read(snapshot, source.name(), until)?;
+    Ok((manifest.context("cannot read its manifest")?.unwrap_or_default(), plan))
 }
 
-/// Once the data directory is aside, the API server or the next restore can finish the swap.
-fn swap_store(host: &Host, store: &Path, now: Timestamp, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let incoming = membership::incoming_directory(&host.data);
-    if incoming.exists() {
-        fs::remove_dir_all(&incoming).with_context(|| format!("cannot remove {}", incoming.display()))?;
-    }
-    fs::rename(store, &incoming)
-        .and_then(|()| files::sync_parent(&incoming))
-        .with_context(|| format!("cannot move {}", store.display()))?;
-    if host.data.exists() {
-        let old = files::archive_path(&host.data, now)?;
-        fs::rename(&host.data, &old).with_context(|| format!("cannot move {}", host.data.display()))?;
+fn swap_store(host: &Host, staged: Staged, now: Timestamp, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    if let Some(old) = swap::commit(&host.data, staged, now)? {
         say(&format!("[restore] The previous data is in {}", old.display()));
     }
-    membership::finish_swap(&host.data).with_context(|| format!("cannot move {}", incoming.display()))
+    Ok(())
+}
+
+/// Brings the restored objects in line with the hosts, which have not gone back in time.
+async fn reconcile(
+    host: &Host,
+    point: &RestorePoint,
+    now: Timestamp,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    let client = init::admin(host)?.with_timeout(REQUEST_TIMEOUT);
+    point.record(&client).await?;
+    Forgotten::settle(host, &client, now, say).await?;
+    rotation::withdraw_finished(host, &client, say).await
 }
 
 /// Replaces the store of an installed control plane.
@@ -213,9 +237,11 @@ async fn restart_with(
         say("[restore] Enabling secrets-encryption, which the backup's cluster had");
         installation.write_units()?;
     }
+    let staged = swap::stage(&host.data, store)?;
     say("[restore] Stopping the API server");
-    systemd::systemctl(&["stop", UNIT])?;
-    swap_store(host, store, now, say)?;
+    swap::while_stopped(host, || swap_store(host, staged, now, say))?;
+    // The backup may be another cluster's.
+    node::forget_cluster(host)?;
     say("[restore] Starting the API server");
     systemd::start(UNIT, systemd::START_TIMEOUT).await.context(
         "the API server does not start on the restored store; if its Secrets are encrypted, it needs the \
@@ -263,7 +289,10 @@ async fn rebuild(
     say(&format!("[restore] Rebuilding the control plane {} at {}", options.node_name, options.address));
     manifest.install(host)?;
     init::make_credentials(host, &options, now, say)?;
-    swap_store(host, store, now, say)?;
+    {
+        let _lock = installation::lock(host)?;
+        swap_store(host, swap::stage(&host.data, store)?, now, say)?;
+    }
     init::start_control_plane(&installation, say).await?;
     let client = init::admin(host)?;
     if is_separate {
@@ -305,27 +334,4 @@ fn init_options(lost: &ControlPlane, options: &RestoreOptions) -> anyhow::Result
         ignored: options.ignored.clone(),
         joins: None,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixtures;
-
-    #[test]
-    fn stores_replaced_in_one_second_are_all_kept() {
-        let root = tempfile::tempdir().unwrap();
-        let host = fixtures::host(root.path());
-        let staged = host.data.with_file_name("staged");
-        for content in ["first", "second", "third"] {
-            files::write(&staged.join("db"), content, 0o600).unwrap();
-            swap_store(&host, &staged, fixtures::NOW, &|_| {}).unwrap();
-        }
-        let stores = fs::read_dir(host.data.parent().unwrap()).unwrap();
-        let mut paths: Vec<_> = stores.map(|entry| entry.unwrap().path()).collect();
-        paths.sort();
-        let contents: Vec<_> =
-            paths.iter().filter_map(|path| fs::read_to_string(path.join("db")).ok()).collect();
-        assert_eq!(contents, ["third", "first", "second"]);
-    }
 }

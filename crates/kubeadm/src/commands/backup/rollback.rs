@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use client::Client;
-use client::membership::{self, Answer, MemberFile, StoreCluster};
+use client::membership::{Answer, MemberFile, StoreCluster};
 
-use super::identity::StoreId;
 use super::manifest::Manifest;
+use super::swap;
 use crate::cluster::features::ENCRYPTION_FILE;
 use crate::commands::init;
 use crate::commands::members::survey::{self, Survey, label};
@@ -62,11 +62,7 @@ impl Rollback {
         confirm: Confirm<'_>,
         say: &dyn Fn(&str),
     ) -> anyhow::Result<Self> {
-        membership::finish_swap(&host.data).context("cannot finish the previous restore")?;
         let backed_up = survey::member_file(store)?.unwrap_or_default().cluster;
-        if backed_up.id != 0 {
-            say(&format!("[restore] It is a backup of the cluster {}", StoreId(backed_up.id).cluster()));
-        }
         let pki = if host.pki.join("ca.key").exists() {
             host.pki.clone()
         } else if manifest.control_plane.is_some() {
@@ -82,7 +78,7 @@ impl Rollback {
             return Self::copy(store);
         };
         say("[restore] Checking the other control planes");
-        let has_store = host.data.exists();
+        let has_store = swap::has_store(&host.data)?;
         let own = if has_store { survey::own_cluster(host).await? } else { StoreCluster::default() };
         let cluster = predecessor(own, &backed_up, replaces_cluster)?;
         let mut found = Survey::take(cluster, &survey::credentials(&pki)?).await;
@@ -203,7 +199,7 @@ fn question(found: &Survey, has_store: bool, is_successor: bool) -> anyhow::Resu
     );
     let mut lines = Vec::new();
     if has_store {
-        lines.push("The backup replaces this host's store, which is kept beside it.".to_owned());
+        lines.push("The backup replaces this host's store, which is kept aside.".to_owned());
     }
     if !answering.is_empty() {
         lines.push(format!(

@@ -1,6 +1,6 @@
 //! Enters a new backup into the catalog, and deletes those that [`retention`] finds superseded.
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use client::Client;
 
 use super::catalog::{self, Catalog, Reader, Unidentified};
@@ -9,15 +9,15 @@ use super::identity::StoreId;
 use super::record::{Backup, is_timestamped};
 use super::retention;
 
-/// Writes the record of a backup that was just verified. A run with `--keep` also writes those that the
-/// backups of earlier releases and of interrupted runs lack.
+/// Writes the record of a backup that was just verified, and adds it to `catalog`. A run with `--keep` also
+/// writes the records that the backups of earlier releases and of interrupted runs lack.
 pub(super) async fn register(
     reader: &Reader<'_>,
+    catalog: &mut Catalog,
     mut new: Backup,
     console: &Console<'_>,
 ) -> anyhow::Result<Backup> {
     let destination = reader.destination;
-    let mut catalog = Catalog::read(destination).await?;
     catalog.backups.retain(|backup| backup.name != new.name);
     catalog.unidentified.retain(|file| file.name != new.name);
     if new.record.is_rotated {
@@ -30,42 +30,93 @@ pub(super) async fn register(
         new.record.stores = retention::stores_with(&catalog.backups, new.record.store, new.record.revision);
     }
     catalog::write_record(destination, &new).await?;
+    catalog.backups.push(new.clone());
     if new.record.is_rotated {
-        catalog.backups.push(new.clone());
-        for warning in warnings(&catalog, &new) {
+        for warning in warnings(catalog, &new) {
             (console.warn)(&format!("{} holds {warning}; see kubeadm backup list", destination.location));
         }
     }
     Ok(new)
 }
 
+/// Records that the run of `new` has saved every volume.
+pub(super) async fn complete(
+    reader: &Reader<'_>,
+    catalog: &mut Catalog,
+    new: &mut Backup,
+) -> anyhow::Result<()> {
+    new.record.has_volumes = Some(true);
+    catalog::write_record(reader.destination, new).await?;
+    catalog.backups.retain(|backup| backup.name != new.name);
+    catalog.backups.push(new.clone());
+    Ok(())
+}
+
 /// Deletes the backups that `new` supersedes, and returns their names.
 pub(super) async fn rotate(
     reader: &Reader<'_>,
+    mut catalog: Catalog,
     new: &Backup,
     keep: usize,
     console: &Console<'_>,
 ) -> anyhow::Result<Vec<String>> {
     let destination = reader.destination;
-    let catalog = Catalog::read(destination).await?;
+    // The catalog is from the start of the run, which may be hours ago.
+    let present = destination.backups().await?;
+    catalog.backups.retain(|backup| present.contains(&backup.name));
+    discount_damaged(reader, &mut catalog.backups, new, keep, console).await;
     let mut removed = Vec::new();
-    for old in retention::superseded(&catalog.backups, new, keep) {
-        let location = destination.location.join(&old.name);
-        match reader.is_unchanged(old).await {
-            Ok(true) => {
-                destination.remove(&old.name).await?;
-                (console.say)(&format!("removed {location}"));
-                catalog::remove_record(destination, &old.name).await?;
-                removed.push(old.name.clone());
-            }
-            Ok(false) => (console.warn)(&format!("{location} is kept, because it differs from its record")),
-            Err(error) => (console.warn)(&format!("{location} is kept: {error:#}")),
+    for old in retention::judge(&catalog.backups, new, keep).superseded {
+        if is_intact(reader, old, console).await {
+            destination.remove(&old.name).await?;
+            (console.say)(&format!("removed {}", destination.location.join(&old.name)));
+            catalog::remove_record(destination, &old.name).await?;
+            removed.push(old.name.clone());
         }
     }
-    for orphan in catalog.orphans.iter().filter(|orphan| orphan.cluster() == new.cluster()) {
-        catalog::remove_record(destination, &orphan.name).await?;
+    for orphan in &catalog.orphans {
+        if orphan.cluster() == new.cluster() && !present.contains(&orphan.name) {
+            catalog::remove_record(destination, &orphan.name).await?;
+        }
     }
     Ok(removed)
+}
+
+/// Reads the backups on whose account others would go, and takes the damaged ones out of the rotation. A
+/// bucket may charge for downloads, so there only the irreplaceable ones are read.
+async fn discount_damaged(
+    reader: &Reader<'_>,
+    backups: &mut [Backup],
+    new: &Backup,
+    keep: usize,
+    console: &Console<'_>,
+) {
+    let mut checked = vec![new.name.clone()];
+    loop {
+        let verdict = retention::judge(backups, new, keep);
+        let relied_on =
+            if reader.destination.access.is_some() { verdict.irreplaceable } else { verdict.kept };
+        let next = relied_on.into_iter().find(|backup| !checked.contains(&backup.name));
+        let Some(next) = next.filter(|_| !verdict.superseded.is_empty()).cloned() else { return };
+        if !is_intact(reader, &next, console).await {
+            backups
+                .iter_mut()
+                .filter(|backup| **backup == next)
+                .for_each(|backup| backup.record.is_rotated = false);
+        }
+        checked.push(next.name);
+    }
+}
+
+async fn is_intact(reader: &Reader<'_>, backup: &Backup, console: &Console<'_>) -> bool {
+    let problem = match reader.is_unchanged(backup).await {
+        Ok(true) => return true,
+        Ok(false) => "it differs from its record".to_owned(),
+        Err(error) => format!("{error:#}"),
+    };
+    let location = reader.destination.location.join(&backup.name);
+    (console.warn)(&format!("{location} is kept, and does not count as a backup: {problem}"));
+    false
 }
 
 /// Refuses a destination that has backups, none of which is this cluster's.
@@ -77,8 +128,7 @@ pub(super) async fn check_not_foreign(reader: &Reader<'_>, client: &Client) -> a
         (None, Some(file)) => format!("{}: {}", file.name, file.reason),
         (None, None) => return Ok(()),
     };
-    let own =
-        StoreId(client.store_report().await.context("cannot read this cluster's ID")?.cluster.id).cluster();
+    let own = StoreId::running(client).await?.cluster();
     if retention::clusters(&catalog.backups).contains(&own) {
         return Ok(());
     }
@@ -94,7 +144,7 @@ fn lacks_record(file: &Unidentified) -> bool {
     is_timestamped(&file.name) && !file.has_other_record
 }
 
-/// What the catalog holds that this cluster's rotation leaves alone, although an operator may expect it to go.
+/// Warnings about backups that rotation will never delete: foreign, unidentified and forked ones.
 fn warnings(catalog: &Catalog, new: &Backup) -> Vec<String> {
     let others =
         retention::clusters(&catalog.backups).into_iter().filter(|cluster| *cluster != new.cluster());
@@ -118,4 +168,70 @@ fn warnings(catalog: &Catalog, new: &Backup) -> Vec<String> {
         ));
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::fs;
+
+    use jiff::SignedDuration;
+    use sha2::{Digest as _, Sha256};
+
+    use super::*;
+    use crate::commands::backup::destination::Destination;
+    use crate::commands::backup::location::Location;
+    use crate::commands::backup::record::Record;
+    use crate::commands::backup::{S3Options, file_name};
+    use crate::fixtures::{self, NOW};
+
+    /// Takes a backup with `--keep 2` for each letter: `c` with all volumes, `f` with a failed one, and `d` like
+    /// `c`, but it is damaged afterwards. Returns the numbers of those that are left, and the warnings.
+    async fn left_after(runs: &str) -> (Vec<u64>, Vec<String>) {
+        let root = tempfile::tempdir().unwrap();
+        let (host, location) = (fixtures::host(root.path()), Location::Local(root.path().to_owned()));
+        let destination = Destination::open(location, &S3Options::default(), None).unwrap();
+        let (reader, warnings) = (Reader::new(&host, &destination, None), RefCell::new(Vec::new()));
+        let warn = |text: &str| warnings.borrow_mut().push(text.to_owned());
+        let console = Console { say: &|_| {}, warn: &warn, progress: &|_, _| {} };
+        for (number, run) in (1_u32..).zip(runs.chars()) {
+            let mut catalog = Catalog::read(&destination).await.unwrap();
+            let name = file_name(NOW + SignedDuration::from_secs(number.into()));
+            fs::write(root.path().join(&name), "whole").unwrap();
+            let record = Record {
+                store: StoreId(1),
+                revision: number.into(),
+                bytes: 5,
+                sha256: hex::encode(Sha256::digest("whole")),
+                is_rotated: true,
+                has_pki: true,
+                has_volumes: Some(false),
+                sequence: Some(number.into()),
+                stores: Vec::new(),
+            };
+            let mut new = register(&reader, &mut catalog, Backup { name, record }, &console).await.unwrap();
+            if run != 'f' {
+                complete(&reader, &mut catalog, &mut new).await.unwrap();
+            }
+            rotate(&reader, catalog, &new, 2, &console).await.unwrap();
+            if run == 'd' {
+                fs::write(root.path().join(&new.name), "wrong").unwrap();
+            }
+        }
+        let left = Catalog::read(&destination).await.unwrap().backups;
+        (left.iter().map(|backup| backup.record.revision).collect(), warnings.take())
+    }
+
+    #[tokio::test]
+    async fn backups_with_a_failed_volume_displace_no_complete_one() {
+        assert_eq!(left_after("cccffff").await, (vec![2, 3, 6, 7], Vec::new()));
+        assert_eq!(left_after("cccffffcc").await.0, [8, 9]);
+    }
+
+    #[tokio::test]
+    async fn a_damaged_backup_stays_and_displaces_no_other() {
+        let (left, warnings) = left_after("cddfff").await;
+        assert_eq!(left, [1, 2, 3, 5, 6]);
+        assert!(warnings[0].contains("does not count as a backup"), "{warnings:?}");
+    }
 }

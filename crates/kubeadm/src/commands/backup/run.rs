@@ -68,6 +68,8 @@ struct Saved {
     bytes: u64,
     record: Option<Record>,
     passphrase: Option<Passphrase>,
+    /// The destination's catalog before this backup, if it could be read in time.
+    catalog: Option<Catalog>,
 }
 
 /// Takes a backup now. With `requires_schedule` it fails on a cluster that has no schedule.
@@ -103,9 +105,8 @@ pub async fn run(
 }
 
 /// It is read before the snapshot is taken, so that runs that overlap do not look out of order.
-async fn next_sequence(destination: Option<&Destination>) -> Option<u64> {
-    let catalog = tokio::time::timeout(LISTING_TIMEOUT, Catalog::read(destination?)).await.ok()?.ok()?;
-    Some(retention::next_sequence(&catalog.backups))
+async fn read_catalog(destination: Option<&Destination>) -> Option<Catalog> {
+    tokio::time::timeout(LISTING_TIMEOUT, Catalog::read(destination?)).await.ok()?.ok()
 }
 
 impl Runner<'_> {
@@ -126,18 +127,20 @@ impl Runner<'_> {
                 .then(|| Destination::open(directory.clone(), &options.s3, stored))
                 .transpose()?;
             let name = given_name.map_or(Name::Timestamped(started), Name::Given);
-            let saved = self.save_store(&options, keys.as_ref(), destination.as_ref(), name).await?;
+            let mut saved = self.save_store(&options, keys.as_ref(), destination.as_ref(), name).await?;
             let Some(destination) = destination else { return anyhow::Ok(saved) };
             (self.console.say)(&format!("{} ({} bytes)", directory.join(&saved.name), saved.bytes));
             // Retries for a volume that keeps failing would displace all older backups.
             run.next_attempt = self.next_time(schedule).await.or(run.next_attempt);
             let _ = run.store(&self.client, &key).await;
-            run.skipped_volumes = self.name_skipped_volumes(&options).await?;
-            self.save_volumes_and_rotate(&options, keys.as_ref(), &destination, &saved).await?;
+            run.skipped_volumes.retain(|_| options.volumes == Some(true));
+            let skipped = &mut run.skipped_volumes;
+            self.save_volumes_and_rotate(&options, keys.as_ref(), &destination, &mut saved, skipped).await?;
             Ok(saved)
         }
         .await;
 
+        run.skipped_volumes.truncate(SKIPPED_VOLUMES_RECORDED);
         let now = self.clock.now();
         match &outcome {
             Ok(Saved { name, bytes, .. }) => {
@@ -218,7 +221,9 @@ impl Runner<'_> {
             passphrase,
             requires_pki: keys.is_some() || options.passphrase_file.is_some(),
         });
-        let sequence = next_sequence(destination.filter(|_| matches!(name, Name::Timestamped(_)))).await;
+        passphrase.iter().filter_map(Passphrase::warning).for_each(|text| (self.console.warn)(&text));
+        let catalog = read_catalog(destination.filter(|_| matches!(name, Name::Timestamped(_)))).await;
+        let sequence = catalog.as_ref().map(|catalog| retention::next_sequence(&catalog.backups));
         let (is_rotated, mut record) = (options.keep.is_some(), None);
         let write = async |file: &File| -> anyhow::Result<()> {
             record = fill(self.host, self.session, contents, is_rotated, file, self.console).await?;
@@ -226,8 +231,9 @@ impl Runner<'_> {
         };
         let staging = if self.has_pki { self.host.data.with_file_name("") } else { std::env::temp_dir() };
         let (name, bytes) = deliver(destination, name, &staging, write).await?;
-        let record = record.map(|record| Record { is_rotated, sequence, ..record });
-        Ok(Saved { name, bytes, record, passphrase })
+        let has_volumes = (options.volumes == Some(true)).then_some(false);
+        let record = record.map(|record| Record { is_rotated, has_volumes, sequence, ..record });
+        Ok(Saved { name, bytes, record, passphrase, catalog })
     }
 
     fn cluster_passphrase(&self, keys: &Keys) -> anyhow::Result<Passphrase> {
@@ -237,23 +243,14 @@ impl Runner<'_> {
         Passphrase::parse(keys.passphrase.clone()).context("the cluster's backup passphrase is invalid")
     }
 
-    async fn name_skipped_volumes(&self, options: &BackupOptions) -> anyhow::Result<Vec<String>> {
-        if options.volumes != Some(true) {
-            return Ok(Vec::new());
-        }
-        let mut skipped =
-            volumes::skipped(&self.client).await.context("the store is saved, but no volume")?;
-        skipped.iter().for_each(|text| (self.console.warn)(text));
-        skipped.truncate(SKIPPED_VOLUMES_RECORDED);
-        Ok(skipped)
-    }
-
+    /// `skipped` gets the volumes that backups leave out, once they are known.
     async fn save_volumes_and_rotate(
         &self,
         options: &BackupOptions,
         keys: Option<&Keys>,
         destination: &Destination,
-        saved: &Saved,
+        saved: &mut Saved,
+        skipped: &mut Vec<String>,
     ) -> anyhow::Result<()> {
         if !is_timestamped(&saved.name) {
             return Ok(());
@@ -261,26 +258,39 @@ impl Runner<'_> {
         let reader = Reader::new(self.host, destination, saved.passphrase.as_ref());
         let registered = async {
             let record = saved.record.clone().context(verify::UNKNOWN_FORMAT)?;
-            rotation::register(&reader, Backup { name: saved.name.clone(), record }, self.console).await
+            let mut catalog = match saved.catalog.take() {
+                Some(catalog) => catalog,
+                None => Catalog::read(destination).await?,
+            };
+            let new = Backup { name: saved.name.clone(), record };
+            let new = rotation::register(&reader, &mut catalog, new, self.console).await?;
+            anyhow::Ok((catalog, new))
         };
         let keys = keys.filter(|_| options.volumes == Some(true));
-        let new = match registered.await.context("the store is saved, but not entered into the catalog") {
+        let registered = registered.await.context("the store is saved, but not entered into the catalog");
+        let (mut catalog, mut new) = match registered {
             Err(error) if options.keep.is_none() && keys.is_none() => {
                 (self.console.warn)(&format!("{error:#}"));
                 return Ok(());
             }
             registered => registered?,
         };
-        if self.is_store_only {
+        if self.is_store_only && keys.is_some() {
             bail!("the store is saved, but no volume: the previous run has not finished with them");
         }
-        let rotate = async || match options.keep {
-            Some(keep) => rotation::rotate(&reader, &new, keep, self.console).await,
-            None => Ok(Vec::new()),
+        let backup = &new.clone();
+        let rotate = async move |has_volumes: bool| {
+            if has_volumes {
+                rotation::complete(&reader, &mut catalog, &mut new).await?;
+            }
+            match options.keep {
+                Some(keep) => rotation::rotate(&reader, catalog, &new, keep, self.console).await,
+                None => Ok(Vec::new()),
+            }
         };
-        let Some(keys) = keys else { return rotate().await.map(drop) };
-        let run = volumes::VolumeRun { host: self.host, destination, keys, backup: &new, keep: options.keep };
-        volumes::save(&run, rotate, self.console.say).await
+        let Some(keys) = keys else { return rotate(false).await.map(drop) };
+        let run = volumes::VolumeRun { host: self.host, destination, keys, backup, keep: options.keep };
+        volumes::save(&run, rotate, skipped, self.console).await
     }
 }
 

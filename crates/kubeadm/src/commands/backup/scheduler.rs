@@ -24,7 +24,7 @@ use super::run::{BackupOptions, REQUEST_TIMEOUT, run};
 use super::s3_options::S3Options;
 use super::status::{self, Run};
 use super::{check_own_cluster, rollback, rotation, volumes};
-use crate::cluster::backup::{self as settings, Keys, NAME, NAMESPACE, Schedule};
+use crate::cluster::backup::{self as settings, Keys, NAME, NAMESPACE, Schedule, VolumeLimits};
 use crate::commands::init;
 use crate::host::units::{self, BACKUP};
 use crate::host::{Host, installation, node, systemd};
@@ -44,14 +44,14 @@ pub async fn set_schedule(
     clock: &dyn Clock,
     console: &Console<'_>,
 ) -> anyhow::Result<()> {
-    set_schedule_with(host, session, (expression, None), options, clock, console).await
+    set_schedule_with(host, session, (expression, VolumeLimits::default()), options, clock, console).await
 }
 
-/// Like [`set_schedule`], with a new limit for the timeouts of hooks.
+/// Like [`set_schedule`], with new limits for volumes.
 pub(crate) async fn set_schedule_with(
     host: &Host,
     session: &Session,
-    (expression, max_hook_timeout): (&str, Option<Duration>),
+    (expression, limits): (&str, VolumeLimits),
     options: &BackupOptions,
     clock: &dyn Clock,
     console: &Console<'_>,
@@ -79,9 +79,7 @@ pub(crate) async fn set_schedule_with(
         keep: options.keep.or(previous.as_ref().map(|old| old.keep)).unwrap_or(settings::DEFAULT_KEEP),
         volumes: options.volumes.or(previous.as_ref().map(|old| old.volumes)).unwrap_or(false),
         unencrypted: options.unencrypted,
-        max_hook_timeout: max_hook_timeout
-            .map(api::duration::format)
-            .or_else(|| previous.as_ref()?.max_hook_timeout.clone()),
+        limits: limits.or(previous.as_ref().map(|old| old.limits.clone()).unwrap_or_default()),
         first_run: clock.now(),
     };
     if let Some(file) = &options.passphrase_file {
@@ -91,7 +89,8 @@ pub(crate) async fn set_schedule_with(
         volumes::check_restic().await?;
     }
     let destination = Destination::open(location, &options.s3, keys.s3.as_ref())?;
-    destination.check_writable().await.context("the schedule was not changed")?;
+    let warnings = destination.check_for_schedule().await.context("the schedule was not changed")?;
+    warnings.iter().for_each(|text| (console.warn)(text));
     // A host's own directory may have the backups of the cluster that it was in before a reset.
     if schedule.is_shared() && previous.is_none_or(|old| old.destination != schedule.destination) {
         let passphrase = Passphrase::parse(keys.passphrase.clone()).ok();
@@ -224,7 +223,8 @@ async fn check(
     }
     let is_busy =
         systemd::systemctl(&["show", "--value", "--property=ActiveState", &service])?.trim() == "activating";
-    if is_busy && !schedule.volumes {
+    // Without volumes, the busy run is saving the store, unless it began under an earlier schedule.
+    if is_busy && !schedule.volumes && previous.as_ref().is_some_and(|run| run.finished.is_none()) {
         return Ok(());
     }
     if let Some(run) = previous.as_mut().filter(|run| run.finished.is_none()) {

@@ -26,6 +26,8 @@ const DOWNLOAD_PREFIX: &str = "download-";
 /// A backup as a local file.
 pub struct Source {
     path: PathBuf,
+    /// Its name in `origin`.
+    name: String,
     /// The directory or bucket that it came from.
     origin: Option<Destination>,
     _download: Option<TempDir>,
@@ -57,7 +59,7 @@ impl Source {
         if location == Location::Stream {
             let (download, path, mut file) = create_download(host)?;
             io::copy(&mut io::stdin().lock(), &mut file).context("cannot read standard input")?;
-            return Ok(Self { path, origin: None, _download: Some(download) });
+            return Ok(Self { path, name: "-".to_owned(), origin: None, _download: Some(download) });
         }
         let is_remote = matches!(location, Location::S3 { .. });
         let stored = if is_remote { stored_access(host).await } else { None };
@@ -90,12 +92,25 @@ impl Source {
         say: &dyn Fn(&str),
     ) -> anyhow::Result<Self> {
         if let Location::Local(path) = origin.location.join(name) {
-            return Ok(Self { path, origin: Some(origin), _download: None });
+            return Ok(Self { origin: Some(origin), ..Self::of_file(&path) });
         }
         say(&format!("[restore] Downloading {}", origin.location.join(name)));
         let (download, path, file) = create_download(host)?;
         origin.download(name, &file).await?;
-        Ok(Self { path, origin: Some(origin), _download: Some(download) })
+        Ok(Self { path, name: name.to_owned(), origin: Some(origin), _download: Some(download) })
+    }
+
+    pub(super) fn of_file(path: &Path) -> Self {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        Self { path: path.to_owned(), name, origin: None, _download: None }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) const fn origin(&self) -> Option<&Destination> {
+        self.origin.as_ref()
     }
 
     /// The local file.
@@ -158,7 +173,8 @@ pub async fn restore_volumes(
     s3: &S3Options,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    volumes::restore(host, options, s3, None, say).await
+    volumes::restore(host, options, s3, None, say).await?;
+    if options.restores { Ok(()) } else { volumes::list_strays(host, say).await }
 }
 
 async fn find_newest(reader: &Reader<'_>, say: &dyn Fn(&str)) -> anyhow::Result<Option<Backup>> {
@@ -207,4 +223,20 @@ fn create_download(host: &Host) -> anyhow::Result<(TempDir, PathBuf, File)> {
         Ok((directory, path, file))
     };
     create().with_context(|| format!("cannot create a file in {}", parent.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_earlier_download_is_deleted() {
+        let root = tempfile::tempdir().unwrap();
+        let host = crate::fixtures::host(root.path());
+        let paths = ["download-1/backup", "download-mine/notes", "mine/backup"]
+            .map(|name| host.data.with_file_name(name));
+        paths.iter().for_each(|path| crate::os::files::write(path, "x", 0o600).unwrap());
+        create_download(&host).unwrap();
+        assert_eq!(paths.map(|path| path.exists()), [false, true, true]);
+    }
 }

@@ -128,7 +128,7 @@ mod tests {
             keep: 2,
             volumes: false,
             unencrypted: false,
-            max_hook_timeout: None,
+            limits: crate::cluster::backup::VolumeLimits::default(),
             first_run: NOW,
         };
         assert_eq!(key(&schedule, "one"), key(&schedule, "two"));

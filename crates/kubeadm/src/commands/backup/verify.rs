@@ -44,9 +44,9 @@ pub(super) fn read(mut file: &File, passphrase: Option<&Passphrase>) -> anyhow::
         revision,
         bytes: file.metadata()?.len(),
         sha256: hex::encode(digest(file)?),
-        // Earlier releases rotated every backup with a timestamped name.
-        is_rotated: manifest.is_rotated.unwrap_or(true),
+        is_rotated: manifest.is_rotated == Some(true),
         has_pki: manifest.control_plane.is_some(),
+        has_volumes: None,
         sequence: None,
         stores: Vec::new(),
     }))
@@ -108,5 +108,12 @@ mod tests {
             assert_eq!(digest(&plain).unwrap(), Sha256::digest(snapshot).to_vec());
         }
         assert!(verify(&tempfile::tempfile().unwrap(), None).is_err());
+    }
+
+    #[test]
+    fn a_backup_that_does_not_say_that_rotation_took_it_is_kept() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&crate::fixtures::released_backup("0.2.0")).unwrap();
+        assert!(!read(&file, None).unwrap().unwrap().is_rotated);
     }
 }

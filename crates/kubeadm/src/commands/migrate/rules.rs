@@ -31,10 +31,11 @@ const K3S_ADDONS: [&str; 11] = [
     "resource-reader",
     "rolebindings",
 ];
-const CONTROL_PLANE_CONFIG_MAPS: [&str; 10] = [
+const CONTROL_PLANE_CONFIG_MAPS: [&str; 11] = [
     "cluster-dns",
     "cluster-info",
     backup::NAME,
+    backup::RESTORE_CONFIG_MAP,
     "extension-apiserver-authentication",
     "kube-apiserver-legacy-service-account-token-tracking",
     "kubeadm-config",
@@ -268,6 +269,7 @@ mod tests {
     fn the_report_never_advises_deleting_the_state_of_the_control_plane() {
         let target = inventory(&[
             ("/configmaps/kube-system/corten-backup", json!({})),
+            ("/configmaps/kube-system/corten-restore", json!({})),
             ("/configmaps/kube-system/kubeadm-rotation", json!({})),
             ("/configmaps/kube-system/revoked-certificates", json!({})),
             ("/secrets/kube-system/corten-backup", json!({})),

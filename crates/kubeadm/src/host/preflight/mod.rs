@@ -234,7 +234,9 @@ fn check_state(host: &Host, findings: &mut Findings) {
         );
     }
     for folder in [&host.data, &host.kubelet.join("pki")] {
-        let is_filled = std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
+        let is_filled = std::fs::read_dir(folder).is_ok_and(|mut entries| {
+            entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
+        });
         if is_filled {
             let name = format!(
                 "DirAvailable-{}",

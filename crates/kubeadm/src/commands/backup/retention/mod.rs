@@ -5,10 +5,9 @@
 //! So stores are ordered by their first backup in the destination, which [`Record::stores`] carries along.
 //!
 //! **Invariant.** A run deletes a backup only if it is of the run's cluster, was taken by a run with `--keep`,
-//! and precedes `keep` such backups, the last of which this run has just verified. It never deletes the last
-//! of them that can rebuild a control plane, nor one that [`is_forked`]. No time of day enters the decision.
-//!
-//! [`Record::stores`]: super::record::Record::stores
+//! and precedes `keep` such backups, the last of which this run has just verified. A backup whose volumes
+//! failed displaces no complete one. The last backup with the PKI or with the volumes stays, and so does one
+//! that [`is_forked`]. No time of day enters the decision.
 
 #[cfg(test)]
 mod tests;
@@ -16,18 +15,42 @@ mod tests;
 use std::collections::BTreeSet;
 
 use super::identity::{ClusterId, StoreId};
-use super::record::Backup;
+use super::record::{Backup, Record};
 
-/// The backups to delete, oldest first, now that `new` is verified. `backups` are all of its destination.
-pub(super) fn superseded<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -> Vec<&'a Backup> {
+/// What a run does with the rotated backups of its cluster, up to its own.
+#[derive(Default)]
+pub(super) struct Verdict<'a> {
+    /// The backups to delete, oldest first.
+    pub(super) superseded: Vec<&'a Backup>,
+    /// The backups that supersede them.
+    pub(super) kept: Vec<&'a Backup>,
+    /// The kept backups that are the last with the PKI or with the volumes.
+    pub(super) irreplaceable: Vec<&'a Backup>,
+}
+
+/// Decides now that `new` is verified. `backups` are all of its destination.
+pub(super) fn judge<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -> Verdict<'a> {
     let mut candidates = oldest_first(backups, new.cluster());
     candidates.retain(|backup| backup.record.is_rotated);
-    let Some(last) = candidates.iter().position(|backup| *backup == new) else { return Vec::new() };
+    let Some(last) = candidates.iter().position(|backup| *backup == new) else { return Verdict::default() };
     candidates.truncate(last + 1);
-    let last_with_pki = candidates.iter().copied().rfind(|backup| backup.record.has_pki);
-    candidates.truncate(candidates.len().saturating_sub(keep.max(1)));
-    candidates.retain(|backup| Some(*backup) != last_with_pki && !is_forked(backups, backup));
-    candidates
+    let newest = |count: usize, counts: fn(&Record) -> bool| -> Vec<&'a Backup> {
+        candidates.iter().rev().copied().filter(|backup| counts(&backup.record)).take(count).collect()
+    };
+    let irreplaceable = [
+        newest(1, |record| record.has_pki),
+        newest(1, |record| record.has_volumes == Some(true)),
+        newest(1, |record| record.has_pki && record.has_volumes == Some(true)),
+    ]
+    .concat();
+    // Two counts, so that a volume that keeps failing neither displaces complete backups nor fills the disk.
+    let (any, complete) =
+        (newest(keep.max(1), |_| true), newest(keep.max(1), |record| record.has_volumes != Some(false)));
+    let (kept, mut superseded): (Vec<&Backup>, Vec<&Backup>) = candidates
+        .into_iter()
+        .partition(|backup| [&any, &complete, &irreplaceable].iter().any(|list| list.contains(backup)));
+    superseded.retain(|backup| !is_forked(backups, backup));
+    Verdict { superseded, kept, irreplaceable }
 }
 
 /// Whether two disks with one store's ID have written here: a later backup has a lower revision. Neither
@@ -54,7 +77,7 @@ pub(super) fn newest(backups: &[Backup]) -> Vec<&Backup> {
     candidates
 }
 
-/// The [`super::record::Record::stores`] of a new backup. A store that is new to the destination comes last,
+/// The [`Record::stores`] of a new backup. A store that is new to the destination comes last,
 /// unless another new one has a higher revision and so may be its successor.
 pub(super) fn stores_with(backups: &[Backup], store: StoreId, revision: u64) -> Vec<StoreId> {
     let recorded = recorded_stores(backups, store.cluster());
@@ -71,7 +94,7 @@ pub(super) fn stores_with(backups: &[Backup], store: StoreId, revision: u64) -> 
     stores
 }
 
-/// The [`super::record::Record::sequence`] of a backup that begins now.
+/// The [`Record::sequence`] of a backup that begins now.
 pub(super) fn next_sequence(backups: &[Backup]) -> u64 {
     backups.iter().filter_map(|backup| backup.record.sequence).max().unwrap_or(0).saturating_add(1)
 }

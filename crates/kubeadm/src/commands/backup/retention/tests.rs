@@ -10,7 +10,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::*;
 use crate::commands::backup::file_name;
 use crate::commands::backup::record::{Record, is_timestamped};
-use crate::commands::backup::volumes::{Expiry, Snapshot};
+use crate::commands::backup::volumes::{Expiry, RestorePoint, Selector, Snapshot};
 use crate::fixtures::NOW;
 
 const SEEDS: u64 = 300;
@@ -32,9 +32,11 @@ struct State {
 #[derive(Clone, Debug)]
 struct File {
     state: State,
-    /// What reading the file gives.
+    /// The record that `verify::read` computes from the file.
     content: Record,
     is_of_rotation: bool,
+    /// The snapshot of its run, if that saved the volume.
+    snapshot: Option<String>,
 }
 
 struct World {
@@ -94,6 +96,7 @@ impl World {
             _ => self.rotate(state),
         }
         self.check_choice();
+        self.check_volumes();
     }
 
     fn found_cluster(&mut self) {
@@ -116,7 +119,7 @@ impl World {
         let Some((name, file)) = self.any_file() else { return };
         if self.random.random_bool(0.7) {
             let name = format!("corten-keep-{}.backup", self.next());
-            self.files.insert(name, File { is_of_rotation: false, ..file });
+            self.files.insert(name, File { is_of_rotation: false, snapshot: None, ..file });
         } else if self.files.values().any(|other| {
             other.state.is_related(&file.state)
                 && other.state.age() > file.state.age()
@@ -140,13 +143,14 @@ impl World {
             sha256: serial.to_string(),
             is_rotated,
             has_pki: self.random.random_bool(0.8),
+            has_volumes: None,
             sequence: None,
             stores: Vec::new(),
         };
         let mut names = (0..).map(|seconds| file_name(self.clock + SignedDuration::from_secs(seconds)));
         let name = names.find(|name| !self.files.contains_key(name)).unwrap();
         let record = Record { sequence: Some(next_sequence(&self.catalog(None))), ..content.clone() };
-        self.files.insert(name.clone(), File { state, content, is_of_rotation: is_rotated });
+        self.files.insert(name.clone(), File { state, content, is_of_rotation: is_rotated, snapshot: None });
         Backup { name, record }
     }
 
@@ -177,10 +181,11 @@ impl World {
     }
 
     fn rotate(&mut self, state: State) {
-        let (new, keep) = (self.write(state, true), self.random.random_range(1..5));
+        let (mut new, keep) = (self.write(state, true), self.random.random_range(1..5));
+        new.record.has_volumes = Some(self.random.random_bool(0.7));
         let new = self.register(new, state);
         let removed: Vec<String> =
-            superseded(&self.catalog(None), &new, keep).iter().map(|old| old.name.clone()).collect();
+            judge(&self.catalog(None), &new, keep).superseded.iter().map(|old| old.name.clone()).collect();
         let gone: Vec<File> = removed.iter().map(|name| self.files.remove(name).unwrap()).collect();
         self.records.retain(|name, _| !removed.contains(name));
         self.deleted += gone.len();
@@ -197,22 +202,35 @@ impl World {
                 !file.content.has_pki || left.iter().any(|other| other.content.has_pki),
                 "deleted the last PKI"
             );
+            let has_volumes =
+                |other: &&File| other.snapshot.is_some() && other.state.age() >= file.state.age();
+            assert!(
+                file.snapshot.is_none()
+                    || new.record.has_volumes == Some(true)
+                    || left.iter().any(has_volumes),
+                "deleted the last backup with volumes, {file:?}"
+            );
         }
         assert!(self.files.contains_key(&new.name));
         let backups = self.catalog(None);
         let older = backups.iter().filter(|old| {
             old.record.is_rotated && old.record.store == state.id && old.record.revision < state.revision
         });
-        assert!(older.filter(|old| !is_forked(&backups, old)).count() <= keep, "backups pile up");
+        assert!(older.filter(|old| !is_forked(&backups, old)).count() <= 2 * keep + 1, "backups pile up");
         self.save_volume(&new, &removed, keep);
     }
 
     /// Every cluster has a volume of the same name, and a run may leave an incomplete snapshot of it.
     fn save_volume(&mut self, new: &Backup, removed: &[String], keep: usize) {
-        let (cluster, is_failed) = (new.cluster().to_string(), self.random.random_bool(0.3));
+        let (cluster, is_failed) = (new.cluster().to_string(), new.record.has_volumes == Some(false));
         let (id, sequence) =
             (self.next().to_string(), self.snapshots.last().map_or(0, Snapshot::sequence) + 1);
-        let tags = format!("volume=disk backup={} cluster={cluster} sequence={sequence}", new.name);
+        let Backup { name, record: Record { store, revision, .. } } = new;
+        let store = String::from(*store);
+        let tags = format!(
+            "volume=disk backup={name} cluster={cluster} sequence={sequence} store={store} revision={revision}"
+        );
+        self.files.get_mut(name).unwrap().snapshot = (!is_failed).then(|| id.clone());
         let tags = tags.split(' ').map(str::to_owned).collect();
         self.snapshots.push(Snapshot { id: id.clone(), time: self.clock, paths: Vec::new(), tags });
         let present: Vec<String> = self.files.keys().cloned().collect();
@@ -240,6 +258,17 @@ impl World {
             assert!(left.iter().any(is_newer), "deleted the volume's newest {snapshot:?}");
         }
         self.snapshots = left;
+    }
+
+    /// Each backup whose run saved the volume restores it as that run saw it, whatever was saved since.
+    fn check_volumes(&self) {
+        for (name, file) in self.files.iter().filter(|(_, file)| file.snapshot.is_some()) {
+            let State { id: store, revision, .. } = file.state;
+            let point = RestorePoint { name: name.clone(), store, revision };
+            let selector = Selector::after_restore(&self.snapshots, &point);
+            let chosen = selector.choose("disk", None, None).unwrap();
+            assert_eq!(Some(&chosen.id), file.snapshot.as_ref(), "{name} gets {chosen:?}");
+        }
     }
 
     /// A restore from the destination gets the newest state of the only cluster, or is refused.
@@ -280,8 +309,17 @@ type Row = (&'static str, u64, u64, Option<u64>, &'static [u64]);
 fn backup(&(name, store, revision, sequence, stores): &Row) -> Backup {
     let (store, stores) = (StoreId(store), stores.iter().copied().map(StoreId).collect());
     let sha256 = String::new();
-    let record =
-        Record { store, revision, bytes: 1, sha256, is_rotated: true, has_pki: true, sequence, stores };
+    let record = Record {
+        store,
+        revision,
+        bytes: 1,
+        sha256,
+        is_rotated: true,
+        has_pki: true,
+        has_volumes: None,
+        sequence,
+        stores,
+    };
     Backup { name: name.to_owned(), record }
 }
 
@@ -301,7 +339,7 @@ fn neither_a_copied_disk_nor_a_replaced_store_deletes_the_other_history() {
         let mut new = backups.pop().unwrap();
         new.record.stores = stores_with(&backups, new.record.store, new.record.revision);
         backups.push(new.clone());
-        assert_eq!(superseded(&backups, &new, 1), [&backups[0]], "{rows:?}");
+        assert_eq!(judge(&backups, &new, 1).superseded, [&backups[0]], "{rows:?}");
     }
 }
 

@@ -86,10 +86,8 @@ async fn execute(host: &Host, client: &Client, name: &str) -> anyhow::Result<()>
         performed = perform(host, &json.0) => performed,
         () = send_heartbeats(client, name) => return Ok(()),
     };
-    let outcome = match performed {
-        Ok(missing) => Outcome { error: None, missing },
-        Err(error) => Outcome { error: Some(format!("{error:#}")), ..Outcome::default() },
-    };
+    let outcome =
+        performed.unwrap_or_else(|error| Outcome { error: Some(format!("{error:#}")), ..Outcome::default() });
     let outcome = ByteString(encode(&outcome)?.into_bytes());
     let patch = Patch::Merge(json!({"data": {TASK_KEY: null, OUTCOME_KEY: outcome}}));
     retry(async || client.patch::<Secret>(NAMESPACE, name, &patch).await).await.map(drop)
@@ -120,13 +118,20 @@ async fn send_heartbeats(client: &Client, name: &str) {
     }
 }
 
-/// Returns the task's paths that were missing.
-async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Vec<String>> {
+async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Outcome> {
     let Task { expires, action } = decode(json, "the task")?;
     ensure!(SystemClock.now() < expires, "the task expired at {expires:.0}; check this host's clock");
+    let mut outcome = Outcome::default();
     match action {
         // A path that cannot be checked is not known to be missing.
-        Action::FindMissing { paths } => Ok(paths.into_iter().filter(|path| is_missing(path)).collect()),
+        Action::FindMissing { paths } => {
+            outcome.missing.extend(paths.into_iter().filter(|path| is_missing(path)))
+        }
+        Action::ListVolumes { roots } => {
+            for root in roots.iter().filter(|root| !is_missing(root)) {
+                outcome.found.extend(list_volumes(root).with_context(|| format!("cannot read {root}"))?);
+            }
+        }
         Action::Save { repository, path, mut tags, has_hook } => {
             let directory = directory_to_save(&path, has_hook)?;
             let secrets = [host.configuration.clone(), host.data.clone()];
@@ -136,14 +141,20 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Vec<String>> {
                 tags.push("empty=true".to_owned());
             }
             repository.back_up(host, &directory, &tags).await?;
-            Ok(Vec::new())
         }
-        Action::Restore { path, .. } if !is_missing(&path) => Ok(Vec::new()),
+        Action::Restore { path, .. } if !is_missing(&path) => {}
         Action::Restore { repository, path, snapshot } => {
             restore(host, &repository, Path::new(&path), &snapshot).await?;
-            Ok(vec![path])
+            outcome.missing.push(path);
         }
     }
+    Ok(outcome)
+}
+
+fn list_volumes(root: &str) -> std::io::Result<Vec<String>> {
+    let mut entries = fs::read_dir(root)?.collect::<std::io::Result<Vec<_>>>()?;
+    entries.retain(|entry| entry.file_name().to_string_lossy().starts_with("pvc-"));
+    Ok(entries.iter().map(|entry| entry.path().display().to_string()).collect())
 }
 
 fn is_missing(path: &str) -> bool {
@@ -276,5 +287,20 @@ mod tests {
         let restored = find("/srv/pvc-1/.corten-backup").unwrap();
         assert_eq!(fs::metadata(restored).unwrap().mode() & 0o777, 0o777);
         assert!(find("/srv/link").is_err() && find("/srv/pvc-2").is_err());
+    }
+
+    #[tokio::test]
+    async fn a_restore_leaves_an_existing_directory_alone() {
+        let root = tempfile::tempdir().unwrap();
+        let (host, rows) = (crate::fixtures::host(root.path()), root.path().join("disk/rows"));
+        files::write(&rows, "live", 0o600).unwrap();
+        let repository =
+            serde_json::from_value(json!({"url": root.path().join("none"), "password": "x"})).unwrap();
+        let (path, snapshot) =
+            (root.path().join("disk").display().to_string(), Snapshot::fixture("a", "volume=disk"));
+        let task =
+            Task { expires: jiff::Timestamp::MAX, action: Action::Restore { repository, path, snapshot } };
+        assert!(perform(&host, encode(&task).unwrap().as_bytes()).await.unwrap().missing.is_empty());
+        assert_eq!(fs::read_to_string(rows).unwrap(), "live");
     }
 }

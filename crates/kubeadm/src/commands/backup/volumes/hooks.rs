@@ -10,23 +10,14 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 
 use super::restic::last_lines;
-use crate::cluster::backup::Schedule;
 use crate::host::Host;
 
 const PREFIX: &str = "backup.corten.dev/";
 pub(super) const PRE: &str = "pre-hook";
 pub(super) const POST: &str = "post-hook";
 const DEFAULT_TIMEOUT: Duration = Duration::from_mins(30);
-const DEFAULT_MAX_TIMEOUT: Duration = Duration::from_hours(1);
 /// The bytes at the end of a hook's standard error that are kept.
 const KEPT_OUTPUT: usize = 1024;
-
-/// The administrator's limit for a Pod's `hook-timeout`.
-pub(super) fn max_timeout(schedule: Option<&Schedule>) -> anyhow::Result<Duration> {
-    let text = schedule.and_then(|schedule| schedule.max_hook_timeout.as_deref());
-    let limit = text.map_or(Some(DEFAULT_MAX_TIMEOUT), api::duration::parse);
-    limit.context("the schedule's maxHookTimeout is not a duration")
-}
 
 /// Whether a Pod runs and has a hook. The volumes of other Pods are saved as they are.
 pub(super) fn has_any(pod: &Pod) -> bool {
@@ -55,7 +46,7 @@ pub(super) async fn run(host: &Host, pod: &Pod, hook: &str, max_timeout: Duratio
     let ended = tokio::time::timeout(timeout, async { tokio::try_join!(child.wait(), tail(stderr)) }).await;
     let too_slow = || format!("{}: it exceeded {limit} of {}", failed(), api::duration::format(timeout));
     let (status, errors) = ended.ok().with_context(too_slow)?.with_context(failed)?;
-    ensure!(status.success(), "{}: {}", failed(), last_lines(&errors).replace(char::is_control, " "));
+    ensure!(status.success(), "{}: {}", failed(), last_lines(&errors));
     Ok(true)
 }
 

@@ -8,13 +8,14 @@ use api::types::core::v1::{Node, NodeSelectorTerm, PersistentVolume, PersistentV
 use client::{Client, ListOptions};
 use futures::{StreamExt as _, stream};
 
-use super::task::{self, Action};
+use super::restic::Snapshot;
+use super::task::{self, Action, Wait};
 
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The annotation of a PersistentVolume that backups leave out.
 const SKIP: &str = "backup.corten.dev/skip";
 const KERNEL_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
-const NODES_ASKED_AT_ONCE: usize = 32;
+pub(super) const NODES_ASKED_AT_ONCE: usize = 32;
 
 /// A claim's `local` or `hostPath` PersistentVolume on one node, whoever provisioned it.
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub(super) struct Volume {
     /// The Node's name; for a deleted Node, its host name.
     pub(super) node: String,
     pub(super) state: State,
+    /// Whether the directory exists only once a Pod has mounted it, as with `DirectoryOrCreate`.
+    pub(super) is_created_on_mount: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +66,8 @@ impl Volume {
                 path: path.clone(),
                 node: node.clone(),
                 state: State::NodeDeleted,
+                is_created_on_mount: spec.host_path.as_ref().and_then(|source| source.type_.as_deref())
+                    == Some("DirectoryOrCreate"),
             })
         }))
     }
@@ -72,6 +77,22 @@ impl Volume {
         let parent = Path::new(&self.path).parent();
         directory(spec).is_ok_and(|path| parent.is_some_and(|parent| parent.starts_with(path)))
             && only_node(spec).is_none_or(|node| *node == self.node)
+    }
+
+    /// Whether nothing shows that the missing directory ever existed.
+    pub(super) fn is_unused(&self, snapshots: &[Snapshot]) -> bool {
+        self.is_created_on_mount
+            && self.state == State::Missing
+            && snapshots.iter().all(|snapshot| snapshot.tag("volume") != Some(&self.name))
+    }
+
+    /// A sentence about a volume that [`Self::is_unused`].
+    pub(super) fn describe_unused(&self) -> String {
+        let Self { name, node, path, .. } = self;
+        format!(
+            "backups leave out the volume {name} of {}: no Pod has created {path} on {node} yet",
+            self.label()
+        )
     }
 
     /// `NAMESPACE/CLAIM`.
@@ -111,23 +132,26 @@ pub(super) fn hostname(node: &Node) -> Option<&String> {
     node.metadata.labels.as_ref().and_then(|labels| labels.get(HOSTNAME)).or(node.metadata.name.as_ref())
 }
 
-/// The volumes in the API.
+/// The cluster's PersistentVolumes, sorted by how backups treat them.
 #[derive(Default)]
 pub(super) struct Inventory {
-    /// Those that backups save; [`inspect`] finds their states.
+    /// The volumes that backups save. Their states are unknown until [`inspect`] has asked the nodes.
     pub(super) volumes: Vec<Volume>,
-    /// Those that have opted out, or are not bound. They can be restored from earlier snapshots.
+    /// Local volumes that are annotated to be skipped, or unbound. `--claim` restores them from earlier snapshots.
     pub(super) opted_out: Vec<Volume>,
-    /// A sentence about each volume that backups leave out.
+    /// One warning for each claimed volume that backups leave out, with the reason.
     pub(super) skipped: Vec<String>,
     /// The names of all PersistentVolumes.
     pub(super) names: Vec<String>,
+    /// The store's revision when they were listed.
+    pub(super) revision: u64,
 }
 
 impl Inventory {
     pub(super) async fn load(client: &Client) -> anyhow::Result<Self> {
         let listed = client.list::<PersistentVolume>(&ListOptions::default()).await;
-        Ok(Self::of(&listed.context("cannot list the PersistentVolumes")?.items))
+        let listed = listed.context("cannot list the PersistentVolumes")?;
+        Ok(Self { revision: listed.revision, ..Self::of(&listed.items) })
     }
 
     fn of(objects: &[PersistentVolume]) -> Self {
@@ -170,11 +194,6 @@ impl Inventory {
     }
 }
 
-/// A sentence about each volume that backups leave out.
-pub(in crate::commands::backup) async fn skipped(client: &Client) -> anyhow::Result<Vec<String>> {
-    Ok(Inventory::load(client).await?.skipped)
-}
-
 fn phase(volume: &PersistentVolume) -> Option<&str> {
     volume.status.as_ref()?.phase.as_deref()
 }
@@ -183,7 +202,7 @@ pub(super) fn is_system(path: &Path) -> bool {
     path.parent().is_none() || KERNEL_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
 }
 
-fn directory(spec: &PersistentVolumeSpec) -> Result<&String, &'static str> {
+pub(super) fn directory(spec: &PersistentVolumeSpec) -> Result<&String, &'static str> {
     let (path, kind) = match (&spec.local, &spec.host_path) {
         (Some(local), _) => (&local.path, None),
         (None, Some(host_path)) => (&host_path.path, host_path.type_.as_deref()),
@@ -202,7 +221,7 @@ fn directory(spec: &PersistentVolumeSpec) -> Result<&String, &'static str> {
 }
 
 /// The host name that every term of the node affinity requires.
-fn only_node(spec: &PersistentVolumeSpec) -> Option<&String> {
+pub(super) fn only_node(spec: &PersistentVolumeSpec) -> Option<&String> {
     fn required(term: &NodeSelectorTerm) -> Option<&String> {
         let found = term
             .match_expressions
@@ -216,7 +235,11 @@ fn only_node(spec: &PersistentVolumeSpec) -> Option<&String> {
 }
 
 /// Asks the nodes which of the volumes they have. Returns the volumes in the order of their nodes.
-pub(super) async fn inspect(client: &Client, volumes: Vec<Volume>) -> anyhow::Result<Vec<Volume>> {
+pub(super) async fn inspect(
+    client: &Client,
+    volumes: Vec<Volume>,
+    wait: Wait,
+) -> anyhow::Result<Vec<Volume>> {
     let nodes = client.list::<Node>(&ListOptions::default()).await.context("cannot list the Nodes")?.items;
     let mut by_hostname: BTreeMap<String, Vec<Volume>> = BTreeMap::new();
     for volume in volumes {
@@ -225,16 +248,27 @@ pub(super) async fn inspect(client: &Client, volumes: Vec<Volume>) -> anyhow::Re
     let mut inspections = Vec::new();
     for (host, volumes) in by_hostname {
         let node = nodes.iter().find(|node| hostname(node) == Some(&host));
-        inspections.push(inspect_node(client, node.and_then(|node| node.metadata.name.as_deref()), volumes));
+        inspections.push(inspect_node(
+            client,
+            node.and_then(|node| node.metadata.name.as_deref()),
+            volumes,
+            wait,
+        ));
     }
     let inspected: Vec<Vec<Volume>> = stream::iter(inspections).buffered(NODES_ASKED_AT_ONCE).collect().await;
     Ok(inspected.concat())
 }
 
-async fn inspect_node(client: &Client, node: Option<&str>, mut volumes: Vec<Volume>) -> Vec<Volume> {
+async fn inspect_node(
+    client: &Client,
+    node: Option<&str>,
+    mut volumes: Vec<Volume>,
+    wait: Wait,
+) -> Vec<Volume> {
     let Some(node) = node else { return volumes };
     let paths = volumes.iter().map(|volume| volume.path.clone()).collect();
-    let missing = task::run(client, node, Action::FindMissing { paths }).await;
+    let missing =
+        task::run(client, node, Action::FindMissing { paths }, wait).await.map(|outcome| outcome.missing);
     for volume in &mut volumes {
         node.clone_into(&mut volume.node);
         volume.state = match &missing {
@@ -244,6 +278,15 @@ async fn inspect_node(client: &Client, node: Option<&str>, mut volumes: Vec<Volu
         };
     }
     volumes
+}
+
+#[cfg(test)]
+impl Volume {
+    /// The volume `disk` of the claim `shop/db` on the Node `old`.
+    pub(super) fn fixture(state: State) -> Self {
+        let [name, namespace, claim, path, node] = ["disk", "shop", "db", "/disk", "old"].map(str::to_owned);
+        Self { name, namespace, claim, path, node, state, is_created_on_mount: false }
+    }
 }
 
 #[cfg(test)]
@@ -336,5 +379,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_missing_directory_is_unused_only_if_a_mount_creates_it_and_it_was_never_saved() {
+        let saved = [Snapshot::fixture("a", "volume=disk")];
+        let volume = Volume { is_created_on_mount: true, ..Volume::fixture(State::Missing) };
+        assert!(volume.is_unused(&[]) && !volume.is_unused(&saved));
+        assert!(!Volume::fixture(State::Missing).is_unused(&[]));
+        assert!(!Volume { state: State::NodeDeleted, ..volume }.is_unused(&[]));
     }
 }

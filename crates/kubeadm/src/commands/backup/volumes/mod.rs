@@ -5,6 +5,7 @@
 
 mod agent;
 mod expiry;
+mod forgotten;
 mod hooks;
 mod inventory;
 mod password;
@@ -12,14 +13,17 @@ mod relocate;
 mod restic;
 mod restore;
 mod save;
+mod selection;
+mod strays;
 mod task;
 
 pub(super) use agent::serve;
-pub(super) use inventory::skipped;
-pub(super) use password::count_snapshots;
+pub(super) use forgotten::Forgotten;
+pub(super) use password::read_snapshots;
 pub(super) use restic::check_restic;
 pub use restore::VolumeOptions;
-pub(super) use restore::restore;
+pub(super) use restore::{list_strays, restore};
 pub(super) use save::{VolumeRun, save};
+pub(super) use selection::{RestorePoint, Selector};
 #[cfg(test)]
 pub(super) use {expiry::Expiry, restic::Snapshot};

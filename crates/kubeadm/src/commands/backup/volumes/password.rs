@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
-use super::restic::{self, Repository};
+use super::restic::{self, Repository, Snapshot};
 use crate::cluster::backup::{passphrase_file, passphrase_files};
 use crate::commands::backup::archive::Passphrase;
 use crate::commands::backup::destination::Destination;
@@ -39,12 +39,12 @@ pub(super) async fn ensure_passphrase(host: &Host, repository: &Repository) -> a
     }
 }
 
-/// Opens the repository with `given`, or else with the host's passphrase. `None` if the destination has none.
-pub(in crate::commands::backup) async fn count_snapshots(
+/// Lists the snapshots with `given`, or else with the host's passphrase. `None` if there is no repository.
+pub(in crate::commands::backup) async fn read_snapshots(
     host: &Host,
     destination: &Destination,
     given: Option<&Passphrase>,
-) -> anyhow::Result<Option<usize>> {
+) -> anyhow::Result<Option<Vec<Snapshot>>> {
     if !restic::exists(destination).await? {
         return Ok(None);
     }
@@ -56,7 +56,7 @@ pub(in crate::commands::backup) async fn count_snapshots(
         repository.opens(host).await?,
         "the passphrase does not open it; its cluster's next backup with --volumes adds that key"
     );
-    Ok(Some(repository.snapshots(host).await?.len()))
+    Ok(Some(repository.snapshots(host).await?))
 }
 
 async fn open_with(

@@ -21,7 +21,12 @@ const DIRECTORY: &str = "volumes";
 const NOT_INSTALLED: &str = "cannot run restic; install the package restic on every host";
 /// restic's exit code for a snapshot that lacks some files.
 const INCOMPLETE: i32 = 3;
+/// Older releases cannot open the repositories that this one creates.
+const OLDEST_VERSION: Version = (0, 14);
 const WRONG_PASSWORD: &str = "wrong password";
+
+/// restic's major and minor version.
+type Version = (u32, u32);
 
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -45,7 +50,8 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// The value of a tag `NAME=VALUE`: `volume`, `claim`, `backup`, `cluster`, `sequence` or `empty`.
+    /// The value of a tag `NAME=VALUE`: `volume`, `claim`, `backup`, `cluster`, `store`, `revision`,
+    /// `sequence` or `empty`.
     pub(crate) fn tag(&self, name: &str) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
     }
@@ -57,9 +63,44 @@ impl Snapshot {
     }
 }
 
-/// Fails on a host without restic.
-pub(in crate::commands::backup) async fn check_restic() -> anyhow::Result<()> {
-    Command::new("restic").arg("version").output().await.map(drop).context(NOT_INSTALLED)
+/// Fails on a host whose restic is missing or too old.
+pub(in crate::commands::backup) async fn check_restic() -> anyhow::Result<Version> {
+    let output = Command::new("restic").arg("version").output().await.context(NOT_INSTALLED)?;
+    check("version", &output)?;
+    parse_version(&String::from_utf8_lossy(&output.stdout))
+}
+
+fn parse_version(output: &str) -> anyhow::Result<Version> {
+    let text = output.split_whitespace().nth(1).unwrap_or_default();
+    let mut numbers = text.split('.').map(|number| number.parse().ok());
+    let version = numbers.next().flatten().zip(numbers.next().flatten());
+    let version = version.with_context(|| format!("cannot read the version of restic from {output:?}"))?;
+    let (major, minor) = OLDEST_VERSION;
+    ensure!(
+        version >= OLDEST_VERSION,
+        "restic {text} is too old; install {major}.{minor} or later on every host"
+    );
+    Ok(version)
+}
+
+/// The command line of a subcommand, with the flags that this version of restic has.
+fn command_line<'a>(arguments: &[&'a str], version: Version) -> Vec<&'a str> {
+    let subcommand = arguments.first().copied();
+    let mut words = Vec::new();
+    // Workloads come first. The idle IO class could starve a copy that a frozen database waits for.
+    if subcommand == Some("backup") {
+        words.extend(["nice", "-n", "10", "ionice", "-t", "-c", "2", "-n", "7"]);
+    }
+    words.push("restic");
+    words.extend(arguments);
+    words.push("--quiet");
+    if subcommand == Some("restore") && version >= (0, 15) {
+        words.push("--sparse");
+    }
+    if version >= (0, 16) && !arguments.contains(&"--no-lock") {
+        words.push("--retry-lock=5m");
+    }
+    words
 }
 
 /// Whether a destination has a repository.
@@ -105,11 +146,15 @@ impl Repository {
         if exists(destination).await? {
             return Ok(());
         }
+        // A new configuration would hide the data for good.
+        ensure!(
+            destination.list(&format!("{DIRECTORY}/index/")).await?.is_empty(),
+            "{} has data but no config; put that file back, or move the directory away",
+            destination.location.join(DIRECTORY)
+        );
         // An interrupted `restic init` leaves a key that does not open the next configuration.
-        if destination.list(&format!("{DIRECTORY}/index/")).await?.is_empty() {
-            for key in destination.list(&format!("{DIRECTORY}/keys/")).await? {
-                destination.remove(&format!("{DIRECTORY}/keys/{key}")).await?;
-            }
+        for key in destination.list(&format!("{DIRECTORY}/keys/")).await? {
+            destination.remove(&format!("{DIRECTORY}/keys/{key}")).await?;
         }
         self.run(host, &["init"]).await.map(drop)
     }
@@ -148,13 +193,14 @@ impl Repository {
     }
 
     async fn output(&self, host: &Host, arguments: &[&str]) -> anyhow::Result<Output> {
-        let mut command = Command::new("restic");
+        let words = command_line(arguments, check_restic().await?);
+        let mut command = Command::new(words[0]);
         for (name, _) in std::env::vars_os() {
             if ["RESTIC_", "AWS_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                 command.env_remove(name);
             }
         }
-        command.args(arguments).arg("--quiet");
+        command.args(&words[1..]);
         command.env("RESTIC_REPOSITORY", &self.url);
         match &self.password_file {
             Some(file) => command.env("RESTIC_PASSWORD_FILE", file),
@@ -167,7 +213,10 @@ impl Repository {
             command.env("AWS_ACCESS_KEY_ID", &access.access_key_id);
             command.env("AWS_SECRET_ACCESS_KEY", &access.secret_access_key);
             command.envs(access.session_token.iter().map(|token| ("AWS_SESSION_TOKEN", token)));
-            command.env("AWS_DEFAULT_REGION", &access.region).arg("--option=s3.bucket-lookup=path");
+            let lookup = if access.is_virtual_hosted { "dns" } else { "path" };
+            command
+                .env("AWS_DEFAULT_REGION", &access.region)
+                .arg(format!("--option=s3.bucket-lookup={lookup}"));
             if let Some(pem) = &access.ca {
                 let file = ca_file.insert(tempfile::NamedTempFile::new()?);
                 file.write_all(pem.as_bytes())?;
@@ -175,7 +224,7 @@ impl Repository {
             }
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = command.spawn().context(NOT_INSTALLED)?;
+        let child = command.spawn().with_context(|| format!("cannot run {}", words[0]))?;
         let mut interrupt = InterruptOnDrop(child.id().map(|id| Pid::from_raw(id.cast_signed())));
         let output = child.wait_with_output().await;
         interrupt.0.take();
@@ -209,16 +258,25 @@ fn check(subcommand: &str, output: &Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The end of a program's messages, as one line.
+/// The end of a program's messages, as one line without escape codes: Pods choose that text, or its file names.
 pub(super) fn last_lines(text: &str) -> String {
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    lines[lines.len().saturating_sub(5)..].join("; ")
+    lines[lines.len().saturating_sub(5)..].join("; ").replace(char::is_control, " ")
 }
 
 fn only_deleted_files(errors: &str) -> bool {
     let mut lines =
         errors.lines().filter(|line| !line.is_empty() && !line.starts_with("Warning:")).peekable();
     lines.peek().is_some() && lines.all(|line| line.ends_with("no such file or directory"))
+}
+
+#[cfg(test)]
+impl Snapshot {
+    /// `tags` are separated by spaces.
+    pub(super) fn fixture(id: &str, tags: &str) -> Self {
+        let tags = tags.split(' ').map(str::to_owned).collect();
+        Self { id: id.to_owned(), time: crate::fixtures::NOW, paths: Vec::new(), tags }
+    }
 }
 
 #[cfg(test)]
@@ -232,5 +290,37 @@ mod tests {
         assert!(only_deleted_files(&format!("{deleted}{summary}")));
         assert!(!only_deleted_files(&format!("{deleted}error: read /v/db: input/output error\n{summary}")));
         assert!(!only_deleted_files(summary));
+    }
+
+    #[test]
+    fn each_release_gets_only_the_flags_that_it_has() {
+        let line = |release: &str, arguments: &[&str]| {
+            let version = parse_version(&format!("restic {release} compiled with go1.19 on linux/amd64\n"));
+            version
+                .map_or_else(|error| error.to_string(), |version| command_line(arguments, version).join(" "))
+        };
+        assert!(line("0.12.1", &["check"]).starts_with("restic 0.12.1 is too old"));
+        assert_eq!(line("0.14.0", &["restore"]), "restic restore --quiet");
+        assert_eq!(line("0.15.2", &["restore"]), "restic restore --quiet --sparse");
+        assert_eq!(line("0.18.1-dev", &["check"]), "restic check --quiet --retry-lock=5m");
+        assert!(line("1.0.0", &["backup"]).starts_with("nice "));
+    }
+
+    #[test]
+    fn no_escape_code_reaches_the_terminal() {
+        assert_eq!(last_lines("\x1b[2Jno\r\n\nroom\u{9b}\n"), " [2Jno; room ");
+    }
+
+    #[tokio::test]
+    async fn a_repository_that_lost_its_configuration_keeps_its_keys() {
+        let root = tempfile::tempdir().unwrap();
+        let (host, key) = (crate::fixtures::host(root.path()), root.path().join("volumes/keys/one"));
+        for file in [&key, &root.path().join("volumes/index/one")] {
+            crate::os::files::write(file, "x", 0o600).unwrap();
+        }
+        let flags = crate::commands::backup::S3Options::default();
+        let destination = Destination::open(Location::Local(root.path().to_owned()), &flags, None).unwrap();
+        let error = Repository::new(&destination, "password").unwrap().create(&host, &destination).await;
+        assert!(error.unwrap_err().to_string().contains("has data but no config") && key.exists());
     }
 }

@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use api::types::core::v1::Node;
+use api::types::core::v1::{Node, Pod};
 use client::Client;
 
 use super::inventory::{self, Inventory, State, Volume};
 use super::restic::{self, Repository, Snapshot};
-use super::task::{self, Action};
-use super::{password, relocate};
+use super::selection::{RestorePoint, Selector};
+use super::task::{self, Action, Wait};
+use super::{password, relocate, save, strays};
 use crate::cluster::backup::{Keys, Schedule};
 use crate::commands::backup::destination::Destination;
 use crate::commands::backup::identity::StoreId;
@@ -19,6 +20,8 @@ use crate::commands::backup::s3_options::S3Options;
 use crate::commands::init;
 use crate::host::Host;
 
+/// Takes the place of a backup's name in the snapshot that a move takes.
+const MOVE: &str = "move";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The volume flags of `kubeadm restore`.
@@ -30,19 +33,21 @@ pub struct VolumeOptions {
     pub claims: Vec<String>,
     /// The Node for the named claims, or else for the volumes of deleted Nodes.
     pub node: Option<String>,
-    /// The start of a snapshot's ID; by default each volume's newest is used.
+    /// The start of a snapshot's ID; by default the newest, or that of the restored backup's run.
     pub snapshot: Option<String>,
     /// The directory or `s3://` prefix of the backups.
     pub directory: Option<PathBuf>,
 }
 
 struct Restorer<'a> {
+    host: &'a Host,
     client: &'a Client,
     options: &'a VolumeOptions,
     repository: Repository,
     snapshots: Vec<Snapshot>,
-    /// The ID of this cluster.
-    cluster: String,
+    store: StoreId,
+    /// The backup that the store was restored from.
+    restored: Option<RestorePoint>,
     /// The Node that [`VolumeOptions::node`] names.
     new_node: Option<Node>,
     say: &'a dyn Fn(&str),
@@ -85,11 +90,19 @@ pub(in crate::commands::backup) async fn restore(
             None => None,
         };
         let snapshots = repository.snapshots(host).await?;
-        let store = client.store_report().await.context("cannot read this cluster's ID")?.cluster.id;
-        let cluster = StoreId(store).cluster().to_string();
-        Restorer { client, options, repository, snapshots, cluster, new_node, say }.restore_all(&wanted).await
+        let store = StoreId::running(client).await?;
+        let restored = RestorePoint::load(client, store).await?;
+        let restorer =
+            Restorer { host, client, options, repository, snapshots, store, restored, new_node, say };
+        restorer.restore_all(&wanted).await
     };
-    task::exclusively(client, say, work).await
+    task::exclusively(client, None, say, work).await
+}
+
+/// Names the directories of local-path volumes that belong to no PersistentVolume.
+pub(in crate::commands::backup) async fn list_strays(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let client = &init::admin(host)?.with_timeout(REQUEST_TIMEOUT);
+    task::exclusively(client, None, say, strays::list(client, say)).await
 }
 
 async fn select(client: &Client, options: &VolumeOptions, say: &dyn Fn(&str)) -> anyhow::Result<Vec<Volume>> {
@@ -104,7 +117,7 @@ async fn select(client: &Client, options: &VolumeOptions, say: &dyn Fn(&str)) ->
         ensure!(is_known, "--claim {claim} is not the NAMESPACE/NAME of a claim with a local volume");
     }
     volumes.retain(|volume| options.claims.is_empty() || options.claims.contains(&volume.label()));
-    inventory::inspect(client, volumes).await
+    inventory::inspect(client, volumes, if options.restores { Wait::LONG } else { Wait::SHORT }).await
 }
 
 fn needs_work(volume: &Volume, options: &VolumeOptions) -> bool {
@@ -153,26 +166,76 @@ impl Restorer<'_> {
     }
 
     async fn restore_one(&self, volume: &Volume) -> anyhow::Result<()> {
-        let node = target_node(volume, self.options)?;
-        let snapshot = choose(&self.snapshots, volume, &self.cluster, self.options.snapshot.as_deref())?;
-        let (label, path) = (volume.label(), volume.path.clone());
-        let action =
-            Action::Restore { repository: self.repository.clone(), path, snapshot: snapshot.clone() };
-        if task::run(self.client, node, action).await?.is_empty() {
-            (self.say)(&format!("[volumes] {node} has the directory of {label} already; it stays as it is"));
+        if volume.is_unused(&self.snapshots) && self.options.claims.is_empty() {
+            (self.say)(&format!("\t[WARNING Volumes]: not restored, because {}", volume.describe_unused()));
+            return Ok(());
+        }
+        let (node, label) = (target_node(volume, self.options)?, volume.label());
+        if volume.state == State::Present {
+            self.copy(volume, node).await?;
         } else {
-            (self.say)(&format!("[volumes] Restored {label} on {node} from {}", describe(snapshot)));
+            let selector = Selector::new(&self.snapshots, self.store, self.restored.as_ref());
+            let snapshot = selector.choose(&volume.name, Some(&label), self.options.snapshot.as_deref())?;
+            (self.say)(&match self.place(volume, node, snapshot).await? {
+                true => format!("[volumes] Restored {label} on {node} from {}", selector.explain(snapshot)),
+                false => format!("[volumes] {node} has the directory of {label} already; it stays as it is"),
+            });
         }
         let stays = volume.state == State::Missing && node == volume.node;
         if let Some(new_node) = self.new_node.as_ref().filter(|_| !stays) {
             relocate::relocate(self.client, &volume.name, new_node).await?;
             (self.say)(&format!("[volumes] Moved {label} from {} to {node}", volume.node));
         }
+        if volume.state == State::Present {
+            (self.say)(&format!("[volumes] {} keeps {} until you delete it", volume.node, volume.path));
+        }
         Ok(())
+    }
+
+    /// Saves a volume that its node still has, and restores that snapshot on `node`.
+    async fn copy(&self, volume: &Volume, node: &str) -> anyhow::Result<()> {
+        self.require_no_pods(volume).await?;
+        let revision = Inventory::load(self.client).await?.revision;
+        let point = RestorePoint { name: MOVE.to_owned(), store: self.store, revision };
+        let tags = save::tags(volume, &point, &self.repository.snapshots(self.host).await?);
+        let (repository, path) = (self.repository.clone(), volume.path.clone());
+        let action = Action::Save { repository, path, tags: tags.clone(), has_hook: false };
+        task::run(self.client, &volume.node, action, Wait::LONG).await?;
+        (self.say)(&format!("[volumes] Saved {} from {}", volume.label(), volume.node));
+        let snapshots = self.repository.snapshots(self.host).await?;
+        let saved = snapshots.iter().rfind(|snapshot| tags.iter().all(|tag| snapshot.tags.contains(tag)));
+        ensure!(
+            self.place(volume, node, saved.context("the repository lacks the new snapshot")?).await?,
+            "{node} has {} already, which may be out of date; rename or delete it there",
+            volume.path
+        );
+        self.require_no_pods(volume).await.context("a Pod started during the move, so the volume stays")
+    }
+
+    async fn require_no_pods(&self, volume: &Volume) -> anyhow::Result<()> {
+        let pods = volume.pods(self.client).await?;
+        let names: Vec<&str> =
+            pods.iter().filter(|pod| may_write(pod)).filter_map(|pod| pod.metadata.name.as_deref()).collect();
+        ensure!(names.is_empty(), "its Pods may write to it; stop them first: {}", names.join(", "));
+        Ok(())
+    }
+
+    /// Returns false if `node` has the directory already.
+    async fn place(&self, volume: &Volume, node: &str, snapshot: &Snapshot) -> anyhow::Result<bool> {
+        let (repository, path) = (self.repository.clone(), volume.path.clone());
+        let action = Action::Restore { repository, path, snapshot: snapshot.clone() };
+        Ok(!task::run(self.client, node, action, Wait::LONG).await?.missing.is_empty())
     }
 }
 
-/// A volume moves only if its node is known not to have it: otherwise two copies could take writes.
+fn may_write(pod: &Pod) -> bool {
+    let is_scheduled =
+        pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()).is_some_and(|name| !name.is_empty());
+    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    is_scheduled && !matches!(phase, Some("Succeeded" | "Failed"))
+}
+
+/// A volume never leaves a node that does not answer: two copies could take writes.
 fn target_node<'a>(volume: &'a Volume, options: &'a VolumeOptions) -> anyhow::Result<&'a str> {
     let (old, new) = (volume.node.as_str(), options.node.as_deref());
     match &volume.state {
@@ -180,53 +243,14 @@ fn target_node<'a>(volume: &'a Volume, options: &'a VolumeOptions) -> anyhow::Re
         State::NodeDeleted => new.with_context(|| {
             format!("its Node {old} was deleted; join a host of that name, or give --to-node")
         }),
-        State::Unknown(reason) => bail!("{reason}. If the host is lost: kubectl delete node {old}"),
-        State::Present => {
-            bail!("{old} still has {}; stop its Pods and rename that directory first", volume.path)
-        }
+        State::Unknown(reason) => bail!(
+            "{reason}. If the host runs and stays NotReady, run there: kubeadm reconfigure --api-server HOST:PORT. \
+             Only if it is lost for good: kubectl delete node {old}"
+        ),
+        State::Present => new.filter(|_| options.snapshot.is_none()).with_context(|| {
+            format!("{old} still has {}; stop its Pods and rename that directory first", volume.path)
+        }),
     }
-}
-
-/// `snapshots` are oldest first. A hand-made volume's name may have served another claim or another cluster, so
-/// their snapshots need an `id`. Only a copy of a cluster, which has none of its own, gets the original's.
-fn choose<'a>(
-    snapshots: &'a [Snapshot],
-    volume: &Volume,
-    cluster: &str,
-    id: Option<&str>,
-) -> anyhow::Result<&'a Snapshot> {
-    let own: Vec<&Snapshot> =
-        snapshots.iter().filter(|snapshot| snapshot.tag("volume") == Some(volume.name.as_str())).collect();
-    ensure!(!own.is_empty(), "the volume has no snapshot");
-    let (claim, has_own) =
-        (volume.label(), snapshots.iter().any(|snapshot| snapshot.tag("cluster") == Some(cluster)));
-    let is_wanted = |snapshot: &&Snapshot| match id {
-        Some(id) => snapshot.id.starts_with(id),
-        None => {
-            snapshot.tag("claim") == Some(claim.as_str())
-                && (!has_own || snapshot.tag("cluster").is_none_or(|tag| tag == cluster))
-        }
-    };
-    let found = own.iter().copied().rfind(is_wanted);
-    // During an upgrade, a control plane of an earlier release takes snapshots without a sequence.
-    let unordered = own.iter().copied().filter(is_wanted).rfind(|snapshot| snapshot.sequence() == 0);
-    if let Some((found, unordered)) = found.zip(unordered) {
-        ensure!(
-            unordered.time <= found.time,
-            "it is unclear whether {} or {} is the newest; give --claim and --snapshot",
-            describe(found),
-            describe(unordered)
-        );
-    }
-    found.with_context(|| {
-        let known: Vec<String> = own.iter().map(|snapshot| describe(snapshot)).collect();
-        let wanted = if id.is_some() { "such snapshot" } else { "snapshot of this claim and cluster" };
-        format!("the volume has no {wanted}, only {}", known.join(", "))
-    })
-}
-
-fn describe(snapshot: &Snapshot) -> String {
-    format!("snapshot {:.8} of {:.0}", snapshot.id, snapshot.time)
 }
 
 #[cfg(test)]
@@ -234,11 +258,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_moves_only_when_its_node_cannot_have_it() {
+    fn a_volume_moves_only_when_its_node_answers_or_was_deleted() {
         let target = |state: State, claims: &[&str], node: Option<&str>| {
-            let [name, namespace, claim, path, old] =
-                ["pvc-1", "shop", "db", "/pvc-1", "old"].map(str::to_owned);
-            let volume = Volume { name, namespace, claim, path, node: old, state };
+            let volume = Volume::fixture(state);
             let options = VolumeOptions {
                 claims: claims.iter().map(|&claim| claim.to_owned()).collect(),
                 node: node.map(str::to_owned),
@@ -255,36 +277,18 @@ mod tests {
         assert_eq!(target(State::NodeDeleted, &[], new), "new");
         assert_eq!(target(State::NodeDeleted, &[], None), "refused");
         assert_eq!(target(State::Unknown(String::new()), db, new), "refused");
-        assert_eq!(target(State::Present, db, new), "refused");
+        assert_eq!(target(State::Present, db, new), "new");
         assert_eq!(target(State::Present, db, Some("old")), "untouched");
         assert_eq!(target(State::Present, &[], new), "untouched");
     }
 
     #[test]
-    fn a_reused_name_does_not_get_the_data_of_another_claim_or_cluster() {
-        let [name, namespace, claim, path, node] = ["disk", "shop", "db", "/disk", "one"].map(str::to_owned);
-        let volume = Volume { name, namespace, claim, path, node, state: State::Missing };
-        let snapshots = [("a", "shop/db", "own"), ("b", "shop/db", "other"), ("c", "blog/db", "own")];
-        let snapshots = snapshots.map(|(id, claim, cluster)| {
-            let tags = vec!["volume=disk".to_owned(), format!("claim={claim}"), format!("cluster={cluster}")];
-            Snapshot { id: id.to_owned(), time: crate::fixtures::NOW, paths: Vec::new(), tags }
-        });
-        assert_eq!(choose(&snapshots, &volume, "own", None).unwrap().id, "a");
-        assert_eq!(choose(&snapshots, &volume, "own", Some("c")).unwrap().id, "c");
-        assert_eq!(choose(&snapshots[..1], &volume, "copy", None).unwrap().id, "a");
-        assert!(choose(&snapshots[1..], &volume, "own", None).is_err());
-    }
-
-    #[test]
     fn a_snapshot_of_a_present_volume_is_refused() {
-        let [name, namespace, claim, path, node] =
-            ["pvc-1", "shop", "db", "/pvc-1", "old"].map(str::to_owned);
-        let volume = Volume { name, namespace, claim, path, node, state: State::Present };
-        let options = VolumeOptions {
-            claims: vec!["shop/db".to_owned()],
-            snapshot: Some("ab".to_owned()),
-            ..VolumeOptions::default()
-        };
-        assert!(needs_work(&volume, &options) && target_node(&volume, &options).is_err());
+        let volume = Volume::fixture(State::Present);
+        for node in [None, Some("new".to_owned())] {
+            let (claims, snapshot) = (vec!["shop/db".to_owned()], Some("ab".to_owned()));
+            let options = VolumeOptions { claims, node, snapshot, ..VolumeOptions::default() };
+            assert!(needs_work(&volume, &options) && target_node(&volume, &options).is_err());
+        }
     }
 }

@@ -6,18 +6,25 @@ use anyhow::{Context as _, ensure};
 use api::types::core::v1::Pod;
 use client::Client;
 use futures::{StreamExt as _, stream};
+use tokio::time::Instant;
 
 use super::expiry::Expiry;
 use super::inventory::{self, Inventory, State, Volume};
-use super::restic::Repository;
-use super::task::{self, Action};
+use super::restic::{Repository, Snapshot};
+use super::selection::RestorePoint;
+use super::task::{self, Action, Wait};
 use super::{hooks, password};
 use crate::cluster::backup::{Keys, Schedule};
+use crate::commands::backup::console::Console;
 use crate::commands::backup::destination::Destination;
 use crate::commands::backup::record::Backup;
 use crate::commands::init;
 use crate::host::Host;
 
+const DEFAULT_MAX_HOOK_TIMEOUT: Duration = Duration::from_hours(1);
+/// Ends a run before the next one of the default schedule.
+const DEFAULT_TIMEOUT: Duration = Duration::from_hours(8);
+const DEFAULT_CHECK_PERCENT: u8 = 1;
 const NODES_AT_ONCE: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -35,41 +42,67 @@ struct Saver<'a> {
     run: &'a VolumeRun<'a>,
     client: &'a Client,
     repository: Repository,
-    sequence: u64,
-    max_hook_timeout: Duration,
+    /// The repository's snapshots before this run.
+    earlier: Vec<Snapshot>,
+    limits: Limits,
     say: &'a dyn Fn(&str),
+}
+
+/// The schedule's limits, with their defaults.
+#[derive(Clone, Copy)]
+struct Limits {
+    max_hook_timeout: Duration,
+    timeout: Duration,
+    /// When `timeout` has passed; `None` if that is beyond the clock's range.
+    deadline: Option<Instant>,
+    check_percent: u8,
 }
 
 /// A problem of a run. One volume's does not keep the others from being saved.
 struct Problem {
     text: String,
-    /// A volume of which this run may have left an incomplete snapshot.
+    /// The volume that was not saved. This run may have left an incomplete snapshot of it.
     volume: Option<String>,
 }
 
-/// Saves the volumes, then has `rotate` delete old backups, whose snapshots expire. Unless the repository
-/// opens, nothing is deleted: only older backups may hold its password.
+/// Volumes that are saved between one run of a Pod's hooks, or without any.
+type Group<'a> = (Option<Pod>, Vec<&'a Volume>);
+
+/// Saves the volumes, then has `rotate` delete old backups, whose snapshots expire. `rotate` hears whether
+/// every volume was saved. Unless the repository opens, nothing is deleted: only older backups may hold its
+/// password. `skipped` gets the warnings about volumes that backups leave out.
 pub(in crate::commands::backup) async fn save(
     run: &VolumeRun<'_>,
-    rotate: impl AsyncFnOnce() -> anyhow::Result<Vec<String>>,
-    say: &dyn Fn(&str),
+    rotate: impl AsyncFnOnce(bool) -> anyhow::Result<Vec<String>>,
+    skipped: &mut Vec<String>,
+    console: &Console<'_>,
 ) -> anyhow::Result<()> {
+    let failed = "the store is saved, but no volume, and no old backup was deleted";
     let client = &init::admin(run.host)?.with_timeout(REQUEST_TIMEOUT);
+    let limits = Limits::load(client).await.context(failed)?;
     let work = async {
-        let failed = "the store is saved, but no volume, and no old backup was deleted";
-        let saver = Saver::open(run, client, say).await.context(failed)?;
-        let Inventory { volumes, names, .. } = Inventory::load(client).await.context(failed)?;
-        let volumes = inventory::inspect(client, volumes).await.context(failed)?;
-        let keyed = password::ensure_passphrase(run.host, &saver.repository).await;
+        let opening = Saver::open(run, client, limits, console.say);
+        let saver = task::until(limits.deadline, opening).await.context(failed)?;
+        let inventory = Inventory::load(client).await.context(failed)?;
+        let volumes = inventory::inspect(client, inventory.volumes, Wait::SHORT).await.context(failed)?;
+        let (unused, volumes): (Vec<Volume>, Vec<Volume>) =
+            volumes.into_iter().partition(|volume| volume.is_unused(&saver.earlier));
+        *skipped = inventory.skipped.into_iter().chain(unused.iter().map(Volume::describe_unused)).collect();
+        skipped.iter().for_each(|text| (console.warn)(text));
+        let keyed =
+            task::until(limits.deadline, password::ensure_passphrase(run.host, &saver.repository)).await;
         let mut nodes = Vec::new();
         for of_node in volumes.chunk_by(|one, other| one.node == other.node) {
             nodes.push(saver.save_node(of_node));
         }
         let problems: Vec<Vec<Problem>> = stream::iter(nodes).buffer_unordered(NODES_AT_ONCE).collect().await;
         let problems: Vec<Problem> = problems.into_iter().flatten().collect();
-        let removed = rotate().await;
-        let maintained =
-            saver.expire_and_check(&names, &problems, removed.as_deref().unwrap_or_default()).await;
+        let removed = rotate(problems.iter().all(|problem| problem.volume.is_none())).await;
+        let maintaining =
+            saver.expire_and_check(&inventory.names, &problems, removed.as_deref().unwrap_or_default());
+        // It gets time of its own, or a slow hook would keep incomplete snapshots from expiring.
+        let deadline = Instant::now().checked_add(limits.timeout.max(DEFAULT_TIMEOUT));
+        let maintained = task::until(deadline, maintaining).await;
         let mut texts: Vec<String> = problems.into_iter().map(|problem| problem.text).collect();
         let errors = [
             keyed.context("the passphrase does not open the volumes").err(),
@@ -84,32 +117,91 @@ pub(in crate::commands::backup) async fn save(
         );
         anyhow::Ok(())
     };
-    task::exclusively(client, say, work).await
+    task::exclusively(client, limits.deadline, console.say, work).await
+}
+
+/// The tags of a snapshot that is taken for `point`, after the snapshots `earlier`.
+pub(super) fn tags(volume: &Volume, point: &RestorePoint, earlier: &[Snapshot]) -> Vec<String> {
+    vec![
+        format!("volume={}", volume.name),
+        format!("claim={}", volume.label()),
+        format!("backup={}", point.name),
+        format!("cluster={}", point.store.cluster()),
+        format!("store={}", String::from(point.store)),
+        format!("revision={}", point.revision),
+        format!("sequence={}", next_sequence(earlier)),
+    ]
+}
+
+fn next_sequence(snapshots: &[Snapshot]) -> u64 {
+    snapshots.last().map_or(0, Snapshot::sequence).saturating_add(1)
+}
+
+/// Volumes without hooks wait for none. Then the namespaces take turns, so that the hooks of one cannot use
+/// up the run's time.
+fn in_turns(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
+    let mut turns: Vec<(usize, Group<'_>)> = Vec::new();
+    for group in groups {
+        let namespace = |(pod, _): &Group<'_>| pod.as_ref().map(|pod| pod.metadata.namespace.clone());
+        let earlier = turns.iter().filter(|(_, other)| namespace(other) == namespace(&group)).count();
+        turns.push((earlier, group));
+    }
+    turns.sort_by_key(|(earlier, (pod, _))| (pod.is_some(), *earlier));
+    turns.into_iter().map(|(_, group)| group).collect()
+}
+
+impl Limits {
+    async fn load(client: &Client) -> anyhow::Result<Self> {
+        let given = Schedule::load(client).await?.map(|schedule| schedule.limits).unwrap_or_default();
+        let duration = |text: Option<String>, default: Duration| match text {
+            Some(text) => {
+                api::duration::parse(&text).with_context(|| format!("the schedule's {text:?} is no duration"))
+            }
+            None => Ok(default),
+        };
+        let timeout = duration(given.volumes_timeout, DEFAULT_TIMEOUT)?;
+        Ok(Self {
+            max_hook_timeout: duration(given.max_hook_timeout, DEFAULT_MAX_HOOK_TIMEOUT)?,
+            timeout,
+            deadline: Instant::now().checked_add(timeout),
+            check_percent: given.check_percent.unwrap_or(DEFAULT_CHECK_PERCENT),
+        })
+    }
+}
+
+impl Problem {
+    fn of(volume: &Volume, error: &anyhow::Error) -> Self {
+        Self { text: format!("{}: {error:#}", volume.label()), volume: Some(volume.name.clone()) }
+    }
 }
 
 impl<'a> Saver<'a> {
-    async fn open(run: &'a VolumeRun<'a>, client: &'a Client, say: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
-        let max_hook_timeout = hooks::max_timeout(Schedule::load(client).await?.as_ref())?;
+    async fn open(
+        run: &'a VolumeRun<'a>,
+        client: &'a Client,
+        limits: Limits,
+        say: &'a dyn Fn(&str),
+    ) -> anyhow::Result<Self> {
         let repository = Repository::new(run.destination, &run.keys.restic_password)?;
         repository.create(run.host, run.destination).await?;
         password::ensure_password(run.host, &repository).await?;
-        let last = repository.snapshots(run.host).await?.pop().map_or(0, |snapshot| snapshot.sequence());
-        Ok(Self { run, client, repository, sequence: last.saturating_add(1), max_hook_timeout, say })
+        let earlier = repository.snapshots(run.host).await?;
+        Ok(Self { run, client, repository, earlier, limits, say })
     }
 
     /// All volumes of a Pod are saved between one run of its hooks.
     async fn save_node(&self, volumes: &[Volume]) -> Vec<Problem> {
         let mut problems = Vec::new();
-        let mut groups: Vec<(Option<Pod>, Vec<&Volume>)> = Vec::new();
+        let mut groups: Vec<Group<'_>> = Vec::new();
         for volume in volumes {
             if volume.state != State::Present {
-                problems.push(Problem { text: volume.describe(), volume: None });
+                problems.push(Problem { text: volume.describe(), volume: Some(volume.name.clone()) });
                 continue;
             }
             let pod = match volume.pods(self.client).await {
                 Ok(pods) => pods.into_iter().find(hooks::has_any),
                 Err(error) => {
-                    problems.push(Problem { text: format!("{}: {error:#}", volume.label()), volume: None });
+                    problems.push(Problem::of(volume, &error));
                     continue;
                 }
             };
@@ -119,53 +211,48 @@ impl<'a> Saver<'a> {
                 None => groups.push((pod, vec![volume])),
             }
         }
-        // Volumes without hooks wait for none.
-        groups.sort_by_key(|(pod, _)| pod.is_some());
-        for (pod, volumes) in &groups {
+        for (pod, volumes) in &in_turns(groups) {
             self.save_group(pod.as_ref(), volumes, &mut problems).await;
         }
         problems
     }
 
     async fn save_group(&self, pod: Option<&Pod>, volumes: &[&Volume], problems: &mut Vec<Problem>) {
+        let Limits { max_hook_timeout, deadline, .. } = self.limits;
+        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            let error = anyhow::anyhow!(task::TOO_LATE);
+            return problems.extend(volumes.iter().map(|volume| Problem::of(volume, &error)));
+        }
         let prepared = match pod {
-            Some(pod) => hooks::run(self.run.host, pod, hooks::PRE, self.max_hook_timeout).await,
+            Some(pod) => {
+                task::until(deadline, hooks::run(self.run.host, pod, hooks::PRE, max_hook_timeout)).await
+            }
             None => Ok(false),
         };
         for volume in volumes {
-            let saved = match &prepared {
-                Ok(has_hook) => {
-                    self.save_volume(volume, *has_hook).await.map_err(|error| format!("{error:#}"))
-                }
-                Err(error) => Err(format!("{error:#}")),
-            };
-            match saved {
-                Ok(()) => (self.say)(&format!("[volumes] Saved {} from {}", volume.label(), volume.node)),
-                Err(error) => {
-                    let text = format!("{}: {error}", volume.label());
-                    problems.push(Problem { text, volume: Some(volume.name.clone()) });
-                }
+            match &prepared {
+                Ok(has_hook) => match self.save_volume(volume, *has_hook).await {
+                    Ok(()) => (self.say)(&format!("[volumes] Saved {} from {}", volume.label(), volume.node)),
+                    Err(error) => problems.push(Problem::of(volume, &error)),
+                },
+                Err(error) => problems.push(Problem::of(volume, error)),
             }
         }
-        // Also after a failure: the pre-hook may hold a lock.
+        // Also after a failure or the deadline: the pre-hook may hold a lock.
         if let Some(pod) = pod
-            && let Err(error) = hooks::run(self.run.host, pod, hooks::POST, self.max_hook_timeout).await
+            && let Err(error) = hooks::run(self.run.host, pod, hooks::POST, max_hook_timeout).await
         {
             problems.push(Problem { text: format!("{error:#}"), volume: None });
         }
     }
 
     async fn save_volume(&self, volume: &Volume, has_hook: bool) -> anyhow::Result<()> {
-        let tags = vec![
-            format!("volume={}", volume.name),
-            format!("claim={}", volume.label()),
-            format!("backup={}", self.run.backup.name),
-            format!("cluster={}", self.run.backup.cluster()),
-            format!("sequence={}", self.sequence),
-        ];
-        let action =
-            Action::Save { repository: self.repository.clone(), path: volume.path.clone(), tags, has_hook };
-        task::run(self.client, &volume.node, action).await.map(drop)
+        let Backup { name, record } = self.run.backup;
+        let point = RestorePoint { name: name.clone(), store: record.store, revision: record.revision };
+        let (path, tags) = (volume.path.clone(), tags(volume, &point, &self.earlier));
+        let action = Action::Save { repository: self.repository.clone(), path, tags, has_hook };
+        let wait = Wait { deadline: self.limits.deadline, ..Wait::LONG };
+        task::run(self.client, &volume.node, action, wait).await.map(drop)
     }
 
     async fn expire_and_check(
@@ -179,7 +266,7 @@ impl<'a> Saver<'a> {
         let (cluster, present) = (backup.cluster().to_string(), destination.backups().await?);
         let expiry = Expiry {
             cluster: &cluster,
-            sequence: self.sequence,
+            sequence: next_sequence(&self.earlier),
             failed: &failed,
             existing,
             removed,
@@ -192,6 +279,25 @@ impl<'a> Saver<'a> {
         if !expired.is_empty() {
             self.repository.run(host, &[&["forget", "--prune"][..], &expired[..]].concat()).await?;
         }
-        self.repository.run(host, &["check", "--read-data-subset=5%"]).await.map(drop)
+        let subset = format!("--read-data-subset={}%", self.limits.check_percent);
+        let arguments = if self.limits.check_percent == 0 { &["check"][..] } else { &["check", &subset] };
+        self.repository.run(host, arguments).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn namespaces_take_turns_after_the_volumes_without_hooks() {
+        let group = |namespace: Option<&str>| {
+            let mut pod = Pod::default();
+            pod.metadata.namespace = namespace.map(str::to_owned);
+            (namespace.map(|_| pod), Vec::new())
+        };
+        let ordered = in_turns([Some("a"), Some("a"), Some("a"), None, Some("b")].map(group).into());
+        let namespaces = ordered.into_iter().map(|(pod, _)| pod.and_then(|pod| pod.metadata.namespace));
+        assert_eq!(namespaces.map(Option::unwrap_or_default).collect::<Vec<_>>(), ["", "a", "b", "a", "a"]);
     }
 }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::restic::{Repository, Snapshot};
+use super::restic::{Repository, Snapshot, last_lines};
 use crate::cluster::backup::{NAMESPACE, decode, encode, metadata};
 
 /// The annotation of a Node that names its task, and the label of that Secret.
@@ -27,6 +27,7 @@ pub(super) const TASK: &str = "corten.dev/volume-task";
 pub(super) const TASK_KEY: &str = "task";
 pub(super) const OUTCOME_KEY: &str = "outcome";
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
+pub(super) const TOO_LATE: &str = "the run exceeded the schedule's --volumes-timeout";
 const LEASE: &str = "corten-backup-volumes";
 const RBAC: &str = "rbac.authorization.k8s.io";
 /// A node must not run the task of a coordinator that is long gone: its hooks no longer apply.
@@ -43,6 +44,7 @@ pub(super) struct Task {
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(super) enum Action {
     FindMissing { paths: Vec<String> },
+    ListVolumes { roots: Vec<String> },
     Save { repository: Repository, path: String, tags: Vec<String>, has_hook: bool },
     Restore { repository: Repository, path: String, snapshot: Snapshot },
 }
@@ -52,11 +54,41 @@ pub(super) struct Outcome {
     pub(super) error: Option<String>,
     /// The task's paths that did not exist when it started.
     pub(super) missing: Vec<String>,
+    /// The directories of local-path volumes in the task's roots.
+    #[serde(default)]
+    pub(super) found: Vec<String>,
 }
 
-/// Runs `work` while no other coordinator does, because a node has one task at a time.
+/// How long a coordinator waits for a node.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    /// The longest time without a heartbeat.
+    pub(super) silence: Duration,
+    /// When the task is cancelled, even if the node is at work.
+    pub(super) deadline: Option<Instant>,
+}
+
+impl Wait {
+    /// For a question, which a node answers at once.
+    pub(super) const SHORT: Self = Self { silence: HEARTBEAT.saturating_mul(2), deadline: None };
+    /// For a copy, and for a node that may still be looking for a restored control plane.
+    pub(super) const LONG: Self = Self { silence: HEARTBEAT.saturating_mul(9), deadline: None };
+}
+
+/// Gives up `work` at the run's deadline.
+pub(super) async fn until<T>(
+    deadline: Option<Instant>,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let Some(deadline) = deadline else { return work.await };
+    tokio::time::timeout_at(deadline, work).await.unwrap_or_else(|_| Err(anyhow!(TOO_LATE)))
+}
+
+/// Runs `work` while no other coordinator does, because a node has one task at a time. `deadline` limits the
+/// wait for the others.
 pub(super) async fn exclusively<T>(
     client: &Client,
+    deadline: Option<Instant>,
     say: &dyn Fn(&str),
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
@@ -69,8 +101,11 @@ pub(super) async fn exclusively<T>(
     let mut leadership = match tokio::time::timeout(Duration::from_secs(5), &mut acquire).await {
         Ok(leadership) => leadership,
         Err(_) => {
-            say(&format!("[volumes] Waiting for the Lease {NAMESPACE}/{LEASE} of another backup or restore"));
-            acquire.await
+            say(&format!(
+                "[volumes] Waiting for the Lease {NAMESPACE}/{LEASE} of another backup or restore. To end a \
+                 scheduled backup, run on its control plane: systemctl stop corten-backup"
+            ));
+            until(deadline, async { Ok(acquire.await) }).await.context("another run still holds the Lease")?
         }
     };
     let cleaned_work = async {
@@ -87,9 +122,13 @@ pub(super) async fn exclusively<T>(
     outcome
 }
 
-/// Has a node perform an action, and returns the paths that it found missing.
-pub(super) async fn run(client: &Client, node: &str, action: Action) -> anyhow::Result<Vec<String>> {
-    let patience = if matches!(action, Action::FindMissing { .. }) { HEARTBEAT * 2 } else { HEARTBEAT * 9 };
+/// Has a node perform an action. The error in its answer becomes this function's.
+pub(super) async fn run(
+    client: &Client,
+    node: &str,
+    action: Action,
+    limits: Wait,
+) -> anyhow::Result<Outcome> {
     let name = format!("corten-volume-task-{:016x}", rand::random::<u64>());
     let task = encode(&Task { expires: SystemClock.now() + LIFETIME, action })?;
     let mut secret = Secret { metadata: metadata(&name), ..Secret::default() };
@@ -101,14 +140,14 @@ pub(super) async fn run(client: &Client, node: &str, action: Action) -> anyhow::
             .await
             .with_context(|| format!("cannot give {node} access to its task"))?;
         annotate(client, node, Some(&name)).await?;
-        wait(client, &secret, node, patience).await
+        until(limits.deadline, wait(client, &secret, node, limits.silence)).await
     }
     .await;
     // The next run replaces the annotation, and deletes a Secret that is left.
     let _ = annotate(client, node, None).await;
     let _ = client.delete::<Secret>(NAMESPACE, &name, &DeleteOptions::default()).await;
-    let Outcome { error, missing } = outcome?;
-    error.map_or(Ok(missing), |error| Err(anyhow!("on {node}: {error}")))
+    let mut outcome = outcome?;
+    outcome.error.take().map_or(Ok(outcome), |error| Err(anyhow!("on {node}: {}", last_lines(&error))))
 }
 
 /// The garbage collector deletes the Role and its binding with the Secret.
@@ -162,7 +201,8 @@ async fn wait(client: &Client, secret: &Secret, node: &str, patience: Duration) 
         }
         ensure!(
             changed.elapsed() < patience,
-            "{node} does not answer; it is down, or its kubeadm-monitor.service is stopped or of an earlier release"
+            "{node} does not answer; it is down, it does not know this control plane, or its kubeadm-monitor.service \
+             is stopped or of an earlier release"
         );
     }
 }

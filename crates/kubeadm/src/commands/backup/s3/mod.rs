@@ -1,16 +1,20 @@
 //! A bucket of S3-compatible storage. `rusty_s3` signs the requests and reads the responses.
 
+use std::error::Error;
+use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use client::{ClientFiles, Material, Trust};
+use md5::{Digest as _, Md5};
 use reqwest::header::{CONTENT_LENGTH, ETAG};
 use reqwest::{Method, Response, StatusCode, Url};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
-use rusty_s3::{Credentials, S3Action as _, UrlStyle};
+use rusty_s3::{Credentials, S3Action, UrlStyle};
 
 use super::s3_options::credentials;
 use crate::cluster::backup::S3Access;
@@ -21,6 +25,8 @@ const SIGNATURE_LIFETIME: Duration = Duration::from_hours(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Also limits the upload of one part.
 const READ_TIMEOUT: Duration = Duration::from_mins(3);
+/// Object Lock requires a checksum. Unlike `x-amz-checksum-*`, every server knows this one.
+const CONTENT_MD5: &str = "content-md5";
 const RETRIES: u32 = 5;
 /// It doubles with each retry.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
@@ -39,8 +45,57 @@ enum Failure {
 
 impl From<reqwest::Error> for Failure {
     fn from(error: reqwest::Error) -> Self {
+        let is_untrusted = is_invalid_certificate(&error);
         // A signed URL is a credential.
-        Self::Transient(error.without_url().into())
+        let error = anyhow::Error::from(error.without_url());
+        if is_untrusted {
+            return Self::Permanent(error.context(
+                "cannot verify the S3 server's certificate; for a private CA or a self-signed certificate, give \
+                 --s3-ca-file",
+            ));
+        }
+        Self::Transient(error)
+    }
+}
+
+fn is_invalid_certificate(error: &(dyn Error + 'static)) -> bool {
+    // The source of an `io::Error` skips the error that it wraps.
+    let cause = match error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+        Some(wrapped) => Some(wrapped as &(dyn Error + 'static)),
+        None => error.source(),
+    };
+    matches!(error.downcast_ref(), Some(rustls::Error::InvalidCertificate(_)))
+        || cause.is_some_and(is_invalid_certificate)
+}
+
+/// A server's error response.
+#[derive(Debug)]
+struct Refusal {
+    status: StatusCode,
+    code: String,
+    message: String,
+}
+
+impl Refusal {
+    fn new(status: StatusCode, body: &str) -> Self {
+        let [code, message] = ["Code", "Message"]
+            .map(|name| element(body, name).unwrap_or_default().replace(char::is_control, " "));
+        Self { status, code, message }
+    }
+}
+
+impl Error for Refusal {}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { status, code, message } = self;
+        let hint = match status.as_u16() {
+            401 | 403 => "; check the credentials, --s3-region, --s3-addressing-style and this host's clock",
+            300..=399 => "; check --s3-endpoint and --s3-region",
+            _ => "",
+        };
+        let separator = if message.is_empty() { "" } else { ": " };
+        write!(f, "the S3 server answered {status} ({code}{separator}{message}){hint}")
     }
 }
 
@@ -52,6 +107,8 @@ impl From<std::io::Error> for Failure {
 
 struct Reply {
     etag: String,
+    /// Whether the bucket keeps the versions of objects.
+    is_versioned: bool,
     text: String,
 }
 
@@ -59,7 +116,9 @@ impl Bucket {
     pub(super) fn new(name: &str, access: &S3Access) -> anyhow::Result<Self> {
         let endpoint: Url = access.endpoint.parse().context("--s3-endpoint is not a URL")?;
         let is_loopback = matches!(endpoint.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
-        let signer = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), access.region.clone())?;
+        let style = if access.is_virtual_hosted { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        let signer = rusty_s3::Bucket::new(endpoint, style, name.to_owned(), access.region.clone())
+            .context("--s3-addressing-style virtual needs an endpoint and a bucket that form a host name")?;
         let trust = Trust::of(access.ca.clone().map(|pem| Material::Bytes(pem.into_bytes())));
         let tls = client::client_tls(&ClientFiles { trust, identity: None, server_name: None }, &[])
             .context("cannot load the CA certificates for S3")?;
@@ -101,16 +160,17 @@ impl Bucket {
         self.call(Method::GET, url, Bytes::new()).await.map(|reply| reply.text)
     }
 
-    pub(super) async fn put(&self, key: &str, body: Bytes) -> anyhow::Result<()> {
-        let url = self.signer.put_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
-        self.call(Method::PUT, url, body).await.map(drop)
+    /// Returns whether the bucket keeps the versions of objects.
+    pub(super) async fn put(&self, key: &str, body: Bytes) -> anyhow::Result<bool> {
+        let url = sign_upload(self.signer.put_object(Some(&self.credentials), key), &body);
+        self.call(Method::PUT, url, body).await.map(|reply| reply.is_versioned)
     }
 
-    /// The object appears only when it is complete.
+    /// The object appears only when it is complete. Success proves nothing: the caller downloads it to compare.
     pub(super) async fn upload(&self, key: &str, file: &File) -> anyhow::Result<()> {
         let size = file.metadata()?.len();
         if size <= PART {
-            return self.put(key, read_part(file, 0, size)?).await;
+            return self.put(key, read_part(file, 0, size)?).await.map(drop);
         }
         let url = self.signer.create_multipart_upload(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
         let reply = self.call(Method::POST, url, Bytes::new()).await?;
@@ -130,12 +190,18 @@ impl Bucket {
         for index in 0..size.div_ceil(PART) {
             let part = self.signer.upload_part(Some(&self.credentials), key, u16::try_from(index + 1)?, id);
             let body = read_part(file, index * PART, size)?;
-            etags.push(self.call(Method::PUT, part.sign(SIGNATURE_LIFETIME), body).await?.etag);
+            etags.push(self.call(Method::PUT, sign_upload(part, &body), body).await?.etag);
         }
         let tags = etags.iter().map(String::as_str);
         let complete = self.signer.complete_multipart_upload(Some(&self.credentials), key, id, tags);
         let url = complete.sign(SIGNATURE_LIFETIME);
-        self.call(Method::POST, url, complete.body().into()).await.map(drop)
+        match self.call(Method::POST, url, complete.body().into()).await {
+            // An attempt whose response was lost may have completed the upload.
+            Err(error) if error.downcast_ref::<Refusal>().is_some_and(|one| one.code == "NoSuchUpload") => {
+                Ok(())
+            }
+            completed => completed.map(drop),
+        }
     }
 
     /// Replaces the file's content with the object's.
@@ -168,17 +234,22 @@ impl Bucket {
         let response = self.send(method, url, body).await?;
         let etag = response.headers().get(ETAG).and_then(|value| value.to_str().ok());
         let etag = etag.unwrap_or_default().to_owned();
+        let is_versioned = response.headers().get("x-amz-version-id").is_some_and(|id| id != "null");
         let text = response.text().await?;
         // CompleteMultipartUpload can fail after its status line was sent.
         if text.contains("<Error>") {
-            return Err(Failure::Transient(describe(StatusCode::OK, &text)));
+            return Err(Failure::Transient(Refusal::new(StatusCode::OK, &text).into()));
         }
-        Ok(Reply { etag, text })
+        Ok(Reply { etag, is_versioned, text })
     }
 
     async fn send(&self, method: Method, url: Url, body: Bytes) -> Result<Response, Failure> {
         let has_body = method == Method::PUT || method == Method::POST;
+        let checksum = (method == Method::PUT).then(|| content_md5(&body));
         let mut request = self.http.request(method, url);
+        if let Some(checksum) = checksum {
+            request = request.header(CONTENT_MD5, checksum);
+        }
         if has_body {
             request = request.header(CONTENT_LENGTH, body.len()).body(body);
         }
@@ -187,11 +258,11 @@ impl Bucket {
         if status.is_success() {
             return Ok(response);
         }
-        let text = response.text().await.unwrap_or_default();
+        let refusal = Refusal::new(status, &response.text().await.unwrap_or_default());
         let is_transient = status.is_server_error()
             || matches!(status.as_u16(), 408 | 429)
-            || element(&text, "Code") == Some("RequestTimeout");
-        let error = describe(status, &text);
+            || matches!(refusal.code.as_str(), "RequestTimeout" | "BadDigest");
+        let error = refusal.into();
         Err(if is_transient { Failure::Transient(error) } else { Failure::Permanent(error) })
     }
 
@@ -217,14 +288,14 @@ fn read_part(file: &File, offset: u64, size: u64) -> anyhow::Result<Bytes> {
     Ok(part.into())
 }
 
-fn describe(status: StatusCode, body: &str) -> anyhow::Error {
-    let details: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| element(body, name)).collect();
-    let hint = match status.as_u16() {
-        401 | 403 => "; check the credentials, --s3-region and this host's clock",
-        300..=399 => "; check --s3-endpoint and --s3-region",
-        _ => "",
-    };
-    anyhow!("the S3 server answered {status} ({}){hint}", details.join(": "))
+/// Amazon refuses a checksum that the signature does not cover.
+fn sign_upload<'a>(mut action: impl S3Action<'a>, body: &[u8]) -> Url {
+    action.headers_mut().insert(CONTENT_MD5, content_md5(body));
+    action.sign(SIGNATURE_LIFETIME)
+}
+
+fn content_md5(body: &[u8]) -> String {
+    BASE64_STANDARD.encode(Md5::digest(body))
 }
 
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
@@ -233,54 +304,4 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    /// Downloads from a server that gives each response to one connection, and must give them all.
-    async fn download_from(responses: &[&str]) -> anyhow::Result<String> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let ca = rcgen::generate_simple_self_signed(vec!["ca".to_owned()])?.cert.pem();
-        let access = S3Access {
-            endpoint: format!("http://{}", listener.local_addr()?),
-            region: "here".to_owned(),
-            access_key_id: "id".to_owned(),
-            secret_access_key: "secret".to_owned(),
-            session_token: None,
-            ca: Some(ca),
-        };
-        let serve = async {
-            for response in responses {
-                let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
-                while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
-                let response =
-                    response.replacen('\n', "\r\nConnection: close\r\n", 1).replace('|', "\r\n\r\n");
-                lines.get_mut().write_all(format!("HTTP/1.1 {response}").as_bytes()).await.unwrap();
-            }
-        };
-        let bucket = Bucket::new("bucket", &access)?;
-        let file = tempfile::NamedTempFile::new()?;
-        let both = async { tokio::join!(bucket.download("key", file.as_file()), serve) };
-        tokio::time::timeout(Duration::from_mins(1), both).await.expect("all responses are requested").0?;
-        Ok(std::fs::read_to_string(&file)?)
-    }
-
-    #[tokio::test]
-    async fn throttling_and_a_cut_off_body_are_retried() {
-        let responses = [
-            "503 Slow Down\nContent-Length: 0|",
-            "200 OK\nContent-Length: 99|the start of another body",
-            "200 OK\nContent-Length: 5|whole",
-        ];
-        assert_eq!(download_from(&responses).await.unwrap(), "whole");
-    }
-
-    #[tokio::test]
-    async fn wrong_credentials_are_not_retried() {
-        let response = "403 Forbidden\nServer: test|<Error><Code>InvalidAccessKeyId</Code></Error>";
-        let error = download_from(&[response]).await.unwrap_err().to_string();
-        assert!(error.contains("(InvalidAccessKeyId); check the credentials"), "{error}");
-    }
-}
+mod tests;
