@@ -405,3 +405,24 @@ fn sibling(name: &str) -> anyhow::Result<std::path::PathBuf> {
     }
     Ok(path)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_without_a_cluster_is_left_alone() {
+        let state = tempfile::tempdir().unwrap();
+        fs::write(state.path().join("thesis"), "x").unwrap();
+        let layout = Layout {
+            name: "no-such-cluster".to_owned(),
+            state: state.path().to_owned(),
+            control_planes: 1,
+            node_count: 0,
+            port: 0,
+            cni_plugins: state.path().join("none"),
+            image_archives: None,
+        };
+        assert!(down(&layout, &|_| {}).is_err() && state.path().join("thesis").exists());
+    }
+}
