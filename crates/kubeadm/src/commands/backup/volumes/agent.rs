@@ -147,6 +147,12 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Outcome> {
             restore(host, &repository, Path::new(&path), &snapshot).await?;
             outcome.missing.push(path);
         }
+        Action::SetAside { path } => {
+            let aside = files::archive_path(Path::new(&path), SystemClock.now())?;
+            let renamed = fs::rename(&path, &aside).and_then(|()| files::sync_parent(&aside));
+            renamed.with_context(|| format!("cannot rename {path}"))?;
+            outcome.found.push(aside.display().to_string());
+        }
     }
     Ok(outcome)
 }

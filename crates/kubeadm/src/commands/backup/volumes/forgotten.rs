@@ -123,8 +123,12 @@ impl Forgotten {
         let cluster = StoreId::running(client).await?.cluster();
         let expiry = now.checked_add(trash_retention(host)?).unwrap_or(Timestamp::MAX);
         let volumes = client.list::<PersistentVolume>(&ListOptions::default()).await?.items;
-        // The host may have been reset since an interrupted restore.
-        for one in notes.volumes.iter().filter(|one| one.store.cluster() == cluster) {
+        for one in &notes.volumes {
+            // The restore has made a separate copy, or the host was reset since an interrupted one.
+            if one.store.cluster() != cluster {
+                say(&format!("[volumes] {} is of another cluster, and stays on its disk", one.label()));
+                continue;
+            }
             let settled = one.settle_one(client, &volumes, now, expiry).await;
             settled
                 .with_context(|| format!("cannot keep the volume {}", one.name()))?

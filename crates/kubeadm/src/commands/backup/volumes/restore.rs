@@ -173,6 +173,7 @@ impl Restorer<'_> {
         let (node, label) = (target_node(volume, self.options)?, volume.label());
         if volume.state == State::Present {
             self.copy(volume, node).await?;
+            self.set_aside(volume).await;
         } else {
             let selector = Selector::new(&self.snapshots, self.store, self.restored.as_ref());
             let snapshot = selector.choose(&volume.name, Some(&label), self.options.snapshot.as_deref())?;
@@ -185,9 +186,6 @@ impl Restorer<'_> {
         if let Some(new_node) = self.new_node.as_ref().filter(|_| !stays) {
             relocate::relocate(self.client, &volume.name, new_node).await?;
             (self.say)(&format!("[volumes] Moved {label} from {} to {node}", volume.node));
-        }
-        if volume.state == State::Present {
-            (self.say)(&format!("[volumes] {} keeps {} until you delete it", volume.node, volume.path));
         }
         Ok(())
     }
@@ -210,6 +208,22 @@ impl Restorer<'_> {
             volume.path
         );
         self.require_no_pods(volume).await.context("a Pod started during the move, so the volume stays")
+    }
+
+    /// Under its own name, the old copy would count as the volume after a rollback or a move back.
+    async fn set_aside(&self, volume: &Volume) {
+        let Volume { node, path, .. } = volume;
+        (self.say)(&match task::run(self.client, node, Action::SetAside { path: path.clone() }, Wait::LONG)
+            .await
+        {
+            Ok(outcome) => {
+                format!("[volumes] {node} keeps the old copy as {}", outcome.found.concat().escape_debug())
+            }
+            // A mount point cannot be renamed.
+            Err(error) => {
+                format!("\t[WARNING Volumes]: {error:#}; rename or empty that copy, which is out of date")
+            }
+        });
     }
 
     async fn require_no_pods(&self, volume: &Volume) -> anyhow::Result<()> {

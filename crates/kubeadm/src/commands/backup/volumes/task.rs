@@ -47,6 +47,7 @@ pub(super) enum Action {
     ListVolumes { roots: Vec<String> },
     Save { repository: Repository, path: String, tags: Vec<String>, has_hook: bool },
     Restore { repository: Repository, path: String, snapshot: Snapshot },
+    SetAside { path: String },
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -54,7 +55,7 @@ pub(super) struct Outcome {
     pub(super) error: Option<String>,
     /// The task's paths that did not exist when it started.
     pub(super) missing: Vec<String>,
-    /// The directories of local-path volumes in the task's roots.
+    /// The directories of local-path volumes in the task's roots, or the new name of one that was set aside.
     #[serde(default)]
     pub(super) found: Vec<String>,
 }
