@@ -43,12 +43,17 @@ pub(super) fn judge<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -> Ver
         newest(1, |record| record.has_pki && record.has_volumes == Some(true)),
     ]
     .concat();
-    // Two counts, so that a volume that keeps failing neither displaces complete backups nor fills the disk.
-    let (any, complete) =
-        (newest(keep.max(1), |_| true), newest(keep.max(1), |record| record.has_volumes != Some(false)));
-    let (kept, mut superseded): (Vec<&Backup>, Vec<&Backup>) = candidates
-        .into_iter()
-        .partition(|backup| [&any, &complete, &irreplaceable].iter().any(|list| list.contains(backup)));
+    // Separate counts, so that a volume that keeps failing neither displaces complete backups nor fills the disk.
+    let keep = keep.max(1);
+    let counted = [
+        newest(keep, |_| true),
+        // A backup without a record may be complete, or that of an interrupted run.
+        newest(keep, |record| record.has_volumes != Some(false)),
+        newest(new.record.has_volumes.map_or(0, |_| keep), |record| record.has_volumes == Some(true)),
+    ]
+    .concat();
+    let (kept, mut superseded): (Vec<&Backup>, Vec<&Backup>) =
+        candidates.into_iter().partition(|backup| counted.contains(backup) || irreplaceable.contains(backup));
     superseded.retain(|backup| !is_forked(backups, backup));
     Verdict { superseded, kept, irreplaceable }
 }

@@ -216,7 +216,7 @@ impl World {
         let older = backups.iter().filter(|old| {
             old.record.is_rotated && old.record.store == state.id && old.record.revision < state.revision
         });
-        assert!(older.filter(|old| !is_forked(&backups, old)).count() <= 2 * keep + 1, "backups pile up");
+        assert!(older.filter(|old| !is_forked(&backups, old)).count() <= 3 * keep + 1, "backups pile up");
         self.save_volume(&new, &removed, keep);
     }
 
@@ -364,4 +364,15 @@ fn a_destination_stands_for_one_backup_or_names_the_candidates() {
             "{case}"
         );
     }
+}
+
+#[test]
+fn a_run_that_was_interrupted_before_its_record_displaces_no_complete_backup() {
+    let runs = [("oldest", Some(true)), ("complete", Some(true)), ("interrupted", None), ("new", Some(true))];
+    let mut backups = Vec::new();
+    for (revision, (name, has_volumes)) in (1..).zip(runs) {
+        let Backup { name, record } = backup(&(name, 1, revision, None, &[1]));
+        backups.push(Backup { name, record: Record { has_volumes, ..record } });
+    }
+    assert_eq!(judge(&backups, &backups[3], 2).superseded, [&backups[0]]);
 }
