@@ -1,5 +1,5 @@
 //! The backups of one host: the default schedule, destinations, keys, an upgrade, and retention.
-//! With `CORTEN_BACKUPS_SUITE=offsite`, [`crate::offsite`] runs instead.
+//! `CORTEN_BACKUPS_SUITE` runs [`crate::offsite`], [`crate::restores`] or [`crate::accidents`] instead.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -80,7 +80,7 @@ fn leaves_old_scripts_and_timers_as_they_were(host: &Machine) -> anyhow::Result<
     Ok(())
 }
 
-/// The backup from a clock that was ahead has no record, as if an earlier release had taken it.
+/// The backup from a clock that was ahead has no record, as after an interrupted run.
 fn rotates_only_its_own_by_revision(host: &Machine) -> anyhow::Result<()> {
     const FUTURE: &str = "corten-20990101T000000Z.backup";
     host.run(&format!(
@@ -119,8 +119,11 @@ fn spares_another_clusters_backups(host: &Machine) -> anyhow::Result<()> {
 
 #[test]
 fn backups_are_safe_by_default() -> anyhow::Result<()> {
-    if std::env::var_os("CORTEN_BACKUPS_SUITE").is_some() {
-        return crate::offsite::run();
+    match std::env::var("CORTEN_BACKUPS_SUITE").ok().as_deref() {
+        Some("offsite") => return crate::offsite::run_suite(),
+        Some("restores") => return crate::restores::run_suite(),
+        Some("accidents") => return crate::accidents::run_suite(),
+        other => ensure!(other.is_none(), "unknown CORTEN_BACKUPS_SUITE {other:?}"),
     }
     let testbed = Testbed::new(Fabric::new("backups")?)?;
     let host = testbed.boot(1)?;

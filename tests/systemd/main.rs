@@ -5,6 +5,7 @@
 //!
 //! The hosts are those of [`testkit::systemd`], with the real package installed. Needs root.
 
+mod accidents;
 mod backups;
 mod credentials;
 mod hosts;
@@ -16,8 +17,10 @@ mod package;
 mod planes;
 mod reconfigure;
 mod recovery;
+mod restores;
 mod rolling_upgrade;
 mod routed;
+mod s3;
 mod tutorial;
 mod writer;
 

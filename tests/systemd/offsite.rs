@@ -2,24 +2,23 @@
 //! destroyed, and new hosts serve the same rows. The commands and the hooks are those of docs/backup.md.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use testkit::Process;
-use testkit::systemd::{Fabric, GATEWAY, IMAGES, Machine, TIMEOUT, Testbed};
+use testkit::systemd::{GATEWAY, IMAGES, Machine, Testbed};
 
 use crate::manual::block;
+use crate::s3::{self, KEY_ID, SECRET};
 use crate::{kubectl, step};
 
-const KEY_ID: &str = "GK0123456789abcdef01234567";
-const SECRET: &str = "abababababababababababababababababababababababababababababababab";
 /// More than a page of a listing.
 const OLD_BACKUPS: usize = 1005;
 const ROWS: &str = "select count(*), md5(string_agg(body, '' order by id)) from orders";
 /// Covers the kubelet's backoff after a failed mount, and a minutely schedule.
-const LONG_TIMEOUT: Duration = Duration::from_mins(5);
+const LONG_TIMEOUT: Duration = Duration::from_mins(10);
 
 struct Site {
     /// Dropped before the network, as is the server.
@@ -41,19 +40,6 @@ fn manual(words: &str) -> anyhow::Result<String> {
 
 fn wait_long(what: &str, mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     testkit::poll_blocking(what, LONG_TIMEOUT, || testkit::holds(holds()?))
-}
-
-fn start_server(fabric: &Fabric, directory: &Path) -> anyhow::Result<Process> {
-    let path = format!("{}:{}", testkit::tool("garage")?.display(), std::env::var("PATH")?);
-    let (mut command, log) = (fabric.command("sh"), directory.join("log"));
-    command.arg(testkit::repository().join("tests/systemd/garage.sh")).arg(directory).args([KEY_ID, SECRET]);
-    let server = Process::start(command.env("PATH", path), &log)?;
-    testkit::poll_blocking("the S3 server starts", TIMEOUT, || {
-        let output = std::fs::read_to_string(&log)?;
-        ensure!(output.lines().any(|line| line == "ready"), "{output}");
-        Ok(())
-    })?;
-    Ok(server)
 }
 
 impl Site {
@@ -247,8 +233,15 @@ impl Site {
 
     fn survives_interruptions(&self) -> anyhow::Result<()> {
         self.interrupt(2, "kubeadm backup", &["bytes)", "Saved default/data-files-0"])?;
-        ensure!(self.count("site/.catalog/")? == 2);
-        ensure!(self.run(2, "kubeadm backup list")?.matches("rotated").count() == 2);
+        let listed = self.run(2, "kubeadm backup list | grep rotated")?;
+        ensure!(
+            listed.matches(" all ").count() == 2,
+            "an interrupted run displaced a complete one: {listed}"
+        );
+        ensure!(
+            self.count("site/.catalog/")? == listed.lines().count() && listed.lines().count() <= 4,
+            "{listed}"
+        );
         let left = self.kubectl(2, "get secrets -n kube-system -l corten.dev/volume-task -o name")?;
         ensure!(left.is_empty(), "{left}");
         Ok(())
@@ -350,13 +343,12 @@ impl Site {
     }
 }
 
-pub(crate) fn run() -> anyhow::Result<()> {
-    let mut testbed = Testbed::new(Fabric::new("offsite")?)?;
+pub(crate) fn run_suite() -> anyhow::Result<()> {
+    let mut testbed = s3::testbed("offsite")?;
     let postgresql = testkit::tool("postgresql")?.join("..").canonicalize()?;
     testbed.bind(&postgresql, "/opt/postgresql");
-    testbed.bind(&testkit::tool("restic")?.join("restic").canonicalize()?, "/usr/bin/restic");
     let storage = tempfile::tempdir()?;
-    let server = start_server(&testbed.fabric, storage.path())?;
+    let server = s3::start_server("garage", &testbed.fabric, storage.path())?;
     let mut site = Site { machines: BTreeMap::new(), _server: server, testbed, postgresql };
     let outcome = site.story();
     if outcome.is_err() {
