@@ -7,6 +7,9 @@ use api::json::Fields;
 use api::schema::Shape;
 use serde_json::{Map, Value};
 
+/// The error for a field in the metadata of a claim's template.
+pub(crate) const CANNOT_BE_SET: &str = "cannot be set";
+
 /// Names that stand for an optional struct in every built-in type that has a struct or a map of that name.
 /// Such a field is set even if it is empty, as `emptyDir: {}` and `labelSelector: {}` are.
 static OPTIONAL_STRUCTS: LazyLock<HashSet<String>> = LazyLock::new(|| {

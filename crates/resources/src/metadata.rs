@@ -299,7 +299,7 @@ pub(crate) fn claim_template(meta: &Value, path: &Path<'_>, errors: &mut ErrorLi
         if !is_zero && name != "labels" && name != "annotations" {
             errors.push(FieldError::forbidden(
                 &path.child(if name == "uid" { "uID" } else { name }),
-                "cannot be set",
+                crate::fields::CANNOT_BE_SET,
             ));
         }
     }

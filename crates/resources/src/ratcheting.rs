@@ -1,6 +1,6 @@
-//! Validation of updates, with ratcheting: an IP address, regular expression or CEL expression that was
-//! stored before validation became strict may stay, so that its object can still be changed and
-//! finalized.
+//! Validation of updates, with ratcheting: an IP address, a regular expression, a CEL expression or a field of
+//! a claim's template that was stored before validation became strict may stay, so that its object can still be
+//! changed and finalized.
 
 use std::collections::HashSet;
 
@@ -20,6 +20,8 @@ pub fn validate_update(strategy: &dyn Strategy, part: Part<'_>, new: &Object, ol
     };
     let is_strict = |error: &FieldError| {
         names::is_strict_address_rule(&error.detail)
+            || is_of_claim_template(error)
+            || error.field.starts_with("status.resourceClaimStatuses")
             || ["error parsing regexp", "compilation failed"].iter().any(|rule| error.detail.contains(rule))
     };
     let mut errors = validate(new);
@@ -29,6 +31,17 @@ pub fn validate_update(strategy: &dyn Strategy, part: Part<'_>, new: &Object, ol
         errors.retain(|error| !is_strict(error) || !stored.contains(&error.value));
     }
     errors
+}
+
+/// Drops the errors of a new object that its controller has copied from a stored template.
+pub fn forgive_inherited(object: &Object, errors: &mut ErrorList) {
+    if !errors.is_empty() && object.owner_references().any(|owner| owner.controller) {
+        errors.retain(|error| !is_of_claim_template(error));
+    }
+}
+
+fn is_of_claim_template(error: &FieldError) -> bool {
+    error.detail == crate::fields::CANNOT_BE_SET || error.field.contains(".volumeClaimTemplate.metadata.")
 }
 
 #[cfg(test)]
@@ -42,6 +55,29 @@ mod tests {
         let peers: Value = cidrs.iter().map(|cidr| json!({"ipBlock": {"cidr": cidr}})).collect();
         Object::from_value(json!({"spec": {"podSelector": {}, "ingress": [{"from": peers}]}}))
             .expect("an object")
+    }
+
+    #[test]
+    fn a_stored_claim_template_with_a_name_keeps_working() {
+        let catalogue = Catalogue::built_in();
+        let strategy = &*catalogue.find("", "v1", "podtemplates").expect("built in").strategy;
+        let template = |metadata: Value, owners: Value| {
+            let volume = json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"metadata": metadata}}});
+            let object =
+                json!({"metadata": {"ownerReferences": owners}, "template": {"spec": {"volumes": [volume]}}});
+            Object::from_value(object).expect("an object")
+        };
+        let count = |errors: ErrorList| errors.iter().filter(|error| is_of_claim_template(error)).count();
+        let (clean, named) = (template(json!({}), json!([])), template(json!({"name": "a"}), json!([])));
+        assert_eq!(count(validate_update(strategy, Part::Main, &named, &clean)), 1);
+        assert_eq!(count(validate_update(strategy, Part::Main, &named, &named)), 0);
+        for (is_controller, expected) in [(false, 1), (true, 0)] {
+            let owner = json!({"apiVersion": "v1", "kind": "A", "name": "a", "uid": "u", "controller": is_controller});
+            let made = template(json!({"name": "a"}), json!([owner]));
+            let mut errors = strategy.validate(&made);
+            forgive_inherited(&made, &mut errors);
+            assert_eq!(count(errors), expected);
+        }
     }
 
     #[test]

@@ -160,6 +160,7 @@ pub(super) fn validate(kind: &Descriptor, object: &Object) -> ErrorList {
     let mut errors = metadata::validate(kind, object);
     errors.extend(kind.strategy.validate(object));
     errors.extend(kind.strategy.validate_create(object));
+    resources::ratcheting::forgive_inherited(object, &mut errors);
     errors
 }
 
