@@ -1,9 +1,10 @@
-//! Checks of the repository itself: crate and module dependencies, field names and the manual.
+//! Checks of the repository itself: crate and module dependencies, field names, Corten's own keys and the manual.
 
 mod dependencies;
 mod field_names;
 mod imports;
 mod manual;
+mod own_keys;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -36,6 +36,7 @@ use super::pod_tolerations::PodTolerationRestriction;
 use super::pod_topology_labels::PodTopologyLabels;
 use super::policy::{MutatingPolicies, ValidatingPolicies};
 use super::priority::Priority;
+use super::reserved::ReservedNames;
 use super::runtime_class::RuntimeClass;
 use super::service_account::ServiceAccount;
 use super::storage_protection::StorageObjectInUseProtection;
@@ -59,7 +60,7 @@ enum Behind {
 use Behind::{Gated, Registry};
 
 /// The number of Corten's own plugins, which always run and come first in the chain.
-pub(super) const OWN_PLUGINS: usize = 3;
+pub(super) const OWN_PLUGINS: usize = 4;
 const QUOTA: &str = "ResourceQuota";
 const IMAGE_POLICY: &str = "ImagePolicyWebhook";
 
@@ -301,13 +302,17 @@ impl Choice {
             Registry | Gated => None,
         });
         let always: [Box<dyn Plugin>; OWN_PLUGINS] = [
+            Box::new(ReservedNames::new(dependencies.cache(), dependencies.authorizer())),
             Box::new(Requester),
             Box::new(DeviceAdminAccess::new(dependencies.cache())),
             Box::new(VolumeRestore::new(dependencies.cache(), dependencies.authorizer())),
         ];
         always
             .into_iter()
-            .zip(["CertificateRequester", "DeviceAdminAccess", "VolumeRestore"].map(PluginMetrics::new))
+            .zip(
+                ["ReservedNames", "CertificateRequester", "DeviceAdminAccess", "VolumeRestore"]
+                    .map(PluginMetrics::new),
+            )
             .chain(made)
             .collect()
     }
