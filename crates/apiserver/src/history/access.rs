@@ -4,6 +4,7 @@
 //! namespace of the same name had another UID, and may have had other users.
 
 use api::{FieldSelector, Status};
+use jiff::SignedDuration;
 use store::{RangeRequest, StoreError};
 
 use super::erasure::NAMESPACES;
@@ -15,6 +16,9 @@ use crate::filters::authz::Authorizer;
 use crate::request::{Address, RequestAttributes};
 use crate::storage::stored::store_failed;
 use crate::storage::watch_cache::{self, WatchCache};
+
+/// How far back a node may read: upstream's compaction interval.
+const NODE_REACH: SignedDuration = SignedDuration::from_mins(5);
 
 /// A user who reads the past.
 pub(crate) struct Reader<'a> {
@@ -40,6 +44,9 @@ impl Reader<'_> {
         let too_old = |oldest: u64, why: &str| {
             Status::expired(format!("too old resource version: {revision} ({oldest}): {why}"))
         };
+        if let Some(first) = self.first_of_node(address, attributes, revision).await? {
+            return Err(too_old(first, "a node may read only the last minutes"));
+        }
         // A Namespace was created no later than it last changed.
         let namespace = self.cache.resource("", "namespaces").get("", namespace_of(attributes));
         if namespace.is_none_or(|namespace| revision < namespace.revision) {
@@ -61,6 +68,27 @@ impl Reader<'_> {
             Some(first) if revision < first => Err(too_old(first, "the past of an object was erased")),
             _ => Ok(()),
         }
+    }
+
+    /// The oldest revision at which a node may read a Secret or a ConfigMap, if `revision` is older.
+    async fn first_of_node(
+        &self,
+        address: &Address,
+        attributes: &RequestAttributes,
+        revision: u64,
+    ) -> Result<Option<u64>, Status> {
+        let (group, resource) = &address.kind.storage;
+        if self.user.node().is_none()
+            || !(group.is_empty() && ["secrets", "configmaps"].contains(&&**resource))
+        {
+            return Ok(None);
+        }
+        let current = self.cache.resource(group, resource).get(&address.namespace, &attributes.name);
+        if current.is_some_and(|current| current.revision <= revision) {
+            return Ok(None);
+        }
+        let first = self.history.revisions.find(self.history.clock.now() - NODE_REACH).await;
+        Ok(first.map_err(|error| store_failed(&error))?.filter(|first| revision < *first))
     }
 
     /// Authorizes the resource request that a request for a history path stands for.

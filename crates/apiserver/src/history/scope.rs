@@ -45,6 +45,12 @@ impl Scope {
         kinds: Vec<Arc<Descriptor>>,
         reader: &Reader<'_>,
     ) -> Result<Self, Status> {
+        if reader.user.node().is_some() {
+            // A node may list the Secrets of its Pods, whose past belongs to earlier Pods.
+            let why = "a node may not read the history";
+            audit::authorized(false, why);
+            return Err(any_resource(query).forbidden(reader.user, why));
+        }
         if [&query.namespace, &query.name].iter().any(|part| part.contains(['/', '%'])) {
             return Err(Status::bad_request("namespace and name may not contain '/' or '%'"));
         }
