@@ -13,6 +13,7 @@
 mod cluster;
 mod commands;
 mod faults;
+mod full_disk;
 mod host;
 mod manifests;
 mod networking;

@@ -73,7 +73,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
     let listeners = Listeners::bind(flags.listen(), tls, &startup, flags.request_timeout, &shell.shutdown)?;
     let address = listeners.address;
 
-    let backend = StorageBackend::open(flags, address.port(), shell, &startup.peers).await?;
+    let backend = StorageBackend::open((flags, options), address.port(), shell, &startup.peers).await?;
     let (store, history) = storage(&backend, flags, options, shell).await?;
     let cache = watch_cache::start(Arc::clone(&store), shell.shutdown.clone())
         .await
@@ -142,7 +142,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
         .await?;
     history.start_maintenance(Arc::clone(&cache), shell.shutdown.clone()).await;
     crate::health_checks::register(shell);
-    startup.open(Arc::new(router.with_options(options)));
+    startup.open(Arc::new(router.with_options(options)), bootstrap::cluster_id(&cache).await?);
     Ok(Running { address, serving: listeners.serving().await?, store: backend.store(), audit })
 }
 
@@ -175,10 +175,9 @@ async fn start_controllers(
     crd::start(api_service, shell.shutdown.clone());
     let authentication = Authentication::read(flags)?;
     let reconciler = options.endpoint_reconciler_type;
-    let bootstrap =
-        bootstrap::run(api_service, endpoint, reconciler, &authentication, shell.shutdown.clone());
+    let bootstrap = bootstrap::run(api_service, endpoint, reconciler, authentication, shell.shutdown.clone());
     bootstrap.await.context("cannot create the cluster's bootstrap objects")?;
-    legacy_token_tracking::start(api_service, shell.shutdown.clone()).await?;
+    legacy_token_tracking::start(api_service, shell.shutdown.clone());
     if let Err(error) = aggregation::register_local(api_service).await {
         tracing::warn!(%error, "cannot register the local APIServices; will retry");
     }

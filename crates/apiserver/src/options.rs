@@ -1,6 +1,7 @@
 //! Flags that tune a running API server. They are apart from [`crate::flags::Flags`], whose fields are
 //! fixed since its release.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api::duration::parse_flag;
@@ -10,7 +11,8 @@ use crate::storage::flags::parse_size;
 /// Upstream's default.
 pub(crate) const DEFAULT_TOLERATION_SECONDS: i64 = 300;
 
-/// Shutdown, load balancing, token lifetimes, default tolerations, the store quota and retained Secrets.
+/// Shutdown, load balancing, token lifetimes, default tolerations, the store's quota and creation, and
+/// retained Secrets.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ServerOptions {
     /// Time for which requests are still served after SIGTERM, while /readyz fails, so that a load
@@ -44,6 +46,14 @@ pub struct ServerOptions {
     /// limit. By default, about a quarter of the memory that this server may use.
     #[arg(long, value_parser = parse_size, value_name = "QUANTITY", help_heading = "Storage")]
     pub(crate) store_quota: Option<u64>,
+    /// Create a new store in an empty --data-dir only while this file exists. Without the flag, an empty
+    /// directory always gets a new store.
+    #[arg(long, value_name = "FILE", help_heading = "Storage")]
+    pub(crate) store_bootstrap_file: Option<PathBuf>,
+    /// File with the URLs of the cluster's API servers, one on each line. A server that has no store and may
+    /// not create one joins through them.
+    #[arg(long, value_name = "FILE", help_heading = "Storage")]
+    pub(crate) store_join_file: Option<PathBuf>,
     /// Keep changed and deleted Secrets for --history-user-retention, so that undo can restore them. It
     /// has no effect unless Secrets are encrypted at rest.
     #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set, help_heading = "Storage")]
@@ -69,6 +79,8 @@ impl Default for ServerOptions {
             default_not_ready_toleration_seconds: DEFAULT_TOLERATION_SECONDS,
             default_unreachable_toleration_seconds: DEFAULT_TOLERATION_SECONDS,
             store_quota: None,
+            store_bootstrap_file: None,
+            store_join_file: None,
             history_secrets: false,
         }
     }

@@ -86,6 +86,25 @@ pub async fn keep(client: &Client, file: &Path) {
     }
 }
 
+/// Records the API server's [cluster ID](crate::cluster_id) in `file`, unless that exists. An API server of
+/// release 0.2 or earlier has none.
+///
+/// # Errors
+/// The server does not answer, or the file cannot be read or written.
+pub async fn record_cluster(client: &Client, file: &Path) -> std::io::Result<()> {
+    if file.try_exists()? {
+        return Ok(());
+    }
+    let request = http::Request::get("/version").body(tonic::body::Body::empty());
+    let response = client.service().oneshot(request.map_err(std::io::Error::other)?).await;
+    let response = response.map_err(std::io::Error::other)?;
+    if !response.status().is_success() {
+        return Err(std::io::Error::other(format!("the API server answered {}", response.status())));
+    }
+    let Some(id) = response.headers().get(crate::cluster_id::HEADER) else { return Ok(()) };
+    atomic_file::replace_shared(file, &[id.as_bytes(), b"\n"].concat(), 0o644)
+}
+
 /// Writes the `current` servers to `file`, and keeps those that it had as former ones.
 ///
 /// # Errors

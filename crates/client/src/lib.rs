@@ -1,15 +1,16 @@
 //! gRPC client of the API server: verbs, watches, informers, leader
 //! election, events.
 //!
-//! Layers, lowest first: `decode`, `field_set`, `material`, `proxy`, `relist`, `revocation`, `server_list`,
-//! `status`, `tasks`, `checkpoint`, `metrics`, `trust`, `transport`, `session`, `kubeconfig`, `verbs`,
-//! `delegated_auth`, `events`, `leader_election`, `members`, `reflector`, `subscription`, `informer`,
-//! `membership`, `failover`.
+//! Layers, lowest first: `cluster_id`, `decode`, `field_set`, `material`, `proxy`, `relist`, `revocation`,
+//! `server_list`, `status`, `tasks`, `checkpoint`, `metrics`, `trust`, `transport`, `session`,
+//! `kubeconfig`, `verbs`, `delegated_auth`, `events`, `leader_election`, `members`, `reflector`,
+//! `subscription`, `informer`, `membership`, `failover`.
 //!
 //! It knows neither the store nor any concrete kind's rules. Start reading in
 //! [`verbs`] for single requests, and in [`informer`] for what control loops use.
 
 pub mod checkpoint;
+pub mod cluster_id;
 pub mod decode;
 mod delegated_auth;
 pub mod events;

@@ -55,7 +55,7 @@ impl Session {
     pub fn channel(&self) -> Result<Channel, InvalidUri> {
         let file = self.servers_file.clone();
         let others = move || file.as_deref().map(crate::server_list::read).unwrap_or_default();
-        Ok(channel(self.server.parse()?, others, self.files(), self.route.clone(), Selection::Ready))
+        Ok(channel(self.server.parse()?, others, self.files(), self.route.clone(), self.selection()))
     }
 
     /// Opens a connection to `server`, with failover, for a caller that speaks HTTP itself.
@@ -83,7 +83,16 @@ impl Session {
         protocols: &'static [&'static [u8]],
     ) -> std::io::Result<(Connection, Uri)> {
         let dialer = Dialer { files: self.files(), route: self.route.clone(), protocols };
-        dialer.connect_any(server, others, Selection::Ready).await
+        dialer.connect_any(server, others, self.selection()).await
+    }
+
+    /// The file with the [ID of this node's cluster](crate::cluster_id).
+    pub(crate) fn cluster_file(&self) -> Option<PathBuf> {
+        self.servers_file.as_deref().map(crate::cluster_id::beside)
+    }
+
+    fn selection(&self) -> Selection {
+        Selection::Ready { cluster_file: self.cluster_file() }
     }
 }
 

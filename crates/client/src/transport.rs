@@ -1,6 +1,7 @@
 //! TLS connections to API servers, with failover and reconnection. Certificate files are read for
 //! every connection. Plaintext gRPC is limited to loopback, where `kubectl proxy` listens.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::ServiceExt as _;
 
+use crate::cluster_id;
 use crate::material::Material;
 use crate::proxy::Route;
 use crate::trust::Trust;
@@ -125,13 +127,14 @@ pub fn grpc_channel_among(
 }
 
 /// How one of several servers is chosen.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone)]
 pub(crate) enum Selection {
     /// The first that accepts a connection.
     Reachable,
     /// The first whose `/readyz` passes. An API server that loses its quorum closes its
-    /// connections, and this keeps its clients from coming back.
-    Ready,
+    /// connections, and this keeps its clients from coming back. The check also fails on a server of
+    /// another cluster than the one in the file.
+    Ready { cluster_file: Option<PathBuf> },
 }
 
 pub(crate) fn channel(
@@ -144,7 +147,7 @@ pub(crate) fn channel(
     let endpoint = endpoint(first.clone());
     let dialer = Dialer { files, route, protocols: GRPC_PROTOCOLS };
     let connector = tower::service_fn(move |_: Uri| {
-        let (dialer, first, others) = (dialer.clone(), first.clone(), others());
+        let (dialer, first, others, selection) = (dialer.clone(), first.clone(), others(), selection.clone());
         async move {
             dialer
                 .connect_any(&first, others, selection)
@@ -181,10 +184,13 @@ impl Dialer {
         selection: Selection,
     ) -> std::io::Result<(Connection, Uri)> {
         // A list of one names the only API server, perhaps by another address than `first`.
-        let checks_readiness = selection == Selection::Ready && servers.len() > 1;
+        let checks_readiness = servers.len() > 1;
         servers.retain(|server| server.authority() != first.authority());
         servers.insert(0, first.clone());
-        if checks_readiness && let Some(ready) = self.first_ready(&servers).await {
+        if checks_readiness
+            && let Selection::Ready { cluster_file } = &selection
+            && let Some(ready) = self.first_ready(&servers, cluster_file.as_deref()).await
+        {
             servers.swap(0, ready);
         }
         let attempts = servers.iter().zip(0..).map(|(server, rank)| {
@@ -204,12 +210,12 @@ impl Dialer {
     }
 
     /// The index of the first server to report ready.
-    async fn first_ready(&self, servers: &[Uri]) -> Option<usize> {
+    async fn first_ready(&self, servers: &[Uri], cluster_file: Option<&Path>) -> Option<usize> {
         let checks = servers.iter().enumerate().zip(0..).map(|((index, server), rank)| {
             Box::pin(async move {
                 tokio::time::sleep(HEAD_START * rank).await;
                 Self { protocols: GRPC_PROTOCOLS, ..self.clone() }
-                    .check_ready(server.clone())
+                    .check_ready(server.clone(), cluster_file)
                     .await
                     .map(|()| index)
             })
@@ -218,13 +224,16 @@ impl Dialer {
         ready.ok()?.ok().map(|(index, _)| index)
     }
 
-    async fn check_ready(self, server: Uri) -> std::io::Result<()> {
+    async fn check_ready(self, server: Uri, cluster_file: Option<&Path>) -> std::io::Result<()> {
         let mut stream = Some(TokioIo::new(self.connect(&server).await?.stream));
         let connector = tower::service_fn(move |_: Uri| {
             std::future::ready(stream.take().ok_or_else(|| other("the connection was closed")))
         });
         let channel = Endpoint::from(server).connect_with_connector_lazy(connector);
-        let request = http::Request::get("/readyz").body(tonic::body::Body::empty()).map_err(other)?;
+        let mut request = http::Request::get("/readyz").body(tonic::body::Body::empty()).map_err(other)?;
+        if let Some(id) = cluster_file.map(cluster_id::read).transpose()?.flatten() {
+            request.headers_mut().insert(cluster_id::HEADER, id);
+        }
         let status = channel.oneshot(request).await.map_err(other)?.status();
         // 401 and 403 say nothing about readiness.
         if status.is_server_error() { Err(other(status.to_string())) } else { Ok(()) }

@@ -1,6 +1,7 @@
 //! One request each: get, list, create, update, patch, delete, typed and
 //! untyped. Nothing is retried here; a caller knows whether it may.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use wire::objects::{self as pb, Target};
 use wire::verdicts::verdicts_client::VerdictsClient;
 
 use crate::checkpoint::Checkpoint;
+use crate::cluster_id;
 use crate::material::Material;
 use crate::metrics::observed;
 use crate::relist::Relists;
@@ -38,19 +40,20 @@ pub struct Client {
     service: InterceptedService<Channel, Credentials>,
     manager: std::sync::Arc<str>,
     channel: Channel,
-    token: Option<Material>,
+    credentials: Credentials,
     pub(crate) relists: Relists,
     session: Arc<Session>,
     timeout: Option<Duration>,
     pub(crate) checkpoint: Option<Checkpoint>,
 }
 
-/// Puts the bearer token on each request.
+/// Puts the bearer token and the node's cluster ID on each request.
 #[derive(Clone)]
 pub struct Credentials {
     token: Option<Material>,
     /// The headers that impersonate a user.
     impersonation: Arc<[(AsciiMetadataKey, AsciiMetadataValue)]>,
+    cluster_file: Option<Arc<Path>>,
 }
 
 impl Interceptor for Credentials {
@@ -63,6 +66,14 @@ impl Interceptor for Credentials {
             })?;
             value.set_sensitive(true);
             request.metadata_mut().insert("authorization", value);
+        }
+        if let Some(file) = &self.cluster_file {
+            let unreadable = |error: String| tonic::Status::unavailable(format!("the cluster ID: {error}"));
+            if let Some(id) = cluster_id::read(file).map_err(|error| unreadable(error.to_string()))? {
+                let id = AsciiMetadataValue::try_from(id.as_bytes())
+                    .map_err(|error| unreadable(error.to_string()))?;
+                request.metadata_mut().insert(cluster_id::HEADER, id);
+            }
         }
         for (name, value) in &*self.impersonation {
             request.metadata_mut().append(name.clone(), value.clone());
@@ -191,7 +202,11 @@ impl Client {
             let key = AsciiMetadataKey::from_bytes(name.as_bytes()).map_err(|_| no_header())?;
             impersonation.push((key, value.parse().map_err(|_| no_header())?));
         }
-        let credentials = Credentials { token: session.token.clone(), impersonation: impersonation.into() };
+        let credentials = Credentials {
+            token: session.token.clone(),
+            impersonation: impersonation.into(),
+            cluster_file: session.cluster_file().map(Arc::from),
+        };
         Ok(Self::over(Arc::new(session.clone()), channel, credentials, manager))
     }
 
@@ -202,8 +217,7 @@ impl Client {
             .max_encoding_message_size(MAX_MESSAGE);
         let node = NodeClient::with_interceptor(channel.clone(), credentials.clone())
             .max_decoding_message_size(MAX_MESSAGE);
-        let token = credentials.token.clone();
-        let service = InterceptedService::new(channel.clone(), credentials);
+        let service = InterceptedService::new(channel.clone(), credentials.clone());
         Self {
             host: session.server.trim_start_matches("https://").into(),
             objects,
@@ -211,12 +225,21 @@ impl Client {
             service,
             manager: manager.into(),
             channel,
-            token,
+            credentials,
             relists: Relists::new(),
             session,
             timeout: None,
             checkpoint: None,
         }
+    }
+
+    /// A new client that sends the [cluster ID](crate::cluster_id) in `file`, for a session without a list
+    /// of API servers.
+    #[must_use]
+    pub fn with_cluster_file(self, file: &Path) -> Self {
+        let credentials = Credentials { cluster_file: Some(file.into()), ..self.credentials };
+        let new = Self::over(self.session, self.channel, credentials, &self.manager);
+        Self { timeout: self.timeout, checkpoint: self.checkpoint, ..new }
     }
 
     /// Limits the time of each verb. Watches and the lists of reflectors have no limit.
@@ -231,7 +254,11 @@ impl Client {
     /// # Errors
     /// As [`Self::new`].
     pub fn with_new_connection(&self) -> Result<Self, Status> {
-        Ok(Self { timeout: self.timeout, ..Self::new(&self.session, &self.manager)? })
+        let Self { session, channel, .. } = Self::new(&self.session, &self.manager)?;
+        Ok(Self {
+            timeout: self.timeout,
+            ..Self::over(session, channel, self.credentials.clone(), &self.manager)
+        })
     }
 
     /// Not an `async fn`, whose future would hold the request twice.
@@ -252,7 +279,7 @@ impl Client {
     pub fn impersonating(&self, user: &str) -> Result<Self, Status> {
         let value = user.parse().map_err(|_| Status::bad_request(format!("cannot impersonate {user:?}")))?;
         let impersonation = [(AsciiMetadataKey::from_static("impersonate-user"), value)].into();
-        let credentials = Credentials { token: self.token.clone(), impersonation };
+        let credentials = Credentials { impersonation, ..self.credentials.clone() };
         Ok(Self {
             relists: self.relists.clone(),
             session: Arc::new(Session {

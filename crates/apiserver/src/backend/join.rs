@@ -1,31 +1,103 @@
-//! Joins an existing Raft cluster as a new member, from an empty data directory.
+//! Decides what an empty data directory becomes: a new member of an existing Raft cluster, a new cluster,
+//! or an error.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
-use client::{ClientFiles, grpc_channel};
+use anyhow::{Context as _, anyhow, bail};
+use client::{ClientFiles, cluster_id, grpc_channel};
+use http::HeaderValue;
 use store::{Identity, Peer};
+use tonic::codegen::InterceptedService;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
 use tonic::transport::Channel;
 use wire::etcd::etcdserverpb as pb;
 use wire::etcd::etcdserverpb::cluster_client::ClusterClient;
 
+use crate::options::ServerOptions;
+
 /// How long the others may take to answer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Whether a data directory has never been used.
-fn is_unused(dir: &Path) -> bool {
-    !["identity", "state", "raft"].iter().any(|name| dir.join(name).exists())
+/// Whether `path` is a directory with entries.
+pub(super) fn has_entries(path: &Path) -> anyhow::Result<bool> {
+    match std::fs::read_dir(path) {
+        Ok(mut entries) => Ok(entries.next().is_some()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+    }
 }
 
-/// Joins through `server`, unless the member knows already who it is.
-pub(super) async fn ensure(server: &str, config: &store::Config, files: ClientFiles) -> anyhow::Result<()> {
-    if !is_unused(&config.data_dir) {
+fn exists(path: &Path) -> anyhow::Result<bool> {
+    path.try_exists().with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Whether a data directory holds nothing of a member.
+fn is_unused(dir: &Path) -> anyhow::Result<bool> {
+    Ok(!(exists(&dir.join("identity"))?
+        || has_entries(&dir.join("state"))?
+        || has_entries(&dir.join("raft"))?))
+}
+
+/// Returns when the store may be opened. An empty directory joins through `server` or the servers in
+/// `--store-join-file`, unless it may start a new cluster.
+pub(super) async fn prepare(
+    server: Option<&str>,
+    options: &ServerOptions,
+    config: &store::Config,
+    files: &ClientFiles,
+) -> anyhow::Result<()> {
+    if !is_unused(&config.data_dir)? {
+        return Ok(());
+    }
+    if server.is_none() && options.store_bootstrap_file.as_deref().map_or(Ok(true), exists)? {
+        return Ok(());
+    }
+    let listed =
+        options.store_join_file.as_deref().map(client::failover::current_servers).unwrap_or_default();
+    let listed = listed.iter().filter_map(|url| url.strip_prefix("https://"));
+    let others = listed.filter(|address| *address != config.address && Some(*address) != server);
+    let record = options.store_join_file.as_deref().map(cluster_id::beside);
+    let cluster = record.as_deref().map(cluster_id::read).transpose()?.flatten();
+    let mut failure = None;
+    for address in server.into_iter().chain(others) {
+        match ensure(address, config, files.clone(), cluster.as_ref()).await {
+            Ok(()) => return Ok(()),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    let missing = format!("there is no store in {}", config.data_dir.display());
+    Err(match failure {
+        Some(error) => error.context(format!("{missing}, and no other member admits this host")),
+        None => anyhow!(
+            "{missing}, and an empty cluster must not take its place. If its disk is not mounted, mount it. If \
+             the store is lost, restore a backup: kubeadm restore"
+        ),
+    })
+}
+
+/// Joins through `server`, unless the member knows already who it is. A server of another `cluster` refuses.
+pub(super) async fn ensure(
+    server: &str,
+    config: &store::Config,
+    files: ClientFiles,
+    cluster: Option<&HeaderValue>,
+) -> anyhow::Result<()> {
+    if !is_unused(&config.data_dir)? {
         return Ok(());
     }
     let channel = grpc_channel(&format!("https://{server}"), files)
         .with_context(|| format!("--store-join {server:?}"))?;
-    let asking = ask(ClusterClient::new(channel), config);
+    let id = cluster.map(|id| AsciiMetadataValue::try_from(id.as_bytes())).transpose()?;
+    let name_cluster = move |mut request: tonic::Request<()>| {
+        if let Some(id) = &id {
+            request.metadata_mut().insert(cluster_id::HEADER, id.clone());
+        }
+        Ok(request)
+    };
+    let asking = ask(ClusterClient::with_interceptor(channel, name_cluster), config);
     let Ok(answer) = tokio::time::timeout(PATIENCE, asking).await else {
         bail!("cannot join the store at {server}: timed out after {} seconds", PATIENCE.as_secs())
     };
@@ -34,7 +106,10 @@ pub(super) async fn ensure(server: &str, config: &store::Config, files: ClientFi
     identity.write(&config.data_dir).context("cannot save the member identity")
 }
 
-async fn ask(mut cluster: ClusterClient<Channel>, config: &store::Config) -> anyhow::Result<Identity> {
+async fn ask(
+    mut cluster: ClusterClient<InterceptedService<Channel, impl Interceptor>>,
+    config: &store::Config,
+) -> anyhow::Result<Identity> {
     let known = cluster.member_list(pb::MemberListRequest { linearizable: true }).await?.into_inner();
     let url = format!("https://{}@{}", config.name, config.address);
     let own = format!("https://{}", config.address);

@@ -27,11 +27,13 @@ use daemon::{Clock, Shell, Shutdown, tasks};
 use store::transport::{Connect, GrpcTransport};
 use store::{Embedded, External, Peer, Store};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use wire::raft::raft_transport_server::RaftTransportServer;
 
 use crate::bootstrap::Servers;
 use crate::egress::Kubelets;
 use crate::flags::{Flags, given};
+use crate::options::ServerOptions;
 use crate::service::ApiService;
 use crate::storage::quota::StoreQuota;
 use crate::storage::watch_cache::WatchCache;
@@ -60,7 +62,7 @@ pub(crate) enum StorageBackend {
 impl StorageBackend {
     /// Opens it. Members that are needed for a majority are talked to through `peers`.
     pub(crate) async fn open(
-        flags: &Flags,
+        (flags, options): (&Flags, &ServerOptions),
         port: u16,
         shell: &Shell,
         peers: &PeerService,
@@ -68,17 +70,7 @@ impl StorageBackend {
         if !flags.store.etcd_servers.is_empty() {
             return external(flags, Arc::clone(&shell.clock)).await;
         }
-        let mut config = store::Config::new(&flags.data_dir);
-        let budget = crate::memory::buffer_budget();
-        // The watch cache serves reads, so sled caches only for compaction and history.
-        config.page_cache = (budget as u64 / 2).min(32 << 20);
-        config.recent_events = config.recent_events.min(budget / 4);
-        config.history = flags.history;
-        config.history_max_size = flags.store.history_max_size - flags.store.user_history_size();
-        config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);
-        config.address =
-            SocketAddr::new(flags.store.store_advertise_address.unwrap_or(flags.advertise_address), port)
-                .to_string();
+        let mut config = store_config(flags, port);
         let membership =
             Membership::load(&config, peer_files(flags), membership::KeyFiles::of(flags), shell)?;
         peers.serve_reports(Arc::clone(&membership));
@@ -89,23 +81,14 @@ impl StorageBackend {
                 joined = membership.rejoin(&config, flags.store.store_member_name.is_some()) => joined?,
             }
         }
-        config.cluster = membership.new_cluster_id().await;
-        if let Some(server) = &flags.store.store_join {
-            ensure!(given(&flags.client_ca_file).is_some(), "--store-join needs --client-ca-file");
-            join::ensure(server, &config, peer_files(flags)).await?;
-        }
-        let (dial, port_needed) = (connect(flags), Arc::clone(&peers.port_needed));
-        let connect: Connect = Arc::new(move |peer| {
-            // Replaying the log can add a peer while the store opens. It replies on its own connection.
-            port_needed.notify_one();
-            dial(peer)
-        });
-        let transport = Arc::new(GrpcTransport::new(&[], &connect));
-        peers.serve_members(RaftTransportServer::new(transport.service()));
-        let opened = Embedded::open_grpc(config, Arc::clone(&shell.clock), transport).await;
-        let embedded = Arc::new(
-            opened.with_context(|| format!("cannot open the store in {}", flags.data_dir.display()))?,
+        let server = flags.store.store_join.as_deref();
+        ensure!(
+            server.is_none() || given(&flags.client_ca_file).is_some(),
+            "--store-join needs --client-ca-file"
         );
+        config.cluster = membership.new_cluster_id().await?;
+        join::prepare(server, options, &config, &peer_files(flags)).await?;
+        let embedded = open_member(config, flags, &membership, shell, peers).await?;
         if !embedded.members().list.iter().map(|member| member.id).eq([embedded.status().member]) {
             peers.port_needed.notify_one();
         }
@@ -212,6 +195,50 @@ impl StorageBackend {
             (status.leader == status.member && !addresses.is_empty()).then_some(addresses)
         })
     }
+}
+
+fn store_config(flags: &Flags, port: u16) -> store::Config {
+    let mut config = store::Config::new(&flags.data_dir);
+    let budget = crate::memory::buffer_budget();
+    // The watch cache serves reads, so sled caches only for compaction and history.
+    config.page_cache = (budget as u64 / 2).min(32 << 20);
+    config.recent_events = config.recent_events.min(budget / 4);
+    config.history = flags.history;
+    config.history_max_size = flags.store.history_max_size - flags.store.user_history_size();
+    config.name = flags.store.store_member_name.clone().unwrap_or_else(own_name);
+    let address = flags.store.store_advertise_address.unwrap_or(flags.advertise_address);
+    config.address = SocketAddr::new(address, port).to_string();
+    config
+}
+
+/// Opens the store. It exchanges no Raft message before it is known not to be the copy of a running member.
+async fn open_member(
+    config: store::Config,
+    flags: &Flags,
+    membership: &Arc<Membership>,
+    shell: &Shell,
+    peers: &PeerService,
+) -> anyhow::Result<Arc<Embedded>> {
+    let (is_unique, checked) = watch::channel(false);
+    let (dial, port_needed) = (connect(flags), Arc::clone(&peers.port_needed));
+    let connect: Connect = Arc::new(move |peer| {
+        // Replaying the log can add a peer while the store opens. It replies on its own connection.
+        port_needed.notify_one();
+        let (mut checked, dialing) = (checked.clone(), dial(peer));
+        Box::pin(async move {
+            checked.wait_for(|is_unique| *is_unique).await.map(drop)?;
+            dialing.await
+        })
+    });
+    let transport = Arc::new(GrpcTransport::new(&[], &connect));
+    let service = RaftTransportServer::new(transport.service());
+    let opened = Embedded::open_grpc(config, Arc::clone(&shell.clock), transport).await;
+    let embedded =
+        opened.with_context(|| format!("cannot open the store in {}", flags.data_dir.display()))?;
+    membership.check_unique(&embedded).await?;
+    is_unique.send_replace(true);
+    peers.serve_members(service);
+    Ok(Arc::new(embedded))
 }
 
 /// Ends the server when its store fails, so that it is started again.

@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use api::{Object, Reason};
+use api::Object;
 use resources::Part;
 use serde_json::{Map, Value, json};
 
-use super::{ApiService, create};
+use super::{ApiService, ensure};
 use crate::flags::{Flags, given};
 use crate::registry::UpdateOptions;
 use crate::request::{Address, Caller};
@@ -54,10 +54,7 @@ impl Authentication {
     pub(super) async fn publish(&self, api_service: &ApiService) -> anyhow::Result<()> {
         let failed = || format!("cannot publish the ConfigMap {NAMESPACE}/{NAME}");
         let map = json!({"metadata": {"name": NAME, "namespace": NAMESPACE}, "data": self.data});
-        match create(api_service, "", "configmaps", NAMESPACE, &map).await {
-            Err(status) if status.reason == Reason::AlreadyExists => {}
-            other => return other.with_context(failed),
-        }
+        ensure(api_service, "", "configmaps", NAMESPACE, &map).await?;
         let kind = api_service.registry().kinds().find("", "v1", "configmaps").with_context(failed)?;
         let address = Address { kind, namespace: NAMESPACE.to_owned(), name: NAME.to_owned() };
         let transform = |current: &Object| {

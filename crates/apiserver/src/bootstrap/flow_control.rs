@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use api::{Object, Reason, Status};
 use daemon::{Shutdown, tasks};
 use resources::Part;
@@ -32,9 +33,8 @@ pub async fn start(
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {
     let flow = Following { control: Arc::clone(control), api_service: Arc::clone(api_service) };
-    flow.ensure().await.map_err(|status| {
-        anyhow::anyhow!("cannot create the default FlowSchemas and priority levels: {status}")
-    })?;
+    let created = flow.ensure().await.context("cannot create the default FlowSchemas and priority levels");
+    super::or_later(api_service, created)?;
     flow.digest().await;
     tasks::spawn("flow-control", async move { flow.run(shutdown).await });
     Ok(())

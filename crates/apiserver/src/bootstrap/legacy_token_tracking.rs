@@ -19,14 +19,15 @@ const NAMESPACE: &str = "kube-system";
 /// So many uses may wait to be noted.
 const WAITING: usize = 128;
 
-/// Notes uses from now on.
-///
-/// # Errors
-/// What says so cannot be written.
-pub(crate) async fn start(api_service: &Arc<ApiService>, shutdown: Shutdown) -> anyhow::Result<()> {
+/// Creates the ConfigMap that says since when uses are recorded.
+pub(super) async fn ensure(api_service: &ApiService) -> anyhow::Result<()> {
     let map =
         json!({"metadata": {"name": SINCE, "namespace": NAMESPACE}, "data": {"since": today(api_service)}});
-    super::ensure(api_service, "", "configmaps", NAMESPACE, &map).await?;
+    super::ensure(api_service, "", "configmaps", NAMESPACE, &map).await
+}
+
+/// Records uses from now on.
+pub(crate) fn start(api_service: &Arc<ApiService>, shutdown: Shutdown) {
     let (uses, mut used) = mpsc::channel::<Used>(WAITING);
     api_service.authenticator().tokens().tell(uses);
     let api_service = Arc::clone(api_service);
@@ -42,7 +43,6 @@ pub(crate) async fn start(api_service: &Arc<ApiService>, shutdown: Shutdown) -> 
             }
         }
     });
-    Ok(())
 }
 
 fn today(api_service: &ApiService) -> String {

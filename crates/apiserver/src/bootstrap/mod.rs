@@ -17,15 +17,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use api::{Object, Reason, Status};
 use daemon::{Shutdown, tasks};
+use http::HeaderValue;
 use ipnet::IpNet;
 use resources::Part;
 use serde_json::{Value, json};
 
+use crate::admission::startup::with_built_in_plugins_only;
 use crate::options::EndpointReconciler;
 use crate::registry::{CreateOptions, FieldValidation, MediaType, UpdateOptions};
 use crate::request::{Address, Caller, Target};
 use crate::service::{ApiService, Body};
-use crate::storage::watch_cache::Selected;
+use crate::storage::watch_cache::{Selected, WatchCache};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 const PRIORITY_CLASSES: [(&str, i64, &str); 2] = [
@@ -72,8 +74,48 @@ pub(crate) async fn run(
     api_service: &Arc<ApiService>,
     endpoint: Endpoint,
     reconciler: EndpointReconciler,
-    authentication: &Authentication,
+    authentication: Authentication,
     shutdown: Shutdown,
+) -> anyhow::Result<()> {
+    let created = create_objects(api_service, &endpoint, reconciler, &authentication).await;
+    let mut is_complete = or_later(api_service, created)?;
+    let api_service = Arc::clone(api_service);
+    tasks::spawn("own-endpoints", async move {
+        loop {
+            tokio::select! {
+                () = shutdown.begun() => return,
+                () = tokio::time::sleep(ENDPOINTS_EVERY) => {}
+            }
+            if !is_complete {
+                let creating = create_objects(&api_service, &endpoint, reconciler, &authentication);
+                let created = with_built_in_plugins_only(creating).await;
+                is_complete = created.inspect_err(log_postponed).is_ok();
+            } else if let Err(error) = publish_endpoints(&api_service, &endpoint, reconciler).await {
+                tracing::warn!(error = format!("{error:#}"), "cannot publish the API server's endpoints");
+            }
+            if let Err(error) = handover::reconcile(&api_service).await {
+                tracing::warn!(error = format!("{error:#}"), "cannot hand a Service over to its Pods");
+            }
+        }
+    });
+    Ok(())
+}
+
+/// The ID by which nodes [know their cluster](client::cluster_id): the UID of an object that every release has
+/// created, that nobody can delete, and that a migration does not replace.
+pub(crate) async fn cluster_id(cache: &WatchCache) -> anyhow::Result<Option<HeaderValue>> {
+    let find = || cache.resource("scheduling.k8s.io", "priorityclasses").get("", "system-cluster-critical");
+    if find().is_none() {
+        cache.refreshed().await.context("cannot read the cluster ID")?;
+    }
+    Ok(find().and_then(|class| HeaderValue::from_str(class.uid()).ok()))
+}
+
+async fn create_objects(
+    api_service: &ApiService,
+    endpoint: &Endpoint,
+    reconciler: EndpointReconciler,
+    authentication: &Authentication,
 ) -> anyhow::Result<()> {
     for name in NAMESPACES {
         ensure(api_service, "", "namespaces", "", &json!({"metadata": {"name": name}})).await?;
@@ -85,24 +127,26 @@ pub(crate) async fn run(
         ensure(api_service, "scheduling.k8s.io", "priorityclasses", "", &class).await?;
     }
     ensure_ranges(api_service, &endpoint.ranges).await?;
-    ensure(api_service, "", "services", "default", &own_service(&endpoint)).await?;
-    publish_endpoints(api_service, &endpoint, reconciler).await?;
-    let api_service = Arc::clone(api_service);
-    tasks::spawn("own-endpoints", async move {
-        loop {
-            tokio::select! {
-                () = shutdown.begun() => return,
-                () = tokio::time::sleep(ENDPOINTS_EVERY) => {}
-            }
-            if let Err(error) = publish_endpoints(&api_service, &endpoint, reconciler).await {
-                tracing::warn!(error = format!("{error:#}"), "cannot publish the API server's endpoints");
-            }
-            if let Err(error) = handover::reconcile(&api_service).await {
-                tracing::warn!(error = format!("{error:#}"), "cannot hand a Service over to its Pods");
-            }
-        }
-    });
-    Ok(())
+    ensure(api_service, "", "services", "default", &own_service(endpoint)).await?;
+    publish_endpoints(api_service, endpoint, reconciler).await?;
+    legacy_token_tracking::ensure(api_service).await
+}
+
+/// Whether writes of the start have succeeded. If the store failed them, as on a full disk, an existing cluster
+/// still serves reads, and the caller repeats them later.
+fn or_later(api_service: &ApiService, written: anyhow::Result<()>) -> anyhow::Result<bool> {
+    let Err(error) = written else { return Ok(true) };
+    let is_of_store = error.downcast_ref::<Status>().is_some_and(|status| status.code >= 500);
+    let services = api_service.registry().cache().resource("", "services");
+    if !is_of_store || services.get("default", "kubernetes").is_none() {
+        return Err(error);
+    }
+    log_postponed(&error);
+    Ok(false)
+}
+
+fn log_postponed(error: &anyhow::Error) {
+    tracing::warn!(error = format!("{error:#}"), "cannot update the cluster's bootstrap objects; will retry");
 }
 
 /// Makes an object if it is absent.
@@ -116,13 +160,16 @@ pub(crate) async fn ensure(
     namespace: &str,
     object: &Value,
 ) -> anyhow::Result<()> {
+    let objects = api_service.registry().cache().resource(group, resource);
+    if objects.get(namespace, name_of(object)).is_some() {
+        return Ok(());
+    }
     match create(api_service, group, resource, namespace, object).await {
         Ok(()) => Ok(()),
         Err(status) if status.reason == Reason::AlreadyExists => Ok(()),
         // A service that is there holds its address.
         Err(status) if status.reason == Reason::Invalid && resource == "services" => {
-            let found =
-                api_service.registry().cache().resource(group, resource).get(namespace, name_of(object));
+            let found = objects.get(namespace, name_of(object));
             found.map(drop).ok_or(status).context("cannot create the Service default/kubernetes")
         }
         Err(status) => Err(status).with_context(|| format!("cannot create {resource} {:?}", name_of(object))),

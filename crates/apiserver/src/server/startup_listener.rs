@@ -3,14 +3,15 @@
 //! A member needs its peers before it can read the store, so a server with peers opens the port early.
 //! Raft messages and members' reports pass at once; other requests wait until the server is ready.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::Status;
+use client::cluster_id;
 use client::membership::REPORT_PATH;
 use daemon::Shutdown;
 use daemon::server::{Peer, Service};
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::sync::watch;
@@ -25,20 +26,32 @@ use crate::request::body::{HttpResponse, RequestBody};
 const RAFT: &str = "/corten.raft.v1.RaftTransport/";
 /// How long others wait for the server to stand.
 const PATIENCE: Duration = Duration::from_secs(30);
+const OTHER_CLUSTER: &str = "this API server belongs to another cluster than the client's node, which keeps its \
+    Pods. Restore the node's cluster; or, to move the node into this one, delete its file cluster-id, which is \
+    in /var/cache/kubernetes or in the kubelet's directory";
 
 /// What stands behind the port.
 pub(crate) struct StartupListener {
     pub(crate) peers: PeerService,
     front: watch::Sender<Option<Arc<Router>>>,
+    /// The ID by which nodes know this cluster.
+    cluster_id: OnceLock<HeaderValue>,
 }
 
 impl StartupListener {
     pub(crate) fn new(shutdown: Shutdown) -> Arc<Self> {
-        Arc::new(Self { peers: PeerService::new(shutdown), front: watch::Sender::new(None) })
+        Arc::new(Self {
+            peers: PeerService::new(shutdown),
+            front: watch::Sender::new(None),
+            cluster_id: OnceLock::new(),
+        })
     }
 
     /// Lets everybody in.
-    pub(crate) fn open(&self, front: Arc<Router>) {
+    pub(crate) fn open(&self, front: Arc<Router>, cluster_id: Option<HeaderValue>) {
+        if let Some(id) = cluster_id {
+            self.cluster_id.get_or_init(|| id);
+        }
         self.front.send_replace(Some(front));
         self.peers.port_needed.notify_one();
     }
@@ -115,6 +128,11 @@ impl Service for StartupListener {
             peer.drain();
             return Box::pin(unavailable(request, &Status::unavailable("the API server is starting"))).await;
         };
+        let own = self.cluster_id.get();
+        if own.zip(request.headers().get(cluster_id::HEADER)).is_some_and(|(own, wanted)| own != wanted) {
+            peer.go_away();
+            return Box::pin(unavailable(request, &Status::unavailable(OTHER_CLUSTER))).await;
+        }
         if let Some(health) = self.peers.health()
             && !works_without_quorum(request.uri().path())
             && let Err(status) = health.admit(&peer, is_watch(request.uri())).await
@@ -122,6 +140,11 @@ impl Service for StartupListener {
             return Box::pin(unavailable(request, &status)).await;
         }
         // On the heap: a request is deep enough on the stack.
-        Box::pin(front.answer(request, peer)).await
+        let is_version = request.uri().path() == "/version";
+        let mut response = Box::pin(front.answer(request, peer)).await;
+        if let Some(own) = own.filter(|_| is_version) {
+            response.headers_mut().insert(cluster_id::HEADER, own.clone());
+        }
+        response
     }
 }

@@ -5,6 +5,7 @@
 //! could come from any holder of a serving certificate, such as a kubelet at a former member's address.
 //! So a successor that hears from a predecessor sends its own report before it responds.
 
+mod duplicate;
 mod keys;
 mod node_deletion;
 mod rejoin;
@@ -30,11 +31,14 @@ use store::{Embedded, MemberId, Members, Role};
 use tokio::time::Instant;
 
 pub(super) use self::keys::KeyFiles;
+use super::join::has_entries;
 use crate::storage::quota::StoreQuota;
 use crate::storage::watch_cache::WatchCache;
 
 const PROBE_PERIOD: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member that knows no leader for this long, while this one does, is cut off from Raft.
+const CUT_OFF: Duration = Duration::from_secs(5);
 /// How long watchers get to receive their 410 before a superseded server stops.
 const EXPIRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -64,9 +68,17 @@ struct Probe {
     /// Its last known store quota, which still applies while it restarts.
     quota: u64,
     failing_since: Option<Instant>,
+    /// Since when its open store has known no leader, while this member's has.
+    leaderless_since: Option<Instant>,
 }
 
 impl Probe {
+    /// A member that is cut off adds no fault tolerance, although it answers probes.
+    fn is_cut_off(&mut self, lacks_leader: bool) -> bool {
+        self.leaderless_since = lacks_leader.then(|| self.leaderless_since.unwrap_or_else(Instant::now));
+        self.leaderless_since.is_some_and(|since| since.elapsed() >= CUT_OFF)
+    }
+
     /// One failure does not make a member that has answered unreachable.
     fn record(&mut self, health: Option<MemberHealth>) {
         let is_confirmed = self.failing_since.is_some() || self.health == MemberHealth::Unknown;
@@ -98,6 +110,8 @@ pub(super) struct Membership {
     is_superseded: AtomicBool,
     /// Begins when this process learns of a successor.
     met_successor: Shutdown,
+    has_logged_removal: AtomicBool,
+    shutdown: Shutdown,
 }
 
 impl Membership {
@@ -110,6 +124,7 @@ impl Membership {
     ) -> anyhow::Result<Arc<Self>> {
         let dir = &config.data_dir;
         membership::finish_swap(dir).context("cannot move the restored store into place")?;
+        duplicate::refuse_if_marked(dir)?;
         let saved = match MemberFile::read(dir) {
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 tracing::warn!(%error, file = MemberFile::NAME, "ignoring a damaged file of the store");
@@ -135,6 +150,8 @@ impl Membership {
             cache: OnceLock::new(),
             quota: OnceLock::new(),
             met_successor: Shutdown::new(),
+            has_logged_removal: AtomicBool::new(false),
+            shutdown: shell.shutdown.clone(),
         });
         tasks::spawn("store-succession", Arc::clone(&this).stop_for_successor(shell.shutdown.clone()));
         Ok(this)
@@ -146,11 +163,17 @@ impl Membership {
     }
 
     /// The cluster ID for a store that has none yet; 0 lets the store choose.
-    pub(super) async fn new_cluster_id(&self) -> u64 {
+    pub(super) async fn new_cluster_id(&self) -> anyhow::Result<u64> {
         // The store deletes the request to recover, so the file must have it first.
         self.save_or_warn().await;
+        let replays_log =
+            !has_entries(&self.data_dir.join("state"))? && has_entries(&self.data_dir.join("raft"))?;
         let file = self.file.lock();
-        if file.is_founding { store::successor_id(file.cluster.id, rand::random()) } else { 0 }
+        Ok(match (file.is_founding, replays_log) {
+            (true, _) => store::successor_id(file.cluster.id, rand::random()),
+            (false, true) => file.cluster.id,
+            (false, false) => 0,
+        })
     }
 
     /// Follows the opened store, probes its members and publishes their health, until shutdown.
@@ -295,12 +318,15 @@ impl Membership {
     async fn probe(&self, own: &Report, address: &str, member: Option<MemberId>) {
         let answer = membership::exchange(address, &self.files, own, PROBE_TIMEOUT).await;
         let Some(id) = member else { return };
+        let mut lacks_leader = false;
         let (health, host) = match answer {
             Ok(Answer::EarlierRelease) => (Some(MemberHealth::Healthy), Some(MemberHost::default())),
             // Member 0 is still opening its store, which can take long.
             Ok(Answer::Report(other))
                 if other.cluster.id == own.cluster.id && [0, id].contains(&other.member) =>
             {
+                self.check_own_entry(own, &other).await;
+                lacks_leader = other.member != 0 && other.leader == 0 && own.leader != 0;
                 (Some(health_with(other.leader)), other.hosts.get(&other.member).cloned())
             }
             Ok(Answer::Report(_)) | Err(_) => (None, None),
@@ -309,7 +335,8 @@ impl Membership {
         let probe = probes.entry(id).or_default();
         probe.quota = host.as_ref().and_then(|host| host.quota).unwrap_or(probe.quota);
         probe.host = host.or_else(|| probe.host.take());
-        probe.record(health);
+        let is_cut_off = probe.is_cut_off(lacks_leader);
+        probe.record(health.filter(|_| !is_cut_off));
     }
 
     /// Stops the server when it meets a successor. Its next start joins that cluster.
@@ -377,4 +404,18 @@ fn export(report: &Report) {
     }
     VOTERS.with([]).set(signed(report.cluster.voters().count()));
     FAULT_TOLERANCE.with([]).set(report.fault_tolerance().map_or(-1, signed));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_is_cut_off_once_it_has_missed_an_election() {
+        let mut probe = Probe::default();
+        assert!(!probe.is_cut_off(true));
+        tokio::time::advance(CUT_OFF).await;
+        assert!(probe.is_cut_off(true));
+        assert!(!probe.is_cut_off(false) && !probe.is_cut_off(true));
+    }
 }

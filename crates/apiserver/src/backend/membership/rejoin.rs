@@ -65,7 +65,7 @@ impl Membership {
         let mut outcome = Err(anyhow!("no other member is known"));
         for member in &members {
             outcome = match self.check_keys(&member.address).await {
-                Ok(()) => join::ensure(&member.address, config, self.files.clone()).await,
+                Ok(()) => join::ensure(&member.address, config, self.files.clone(), None).await,
                 refused => refused,
             };
             if outcome.is_ok() {
