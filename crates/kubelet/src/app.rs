@@ -1,5 +1,6 @@
 //! Wires the kubelet's components together and runs them.
 
+mod cluster;
 mod topology;
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -22,15 +23,15 @@ use container_runtime::runtime::etc_files::Dns;
 use container_runtime::runtime::handlers::Handlers;
 use container_runtime::runtime::{self, Runtime};
 use daemon::shell::Shell;
+use tokio::sync::mpsc::Receiver;
 
-use crate::cluster::api_server::ApiServer;
-use crate::cluster::standalone::Standalone;
 use crate::cluster::{Cluster, PodChange, Source};
 use crate::command_line::{CommandLine, Tuning};
 use crate::flags::{Flags, SwapBehavior};
 use crate::host::thresholds::Threshold;
 use crate::metrics::Metrics;
 use crate::network::{self, Network};
+use crate::node::duplicate::Uniqueness;
 use crate::node::eviction::{self, EvictionManager};
 use crate::node::{self, shutdown};
 use crate::plugin_manager::{self, Registrar, Registrars};
@@ -76,7 +77,7 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
     let name = flags.node_name();
     let addresses = if flags.node_ip.is_empty() { machine_info::addresses() } else { flags.node_ip.clone() };
     let checkpoint = Checkpoint::open_or_remove(&flags.root_dir, tuning.offline_boot)?;
-    let cluster = cluster(&flags, &name, checkpoint.clone())?;
+    let cluster = cluster::connect(&flags, &name, checkpoint.clone())?;
 
     let Some(containerd) = connect(&flags, &shell).await else { return Ok(()) };
     let cgroups = cgroups(&flags, &tuning)?;
@@ -90,6 +91,8 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
     let thresholds = thresholds(&flags, &images)?;
     let version = containerd.version().await?;
     let identity = node::Identity::of(&flags, &name, &addresses, version, thresholds.clone())?;
+    let identity = identity.with_tuning(&tuning);
+    let unique = Uniqueness::check(&identity, &flags.root_dir, Arc::clone(&cluster), shell.shutdown.clone())?;
     let machine = machine(&flags, &cgroups, handlers.config());
     let allocations = allocations(&flags, &name, &identity, &cgroups, machine.confinement)?;
     follow_node(cluster.as_ref(), Arc::clone(&allocations));
@@ -128,14 +131,15 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
     let shutdown = tokio::sync::watch::Sender::new(false);
     let (pressure, devices) = (evictor.conditions(), plugins.devices.counts());
     let signs = node::NodeSignals { pressure, devices, shutdown: shutdown.subscribe() };
+    let from_api = sources::after(unique.clone().wait(tuning.offline_boot), cluster.watch_pods());
     let mut tasks = vec![
-        daemon::tasks::spawn("pods", Arc::clone(&pods).run(sources(&flags, &name, cluster.as_ref()))),
+        daemon::tasks::spawn("pods", Arc::clone(&pods).run(sources(&flags, &name, from_api))),
         daemon::tasks::spawn("plugins", plugins.follow(&flags.root_dir)),
         daemon::tasks::spawn("volumes", sweep(pods.tools().volumes.clone())),
         daemon::tasks::spawn("assignments", serve_pod_resources(Arc::clone(&pods), flags.root_dir.clone())),
         daemon::tasks::spawn("cri", server::cri::serve(Arc::clone(&figures), network.clone())),
         daemon::tasks::spawn("eviction", evictor.run()),
-        daemon::tasks::spawn("trash", trash),
+        daemon::tasks::spawn("trash", unique.clone().then(trash)),
         daemon::tasks::spawn("images", collector.run()),
         daemon::tasks::spawn("shares", Arc::clone(&pods).share_processors()),
         daemon::tasks::spawn("cpu-state", publish_cpu_state(Arc::clone(&pods), flags.root_dir.clone())),
@@ -144,8 +148,8 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
         daemon::tasks::spawn("oom", node::oom::follow(name, cluster)),
     ];
     if flags.kubeconfig.is_some() {
-        let node = node::Reporter::new(identity.with_tuning(&tuning), network, Arc::clone(&pods), signs);
-        tasks.push(daemon::tasks::spawn("node", node.run()));
+        let node = node::Reporter::new(identity, network, Arc::clone(&pods), signs);
+        tasks.push(daemon::tasks::spawn("node", unique.then(node.run())));
     } else {
         let network = network.with_uplink(&pods.tools().addresses);
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
@@ -413,29 +417,13 @@ async fn serve_pod_resources(pods: Arc<PodManager>, root: PathBuf) {
     }
 }
 
-/// The API server, or its absence.
-fn cluster(flags: &Flags, name: &str, checkpoint: Option<Checkpoint>) -> anyhow::Result<Arc<dyn Cluster>> {
-    let Some(kubeconfig) = &flags.kubeconfig else { return Ok(Arc::new(Standalone)) };
-    let session = client::kubeconfig::Session::from_file(kubeconfig)
-        .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
-    let client =
-        client::Client::new(&session, "kubelet").map_err(|status| anyhow::anyhow!(status.message))?;
-    daemon::tasks::spawn("certificate", crate::client_certificate::report_expiry(kubeconfig.clone()));
-    if let Some(file) = session.servers_file {
-        let client = client.clone();
-        let keeping = async move { client::failover::keep(&client, &file).await };
-        daemon::tasks::spawn("api-servers", keeping);
-    }
-    Ok(Arc::new(ApiServer::new(client.with_checkpoint(checkpoint), name)))
-}
-
 /// Where pods come from.
-fn sources(flags: &Flags, name: &str, cluster: &dyn Cluster) -> tokio::sync::mpsc::Receiver<PodChange> {
+fn sources(flags: &Flags, name: &str, from_api: Receiver<PodChange>) -> Receiver<PodChange> {
     let files = match &flags.pod_manifest_path {
         Some(path) => sources::files::watch(path.clone(), name),
         None => crate::cluster::empty_source(Source::Files),
     };
-    sources::merge(vec![files, cluster.watch_pods()])
+    sources::merge(vec![files, from_api])
 }
 
 /// Waits until containerd answers: it may start after us, or again while we

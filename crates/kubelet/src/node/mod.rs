@@ -2,6 +2,7 @@
 //! [`eviction`] and [`shutdown`].
 
 mod cloud_provider;
+pub(crate) mod duplicate;
 pub mod eviction;
 mod heartbeat;
 pub mod oom;

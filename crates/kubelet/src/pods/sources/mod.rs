@@ -25,5 +25,20 @@ pub fn merge(sources: Vec<mpsc::Receiver<PodChange>>) -> mpsc::Receiver<PodChang
     merged
 }
 
+/// Holds back the changes of `source` until `gate` has returned.
+pub(crate) fn after(
+    gate: impl Future<Output = ()> + Send + 'static,
+    mut source: mpsc::Receiver<PodChange>,
+) -> mpsc::Receiver<PodChange> {
+    let (sender, delayed) = mpsc::channel(64);
+    daemon::tasks::spawn("pod-source", async move {
+        gate.await;
+        while let Some(change) = source.recv().await
+            && sender.send(change).await.is_ok()
+        {}
+    });
+    delayed
+}
+
 #[doc(hidden)]
 pub use crate::released::in_pods_sources::*;
