@@ -33,6 +33,8 @@ pub(crate) struct Status {
     pub(crate) built_in_cidrs: Vec<String>,
     /// Ranges that overlap this node's pod CIDRs, and that a CNI plugin uses on other nodes.
     pub(crate) foreign_cidrs: Vec<String>,
+    /// The Nodes that claim those ranges.
+    pub(crate) foreign_nodes: Vec<String>,
 }
 
 #[derive(Clone, Debug)]

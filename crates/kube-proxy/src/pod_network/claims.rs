@@ -26,12 +26,17 @@ pub(super) fn built_in(own: &Peer, peers: &[Peer]) -> Vec<String> {
     IpNet::aggregate(&cidrs).iter().map(IpNet::to_string).collect()
 }
 
-/// The ranges of other nodes' Pod IPs that overlap this node's pod CIDRs.
-pub(super) fn foreign(own: &Peer, nodes: &[Arc<Node>]) -> Vec<String> {
-    let others = nodes.iter().filter(|node| node.metadata.name.as_ref() != Some(&own.name));
-    let mut ranges = Vec::from_iter(others.flat_map(|node| foreign_pools(node)));
-    ranges.retain(|range| own.pod_cidrs.iter().any(|cidr| cidr.contains(range) || range.contains(cidr)));
-    IpNet::aggregate(&ranges).iter().map(IpNet::to_string).collect()
+/// The ranges of other nodes' Pod IPs that overlap this node's pod CIDRs, and the names of those nodes.
+pub(super) fn foreign(own: &Peer, nodes: &[Arc<Node>]) -> (Vec<String>, Vec<String>) {
+    let (mut ranges, mut names) = (Vec::new(), Vec::new());
+    for node in nodes.iter().filter(|node| node.metadata.name.as_ref() != Some(&own.name)) {
+        let mut pools = foreign_pools(node);
+        pools.retain(|range| own.pod_cidrs.iter().any(|cidr| cidr.contains(range) || range.contains(cidr)));
+        names.extend(node.metadata.name.clone().filter(|_| !pools.is_empty()));
+        ranges.append(&mut pools);
+    }
+    names.sort();
+    (IpNet::aggregate(&ranges).iter().map(IpNet::to_string).collect(), names)
 }
 
 /// The ranges in a Node's annotation. Kubelets publish none wider than /24 or /64.
@@ -64,7 +69,7 @@ mod tests {
         ];
         let peers = Vec::from_iter(nodes.iter().map(|node| Peer::of(node)));
         assert_eq!(built_in(&peers[0], &peers[1..]), ["10.244.1.0/31", "10.244.3.0/24", "10.244.5.0/31"]);
-        assert_eq!(foreign(&peers[1], &nodes), ["10.244.3.0/24"]);
-        assert!(foreign(&peers[2], &nodes).is_empty());
+        assert_eq!(foreign(&peers[1], &nodes), (vec!["10.244.3.0/24".to_owned()], vec!["1".to_owned()]));
+        assert_eq!(foreign(&peers[2], &nodes), Default::default());
     }
 }

@@ -50,7 +50,7 @@ impl PodNetworkController {
             let (own, peers) = self.members();
             self.update_status(|status| {
                 status.built_in_cidrs = claims::built_in(&own, &peers);
-                status.foreign_cidrs = claims::foreign(&own, &self.nodes.list());
+                (status.foreign_cidrs, status.foreign_nodes) = claims::foreign(&own, &self.nodes.list());
             });
             let (problems, public_key) = match self.backend.sync(&self.routes, &own, &peers).await {
                 Ok(SyncOutcome { unroutable, public_key }) => {

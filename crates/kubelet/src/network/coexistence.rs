@@ -17,6 +17,7 @@ use super::proxy_sync::ProxyStatus;
 /// The defaults of the plugins `host-local` and `bridge`.
 const HOST_LOCAL_DIRECTORY: &str = "/var/lib/cni/networks";
 const DEFAULT_BRIDGE: &str = "cni0";
+const MAX_NAMED_NODES: usize = 3;
 
 /// An address that a CNI plugin must not give to a new Pod.
 #[derive(Debug, thiserror::Error)]
@@ -25,8 +26,10 @@ pub(super) enum AddressConflict {
         "CNI network {network} assigned {address}, which Pod {pod} has; the next attempt asks for another"
     )]
     Pod { network: String, address: IpAddr, pod: String },
-    #[error("CNI network {network} assigned {address}, but the previous pod network still uses {range}")]
-    Range { network: String, address: IpAddr, range: IpNet },
+    #[error(
+        "CNI network {network} assigned {address}, but the previous pod network still uses {range}{nodes}"
+    )]
+    Range { network: String, address: IpAddr, range: IpNet, nodes: String },
 }
 
 /// Whether a configuration is ours, or that of Multus in front of ours.
@@ -71,6 +74,7 @@ pub(super) fn check_addresses(
     status: &ProxyStatus,
 ) -> Result<(), AddressConflict> {
     let taken = if is_built_in(network) { &status.foreign_cidrs } else { &status.built_in_cidrs };
+    let claimants = status.foreign_nodes.iter().filter(|_| is_built_in(network)).take(MAX_NAMED_NODES);
     for address in addresses.iter().copied() {
         let network = network.name.clone();
         if let Some(other) = others.iter().find(|other| other.addresses.contains(&address)) {
@@ -78,7 +82,8 @@ pub(super) fn check_addresses(
         }
         let mut ranges = taken.iter().filter_map(|text| text.parse::<IpNet>().ok());
         if let Some(range) = ranges.find(|range| range.contains(&address)) {
-            return Err(AddressConflict::Range { network, address, range });
+            let nodes = Vec::from_iter(claimants.map(|name| format!(", says the Node {name}"))).concat();
+            return Err(AddressConflict::Range { network, address, range, nodes });
         }
     }
     Ok(())

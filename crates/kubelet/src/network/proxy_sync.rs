@@ -54,6 +54,8 @@ pub(super) struct ProxyStatus {
     pub(super) built_in_cidrs: Vec<String>,
     /// Ranges that overlap this node's pod CIDRs, and that a CNI plugin uses on other nodes.
     pub(super) foreign_cidrs: Vec<String>,
+    /// The Nodes that claim those ranges.
+    pub(super) foreign_nodes: Vec<String>,
 }
 
 #[derive(Deserialize)]
