@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use super::blocking;
 use crate::cluster::{Cluster, EventMessage};
@@ -35,8 +36,9 @@ const VERSION: u64 = 1;
 const CHECK_PERIOD: Duration = Duration::from_secs(2);
 /// How often records are read while there is room.
 const SCAN_PERIOD: Duration = Duration::from_secs(60);
-/// The controller manager erases an entry when it expires. The kubelet does so this much later.
-const EXPIRY_GRACE: Duration = Duration::from_secs(3600);
+/// The controller manager erases an entry when it expires, or six hours later if it doubts the clock. The kubelet
+/// does so once it has seen the entry expired for this much running time, which no jump of the clock shortens.
+const EXPIRY_GRACE: Duration = Duration::from_hours(7);
 /// Bounds the Node's annotation. The controller manager's erasures make room for the rest.
 const MAX_REPORTED: usize = 100;
 
@@ -69,6 +71,8 @@ pub(crate) struct Trash {
     is_changed: AtomicBool,
     /// The devices on which files are being erased to make room.
     freeing: Mutex<BTreeSet<u64>>,
+    /// Since when each deletion has been seen expired, by device.
+    expired: Mutex<BTreeMap<u64, BTreeMap<String, Instant>>>,
     /// The deletions whose data is gone, by device, oldest first.
     erased: watch::Sender<BTreeMap<u64, Vec<String>>>,
 }
@@ -93,6 +97,7 @@ impl Trash {
             is_saved: AtomicBool::new(true),
             is_changed: AtomicBool::new(false),
             freeing: Mutex::default(),
+            expired: Mutex::default(),
             erased: watch::Sender::default(),
         })
     }
@@ -106,7 +111,7 @@ impl Trash {
             }
             let mut ticks = tokio::time::interval(CHECK_PERIOD);
             ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            let mut next_scan: Option<tokio::time::Instant> = None;
+            let mut next_scan: Option<Instant> = None;
             loop {
                 let now = ticks.tick().await;
                 let scans =
@@ -247,10 +252,10 @@ impl Trash {
                 tracing::warn!(volume = %task.volume, %error, "cannot erase a volume in the trash");
             }
         };
+        let overdue = self.overdue(disk, slots.iter().map(|(_, task)| task), now);
         for (slot, task) in &slots {
-            let overdue = Duration::try_from(now.duration_since(task.expires_at)).unwrap_or_default();
             // Erasing the slots before this one takes long enough for a newer deletion to replace it.
-            let is_expired = overdue > EXPIRY_GRACE && slot.task().as_ref() == Some(task);
+            let is_expired = overdue.contains(&task.deletion_id()) && slot.task().as_ref() == Some(task);
             // `free` resumes what a restart has interrupted.
             log(task, if is_expired { slot.remove() } else { slot.free() });
         }
@@ -273,6 +278,20 @@ impl Trash {
         self.erased.send_modify(|all| {
             all.insert(disk, erased);
         });
+    }
+
+    /// The deletions that have been expired for [`EXPIRY_GRACE`].
+    fn overdue<'a>(
+        &self,
+        disk: u64,
+        tasks: impl Iterator<Item = &'a Task>,
+        now: Timestamp,
+    ) -> BTreeSet<String> {
+        let mut expired = self.expired.lock();
+        let seen = expired.entry(disk).or_default();
+        let ids = tasks.filter(|task| task.expires_at < now).map(Task::deletion_id);
+        *seen = ids.map(|id| (id.clone(), seen.get(&id).copied().unwrap_or_else(Instant::now))).collect();
+        seen.iter().filter(|(_, since)| since.elapsed() >= EXPIRY_GRACE).map(|(id, _)| id.clone()).collect()
     }
 
     /// Keeps the Node's annotation current. It is repeated, because the Node may be registered anew.

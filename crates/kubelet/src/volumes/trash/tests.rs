@@ -62,7 +62,12 @@ async fn the_oldest_of_a_disk_give_way_also_after_a_restart() {
     trash.scan(0, &roots, Timestamp::UNIX_EPOCH, &|| kept() > 1);
     assert_eq!(trash.erased.borrow()[&0], ["pvc-2@1970-01-01T00:00:01Z", "pvc-3@1970-01-01T00:00:02Z"]);
     assert!(trash.perform(roots[1].clone(), task("pvc-2", "Restore", 0)).await.is_err());
-    trash.scan(0, &roots, Timestamp::from_second(4000).unwrap(), &|| false);
+    let future = Timestamp::from_second(20 * 86_400).unwrap();
+    trash.scan(0, &roots, future, &|| false);
+    assert_eq!(kept(), 1, "a jump of the clock erases nothing");
+    tokio::time::pause();
+    tokio::time::advance(super::EXPIRY_GRACE).await;
+    trash.scan(0, &roots, future, &|| false);
     assert_eq!(kept(), 0, "it expires without a controller");
 }
 

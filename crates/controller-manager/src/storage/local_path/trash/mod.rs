@@ -3,6 +3,7 @@
 //! One loop makes every decision about an entry and stores it before the node acts, so a restore and an
 //! expiry cannot both win. The entries are created in `cleanup.rs`.
 
+mod late_expiry;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim};
 use client::{Change, Informer};
-use component_rules::volume_trash::{ERASED, Entry, FEATURE, NAMESPACE, RESTORE_GRANT, entry_name};
+use component_rules::volume_trash::{ERASED, Entry, FEATURE, NAMESPACE, RESTORE_GRANT, State, entry_name};
 use reconcile::{Action, Controller, Plan, Reconciler, SyncContext};
 
 use super::{helper_pod, provision};
@@ -27,6 +28,7 @@ struct TrashKeeper {
     pods: Arc<Informer<Pod>>,
     nodes: Arc<Informer<Node>>,
     image: String,
+    late: late_expiry::LateExpiries,
 }
 
 pub(crate) fn start(context: &Context) -> Controller {
@@ -40,6 +42,7 @@ pub(crate) fn start(context: &Context) -> Controller {
         pods: Arc::clone(&pods),
         nodes: Arc::clone(&nodes),
         image: context.flags.local_path_helper_image.clone(),
+        late: late_expiry::LateExpiries::default(),
     };
     let by_node = Arc::clone(&entries);
     Controller::new(reconciler, 1)
@@ -98,7 +101,10 @@ impl Reconciler for TrashKeeper {
     type Observed = Result<plan::Observed, Action>;
 
     fn observe(&self, key: &ObjectKey) -> Option<Self::Observed> {
-        let map = self.entries.get_key(key)?;
+        let Some(map) = self.entries.get_key(key) else {
+            self.late.forget(&key.name);
+            return None;
+        };
         let entry = match Entry::read(&map) {
             Ok(entry) => entry,
             Err(why) => {
@@ -122,6 +128,11 @@ impl Reconciler for TrashKeeper {
 
     fn plan(&self, observed: &Self::Observed, sync_context: &SyncContext) -> Plan {
         match observed {
+            Ok(observed @ plan::Observed { map, entry, .. })
+                if entry.state == State::Kept && map.metadata.deletion_timestamp.is_none() =>
+            {
+                plan::plan(observed, self.late.time_for(&entry_name(entry.name()), entry, sync_context.now))
+            }
             Ok(observed) => plan::plan(observed, sync_context.now),
             Err(event) => Plan::of(vec![event.clone()]),
         }
