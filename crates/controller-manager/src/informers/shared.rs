@@ -53,6 +53,8 @@ pub(crate) const CLAIM_NAMESPACE: &str = "claim namespace";
 pub const ROOT_CA: &str = "kube-root-ca.crt";
 /// The public description of the cluster: its namespace and name.
 pub const CLUSTER_INFO: (&str, &str) = ("kube-public", "cluster-info");
+/// The namespace and the name of kubeadm's settings.
+pub(crate) const KUBEADM_CONFIG: (&str, &str) = ("kube-system", "kubeadm-config");
 
 /// The namespace of the leases by which nodes say that they live.
 const NODE_LEASES: &str = "kube-node-lease";
@@ -102,6 +104,7 @@ pub struct SharedInformers {
     stateful_sets: Shared<StatefulSet>,
     storage_classes: Shared<StorageClass>,
     token_tracking: Shared<ConfigMap>,
+    kubeadm_config: Shared<ConfigMap>,
     volume_attachments: Shared<VolumeAttachment>,
     volume_trash: Shared<ConfigMap>,
     volumes: Shared<PersistentVolume>,
@@ -279,6 +282,17 @@ impl SharedInformers {
             ..Scope::default()
         };
         self.of(&self.token_tracking, scope, vec![])
+    }
+
+    /// The ConfigMap with kubeadm's ClusterConfiguration.
+    pub(crate) fn kubeadm_config(&self) -> Arc<Informer<ConfigMap>> {
+        let (namespace, name) = KUBEADM_CONFIG;
+        let scope = Scope {
+            namespace: namespace.to_owned(),
+            fields: format!("metadata.name={name}"),
+            ..Scope::default()
+        };
+        self.of(&self.kubeadm_config, scope, vec![])
     }
 
     /// Bootstrap tokens.
@@ -608,6 +622,7 @@ impl SharedInformers {
             of(&self.stateful_sets),
             of(&self.storage_classes),
             of(&self.token_tracking),
+            of(&self.kubeadm_config),
             of(&self.volume_attachments),
             of(&self.volume_trash),
             of(&self.volumes),

@@ -2,6 +2,7 @@
 //! `pkg/controller/certificates/approver`).
 
 mod plan;
+mod server_names;
 #[cfg(test)]
 mod tests;
 
@@ -11,13 +12,14 @@ use std::sync::Arc;
 
 use api::ObjectKey;
 use api::types::certificates::v1::CertificateSigningRequest;
-use api::types::core::v1::{Endpoints, Node, Service};
+use api::types::core::v1::{ConfigMap, Endpoints, Node, Service};
 use client::Informer;
 use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
 use crate::auth::csr as requests;
 use crate::auth::csr::ParsedCsr;
 use crate::context::Context;
+use crate::informers::shared::KUBEADM_CONFIG;
 
 /// The loop's caches; its keys are requests.
 pub struct Approval {
@@ -25,6 +27,7 @@ pub struct Approval {
     nodes: Arc<Informer<Node>>,
     services: Arc<Informer<Service>>,
     endpoints: Arc<Informer<Endpoints>>,
+    kubeadm_config: Arc<Informer<ConfigMap>>,
 }
 
 /// The input of a plan.
@@ -41,6 +44,8 @@ pub struct Neighbours {
     own: Option<HashSet<IpAddr>>,
     /// The addresses of other nodes, of services, and of the API server.
     taken: HashSet<IpAddr>,
+    /// The names and addresses by which clients reach the API servers.
+    servers: server_names::ServerNames,
 }
 
 /// Builds the controller.
@@ -51,10 +56,13 @@ pub fn start(context: &Context) -> Controller {
         nodes: caches.nodes(),
         services: caches.services(),
         endpoints: caches.endpoints(),
+        kubeadm_config: caches.kubeadm_config(),
     };
     let (requests, nodes) = (Arc::clone(&reconciler.requests), Arc::clone(&reconciler.nodes));
     let (services, endpoints) = (Arc::clone(&reconciler.services), Arc::clone(&reconciler.endpoints));
-    Controller::new(reconciler, 5).own(&requests).reads(&nodes).reads(&services).reads(&endpoints)
+    let config = Arc::clone(&reconciler.kubeadm_config);
+    let controller = Controller::new(reconciler, 5).own(&requests);
+    controller.reads(&nodes).reads(&services).reads(&endpoints).reads(&config)
 }
 
 fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
@@ -64,7 +72,9 @@ fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
 
 impl Approval {
     fn neighbours(&self, node: &str) -> Neighbours {
-        let mut neighbours = Neighbours::default();
+        let config = self.kubeadm_config.get(KUBEADM_CONFIG.0, KUBEADM_CONFIG.1);
+        let servers = config.as_deref().map(server_names::ServerNames::of).unwrap_or_default();
+        let mut neighbours = Neighbours { servers, ..Neighbours::default() };
         for other in self.nodes.list() {
             if other.metadata.name.as_deref() == Some(node) {
                 neighbours.own = Some(addresses(&other).collect());

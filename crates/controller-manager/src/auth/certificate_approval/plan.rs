@@ -93,10 +93,13 @@ fn may_serve(request: &CertificateSigningRequest, asked: &ParsedCsr, neighbours:
         && request.spec.groups.iter().flatten().any(|group| group == requests::NODES);
     let is_free = |address: &IpAddr| {
         let is_known = neighbours.own.as_ref().is_none_or(|own| own.is_empty() || own.contains(address));
-        is_known && can_be_a_node(address) && !neighbours.taken.contains(address)
+        let is_taken =
+            neighbours.taken.contains(&address.to_canonical()) || neighbours.servers.has_address(*address);
+        is_known && can_be_a_node(address) && !is_taken
     };
     is_own
         && !is_reserved(node)
+        && !neighbours.servers.has_name(node)
         && asked.hosts.iter().all(|host| host == node)
         && asked.addresses.iter().all(is_free)
 }

@@ -82,11 +82,29 @@ fn serving_certificates_only_for_the_node_itself() {
     for address in ["127.0.0.1", "0.0.0.0", "224.0.0.1", "::1", "::ffff:127.0.0.1"] {
         assert!(!serving("n1", &["n1", address], own, &nobody), "{address}");
     }
-    let taken = Neighbours { own: None, taken: set(&["10.0.0.2"]) };
+    let taken = Neighbours { own: None, taken: set(&["10.0.0.2"]), ..Neighbours::default() };
     assert!(!serving("n1", &["10.0.0.2"], own, &taken), "somebody else's address");
-    let known = Neighbours { own: Some(set(&["10.0.0.1"])), taken: set(&["10.0.0.2"]) };
+    let known =
+        Neighbours { own: Some(set(&["10.0.0.1"])), taken: set(&["10.0.0.2"]), ..Neighbours::default() };
     assert!(serving("n1", &["n1", "10.0.0.1"], own, &known));
     assert!(!serving("n1", &["n1", "10.0.0.3"], own, &known), "an address that the node does not have");
+    let servers = |text: &str| {
+        let config =
+            serde_json::from_value(json!({"data": {"ClusterConfiguration": text}})).expect("a ConfigMap");
+        Neighbours { servers: super::server_names::ServerNames::of(&config), ..Neighbours::default() }
+    };
+    for (config, name, address, is_approved) in [
+        ("controlPlaneEndpoint: K8s.example:6443", "k8s.example", "10.0.0.1", false),
+        ("controlPlaneEndpoint: k8s.example:6443", "n1.example", "10.0.0.1", true),
+        ("controlPlaneEndpoint: '[fd00::9]:6443'", "n1", "fd00::9", false),
+        ("controlPlaneEndpoint: 10.0.0.9", "n1", "10.0.0.9", false),
+        ("apiServer: {certSANs: ['*.api.example']}", "eu.api.example", "10.0.0.1", false),
+        ("apiServer: {certSANs: [10.0.0.9]}", "n1", "::ffff:10.0.0.9", false),
+        ("apiServer: [", "n1", "10.0.0.1", false),
+    ] {
+        let approved = serving(name, &[name, address], &format!("system:node:{name}"), &servers(config));
+        assert_eq!(approved, is_approved, "{config}: {name}");
+    }
     for name in
         ["kubernetes", "kubernetes.default.svc", "localhost", "web.default.svc.cluster.local", "10.0.0.9"]
     {
