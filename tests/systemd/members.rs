@@ -2,6 +2,7 @@
 //! healthy cluster. The long ones run with `CORTEN_MEMBERS_SUITE=all`.
 
 mod health;
+mod identity;
 
 use std::collections::BTreeMap;
 
@@ -260,7 +261,11 @@ fn story(hosts: &mut Hosts) -> anyhow::Result<()> {
 
 #[test]
 fn there_is_never_a_second_cluster() -> anyhow::Result<()> {
-    let mut hosts = Hosts { machines: BTreeMap::new(), testbed: Testbed::new(Fabric::new("members")?)? };
+    tell("members", story)
+}
+
+fn tell(label: &str, story: fn(&mut Hosts) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let mut hosts = Hosts { machines: BTreeMap::new(), testbed: Testbed::new(Fabric::new(label)?)? };
     let outcome = story(&mut hosts);
     if outcome.is_err() {
         for host in hosts.machines.values() {

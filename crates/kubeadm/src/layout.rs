@@ -18,6 +18,8 @@ const RPM_DIRECTORY: &str = "/usr/libexec/corten";
 /// The kubelet's `CacheDirectory=`. It holds the list of API servers, because daemons
 /// with users of their own cannot enter the kubelet's directory.
 pub const SHARED_CACHE: &str = "/var/cache/kubernetes";
+/// The API server creates a store only while this file exists. A reboot removes it.
+pub(crate) const STORE_BOOTSTRAP_FILE: &str = "/run/corten-bootstrap-store";
 
 /// The directory that units name for the release of this kubeadm executable.
 fn programs_directory(kubeadm: &Path) -> &Path {

@@ -35,9 +35,11 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
     }
     let host = flags.host.host()?;
     let name = crate::host::node::installed_name(&host).unwrap_or_else(|_| "NAME".to_owned());
+    let mut is_duplicate = crate::host::node::is_duplicate(&host);
     match block_on(members::leave(&host)) {
         Ok(true) => say("[reset] This host's member was removed from the store"),
         Ok(false) => {}
+        Err(error) if error.is::<members::AnotherHost>() => is_duplicate = true,
         Err(error) => {
             say(&format!("[reset] WARNING: this host's member of the store was not removed: {error:#}"));
             say("[reset] If the cluster has other control planes, run there: kubeadm members remove NAME");
@@ -54,6 +56,10 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<()> {
         println!("  {description}: {}", path.display());
     }
     println!("  images in containerd, and kubeconfig files in home directories");
-    println!("\nIf the cluster has other hosts: kubectl delete node {name}");
+    if is_duplicate {
+        println!("\nThis host was a clone. Keep the Node {name}, which belongs to the original.");
+    } else {
+        println!("\nIf the cluster has other hosts: kubectl delete node {name}");
+    }
     Ok(())
 }

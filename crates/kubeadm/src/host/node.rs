@@ -1,16 +1,17 @@
 //! Installs the node daemons and waits until the Node is Ready.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use api::types::core::v1::Node;
-use client::Client;
+use client::{Client, cluster_id};
 
 use crate::cluster::daemons::Daemon;
 use crate::cluster::features::Feature;
 use crate::host::installation::Installation;
-use crate::host::{Host, installation, static_pods, systemd, units};
+use crate::host::{Host, SHARED_CACHE, installation, static_pods, systemd, units};
 use crate::os::files;
 use crate::pki::kubeconfigs::{self, Server};
 use crate::pki::{Folder, Pair, write_secret};
@@ -61,6 +62,18 @@ pub fn write_files(
         write_secret(&host.kubeconfig(file), &text)?;
     }
     Ok(())
+}
+
+/// Deletes the kubelet's record of its cluster, so that the node belongs to the next one that it reaches.
+pub(crate) fn forget_cluster(host: &Host) -> anyhow::Result<()> {
+    [Path::new(SHARED_CACHE), &host.kubelet]
+        .iter()
+        .try_for_each(|dir| files::remove(&dir.join(cluster_id::FILE)))
+}
+
+/// Whether a daemon has found this host to be the clone of a running one, whose name and store member it has.
+pub(crate) fn is_duplicate(host: &Host) -> bool {
+    [&host.data, &host.kubelet].iter().any(|dir| dir.join(cluster_id::DUPLICATE_FILE).exists())
 }
 
 /// The name under which this host is a node.

@@ -28,3 +28,8 @@ pub(crate) fn archive_path(path: &Path, mut time: Timestamp) -> anyhow::Result<P
         time = time.checked_add(SignedDuration::from_secs(1))?;
     }
 }
+
+/// Deletes a file, if it exists.
+pub(crate) fn remove(path: &Path) -> anyhow::Result<()> {
+    atomic_file::remove(path).with_context(|| format!("cannot remove {}", path.display()))
+}

@@ -12,7 +12,7 @@ mod roles;
 mod upload_certs;
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -36,6 +36,8 @@ use crate::host::preflight::{self, Role};
 use crate::host::progress::{self, Progress};
 use crate::host::{self, Host};
 use crate::host::{node, server_list, systemd};
+use crate::layout::STORE_BOOTSTRAP_FILE;
+use crate::os::files;
 
 pub(crate) use credentials::bare;
 pub use credentials::make as make_credentials;
@@ -103,7 +105,10 @@ impl Options {
     /// The control plane's daemons, the API server first, and those of the node, without optional features.
     #[must_use]
     pub fn daemons(&self, host: &Host) -> (Vec<Daemon>, Vec<Daemon>) {
-        let all = self.installation(host, &Setup { features: Features::new(), ..Setup::default() }).daemons();
+        let mut all =
+            self.installation(host, &Setup { features: Features::new(), ..Setup::default() }).daemons();
+        // The caller starts these itself, perhaps for a new cluster.
+        all.iter_mut().for_each(|daemon| daemon.flags.retain(|(flag, _)| flag != "store-bootstrap-file"));
         all.into_iter().partition(|daemon| !["kubelet", "kube-proxy"].contains(&daemon.name))
     }
 
@@ -212,7 +217,7 @@ pub async fn init_with(
     installation.check(&ExtraArgs::default().changed_by(&setup.extra_args)?)?;
     let progress = Progress::begin(host, &fixed)?;
     credentials::make(host, options, clock.now(), say)?;
-    start_control_plane(&installation, say).await?;
+    found_store(&installation, say).await?;
     let client = admin(host)?;
     say("[bootstrap-token] Configuring RBAC for TLS bootstrapping");
     roles::ensure(&client).await?;
@@ -333,6 +338,14 @@ async fn running_cluster(host: &Host) -> Option<String> {
     Cluster::from_config_map(&map).ok().map(|_| session.server)
 }
 
+/// Starts the control plane, and lets its API server create a store this once.
+async fn found_store(installation: &Installation, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let permit = Path::new(STORE_BOOTSTRAP_FILE);
+    files::write(permit, "", 0o600)?;
+    let started = start_control_plane(installation, say).await;
+    started.and(files::remove(permit))
+}
+
 pub(crate) async fn start_control_plane(
     installation: &Installation,
     say: &dyn Fn(&str),
@@ -340,6 +353,7 @@ pub(crate) async fn start_control_plane(
     say(&format!("[control-plane] Writing systemd units to {:?}", installation.host.units.display()));
     installation.warn_about_root(say);
     installation.stop_outdated()?;
+    node::forget_cluster(&installation.host)?;
     installation.write_units()?;
     for daemon in installation.control_plane.iter().flat_map(|plane| plane.daemons()) {
         say(&format!("[control-plane] Starting {}", daemon.name));

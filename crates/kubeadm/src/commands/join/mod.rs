@@ -155,6 +155,7 @@ async fn install_worker(
     say(&format!("[kubelet-start] Writing systemd units to {:?}", host.units.display()));
     installation.warn_about_root(say);
     installation.stop_outdated()?;
+    node::forget_cluster(host)?;
     installation.write_units()?;
     node::start_and_wait(installation, &joined.client, say).await?;
     init::mark_upgraded(&joined.client, &options.node_name).await?;

@@ -5,6 +5,7 @@ mod recover;
 pub(crate) mod replace;
 pub(crate) mod survey;
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -12,7 +13,7 @@ use client::membership::{MemberHealth, Report, StoreMember};
 use client::{Client, Session};
 
 use crate::commands::token;
-use crate::host::Host;
+use crate::host::{self, Host, node};
 
 pub use question::{Confirm, Question, unattended};
 pub use recover::recover_with;
@@ -147,13 +148,23 @@ fn removable<'a>(report: &'a Report, named: &str) -> anyhow::Result<Option<&'a S
     Ok(Some(member))
 }
 
+/// The error of [`leave`] on a clone whose daemons have not yet found out.
+#[derive(Debug)]
+pub(crate) struct AnotherHost(SocketAddr);
+
+impl std::fmt::Display for AnotherHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "this host's member runs on another host, at {}", self.0)
+    }
+}
+
 /// Takes this host's member out of the store, if it is not the only one: the others must not wait
 /// for one that never comes back. Says whether there was something to do.
 ///
 /// # Errors
 /// None of the other members could be told.
 pub async fn leave(host: &Host) -> anyhow::Result<bool> {
-    if !host.units.join(UNIT).exists() {
+    if !host.units.join(UNIT).exists() || node::is_duplicate(host) {
         return Ok(false);
     }
     let leaving = async {
@@ -161,6 +172,11 @@ pub async fn leave(host: &Host) -> anyhow::Result<bool> {
         let client = Client::new(&session, "kubeadm")?;
         let members = client.members().await.context("cannot list the members of the store")?;
         let own = client.member_status().await.context("cannot get this member's ID")?.member;
+        // A clone's kubeconfig still names the original's API server.
+        let answering = members.iter().filter(|member| member.id == own && members.len() > 1);
+        for address in answering.filter_map(|member| member.address.parse::<SocketAddr>().ok()) {
+            ensure!(host::has_address(address.ip()), AnotherHost(address));
+        }
         let mut outcome = Ok(false);
         for other in members.iter().filter(|member| member.id != own) {
             // One that is removed may not hear of it: so another is asked.

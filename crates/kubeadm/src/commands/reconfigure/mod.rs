@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use api::types::core::v1::ConfigMap;
-use client::{Client, Patch, Session};
+use client::{Client, Patch, Session, cluster_id};
 use daemon::Clock;
 use rollback::Previous;
 use serde_json::json;
@@ -320,8 +320,9 @@ async fn use_address(
 /// Switches a worker to an API server, after that has proved to be one of its cluster.
 async fn use_api_server(host: &Host, endpoint: &str) -> anyhow::Result<()> {
     let current = Session::from_file(&host.kubeconfig("kubelet.conf"))?;
+    let record = cluster_id::beside(current.servers_file.as_ref().unwrap_or(&host.api_servers()));
     let session = Session { server: format!("https://{endpoint}"), servers_file: None, ..current };
-    let version = Client::new(&session, "kubeadm")?.server_version().await;
+    let version = Client::new(&session, "kubeadm")?.with_cluster_file(&record).server_version().await;
     version.with_context(|| format!("no API server of this cluster answers at {endpoint}"))?;
     NODE_KUBECONFIGS
         .iter()

@@ -10,7 +10,8 @@ use crate::cluster::features::AUDIT_LOG_DIRECTORY;
 use crate::cluster::network::{DNS_CACHE, PROXY_CACHE};
 use crate::host::cleanup::{remove_cgroups, remove_cni_leftovers, remove_empty_iptables_tables};
 use crate::host::{Host, SHARED_CACHE};
-use crate::host::{installation, systemd, units};
+use crate::host::{installation, node, systemd, units};
+use crate::layout::STORE_BOOTSTRAP_FILE;
 use crate::os::program;
 
 pub use disk::kept;
@@ -49,8 +50,9 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     remove_cgroups("/kubepods");
     remove_cgroups("/kubepods.slice");
     disk::clear(host, owns_encryption_keys, &mut step);
+    step("Forgetting the cluster's ID", node::forget_cluster(host));
     // Each of these may be absent, and a directory that is not empty is meant to stay.
-    let _ = fs::remove_file(format!("{SHARED_CACHE}/api-servers"));
+    let _ = [&format!("{SHARED_CACHE}/api-servers"), STORE_BOOTSTRAP_FILE].map(fs::remove_file);
     let _ = [PROXY_CACHE, DNS_CACHE, "/var/cache/private/kube-dns"].map(fs::remove_dir_all);
     let _ = [SHARED_CACHE, AUDIT_LOG_DIRECTORY].map(fs::remove_dir);
     troubles

@@ -19,7 +19,7 @@ use crate::cluster::features::Features;
 use crate::cluster::network::{self, NetworkConfig};
 use crate::host::units::{self, Unit};
 use crate::host::{CNI_PLUGINS, Host, static_pods, systemd};
-use crate::layout::WORKER_DNS_KUBECONFIG;
+use crate::layout::{SHARED_CACHE, STORE_BOOTSTRAP_FILE, WORKER_DNS_KUBECONFIG};
 use crate::os::files;
 
 pub use read::installed_host;
@@ -59,6 +59,10 @@ impl Installation {
         daemons.retain(|daemon| self.network.runs(daemon.name));
         for daemon in &mut daemons {
             self.network.configure(daemon, &self.node);
+            if daemon.name == "kube-apiserver" {
+                daemon.set("store-bootstrap-file", STORE_BOOTSTRAP_FILE);
+                daemon.set("store-join-file", format!("{SHARED_CACHE}/api-servers"));
+            }
             if daemon.name == "kube-dns" {
                 daemon.set("cache-dir", network::DNS_CACHE);
             }
