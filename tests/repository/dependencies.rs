@@ -47,7 +47,7 @@ const TABLE: &[(&str, &str)] = &[
         "kubectl",
         "atomic-file client api wire change-history component-rules diagnosis kustomize streaming undo web-console",
     ),
-    ("kubeadm", "atomic-file client api daemon upstream-config"),
+    ("kubeadm", "atomic-file client api component-rules daemon upstream-config"),
     ("multicall", "apiserver controller-manager scheduler kubelet kube-proxy kube-dns kubeadm"),
     ("bench", "store wire daemon client api testkit kubelet kube-proxy kube-dns"),
     ("invariants", "api client"),
