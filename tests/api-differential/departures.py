@@ -40,8 +40,11 @@ def null_is_omitted(exchange: Exchange) -> Iterator[Difference]:
 def empty_is_no_change(exchange: Exchange) -> Iterator[Difference]:
     """Stock counts an empty list or map in place of an absent one as a change, and then stores neither."""
     step = exchange.step
-    is_emptied = re.search(r"(^|, )(add-blank|empty) spec\.", step.title) and re.match(BUILT_IN, step.url)
-    if is_emptied and exchange.stock.is_success and all(map(is_bookkeeping, exchange.differences)):
+    is_emptied = re.search(r"(^|, )(add-blank|empty) (?!metadata\.)", step.title)
+    is_only_rewritten = [one.path for one in exchange.differences] == ["metadata.resourceVersion"]
+    is_covered = is_emptied or (is_only_rewritten and "[]" in json.dumps(step.body))
+    is_built_in = re.match(BUILT_IN, step.url) and exchange.stock.is_success
+    if is_covered and is_built_in and all(map(is_bookkeeping, exchange.differences)):
         yield from exchange.differences
 
 

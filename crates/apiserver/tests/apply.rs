@@ -251,6 +251,11 @@ async fn appliers_in_two_versions_of_one_kind_share() {
     );
     let forced = apply(&rest, &base("v2"), "two&force=true", &second).await.json();
     assert_eq!((&forced["spec"]["maxReplicas"], &forced["spec"]["minReplicas"]), (&json!(7), &json!(2)));
+
+    // As on stock: beside a manager of another version, a null is a removal, which conflicts with nobody.
+    assert_eq!(apply(&rest, &base("v1"), "three", &of("v1", json!({"minReplicas": 2}))).await.code, 200);
+    let nulled = apply(&rest, &base("v1"), "three", &of("v1", json!({"minReplicas": null}))).await;
+    assert_eq!((nulled.code, &nulled.json()["spec"]["minReplicas"]), (200, &json!(1)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

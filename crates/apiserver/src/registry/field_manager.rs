@@ -1,5 +1,6 @@
 //! Field managers and server-side apply: connects a kind and its versions to [`api::managed`].
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
@@ -21,6 +22,8 @@ struct Version<'a> {
     kind: Arc<Descriptor>,
     /// The part whose reset fields apply in this version, if any do.
     part: Option<Part<'a>>,
+    /// Whether the object has passed through another version. Upstream's Go structs lose its nulls on the way.
+    has_converted: Cell<bool>,
 }
 
 impl Typed for Version<'_> {
@@ -54,11 +57,13 @@ impl Typed for Version<'_> {
         object.set("apiVersion", api_version);
         // Upstream gives the main resource of a CRD the reset fields of the request's version only.
         let part = self.part.filter(|part| !is_custom || *part != Part::Main);
-        Ok(Some((object, Box::new(Version { registry: self.registry, kind: other, part }))))
+        self.has_converted.set(true);
+        let version = Version { registry: self.registry, kind: other, part, has_converted: Cell::new(true) };
+        Ok(Some((object, Box::new(version))))
     }
 
     fn restores_nulls(&self) -> bool {
-        self.kind.strategy.document().is_none()
+        self.kind.strategy.document().is_none() && !self.has_converted.get()
     }
 
     fn without_reset_fields(&self, fields: FieldSet) -> FieldSet {
@@ -114,7 +119,12 @@ impl Registry {
         old: Option<&Object>,
         action: impl FnOnce(Ownership<'_>, &Object) -> T,
     ) -> T {
-        let version = Version { registry: self, kind: Arc::clone(kind), part: Some(write.part) };
+        let version = Version {
+            registry: self,
+            kind: Arc::clone(kind),
+            part: Some(write.part),
+            has_converted: Cell::new(false),
+        };
         let ownership = Ownership { kind: &version, reset: FieldSet::default(), now: self.clock.now() };
         match old {
             Some(old) => action(ownership, old),
