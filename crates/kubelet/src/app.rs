@@ -33,7 +33,7 @@ use crate::metrics::Metrics;
 use crate::network::{self, Network};
 use crate::node::duplicate::Uniqueness;
 use crate::node::eviction::{self, EvictionManager};
-use crate::node::{self, shutdown};
+use crate::node::{self, Identity, shutdown};
 use crate::plugin_manager::{self, Registrar, Registrars};
 use crate::pods::images::ImageManager;
 use crate::pods::images::credential_providers::CredentialProviders;
@@ -90,8 +90,7 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
         containerd.image_directory(containerd.snapshotter()).await.unwrap_or_else(|| flags.root_dir.clone());
     let thresholds = thresholds(&flags, &images)?;
     let version = containerd.version().await?;
-    let identity = node::Identity::of(&flags, &name, &addresses, version, thresholds.clone())?;
-    let identity = identity.with_tuning(&tuning);
+    let identity = Identity::of(&flags, &name, &addresses, version, thresholds.clone())?.with_tuning(&tuning);
     let unique = Uniqueness::check(&identity, &flags.root_dir, Arc::clone(&cluster), shell.shutdown.clone())?;
     let machine = machine(&flags, &cgroups, handlers.config());
     let allocations = allocations(&flags, &name, &identity, &cgroups, machine.confinement)?;

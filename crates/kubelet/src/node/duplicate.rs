@@ -178,35 +178,35 @@ mod tests {
     use crate::cluster::fake::Objects;
 
     /// Checks a Node at `address`, whose Lease is renewed so many times. Returns the state and the marker.
-    async fn check(address: &str, renewals: u8) -> (State, Option<String>) {
+    async fn check(address: &str, renewals: u8, silence: u64) -> (State, Option<String>) {
         let (cluster, root) = (Arc::new(Objects::default()), tempfile::tempdir().unwrap());
         let addresses = json!([{"type": "InternalIP", "address": address}]);
         cluster.put("nodes", json!({"metadata": {"name": "a"}, "status": {"addresses": addresses}}));
         let renew = async {
             for second in 0..renewals {
-                tokio::time::sleep(Duration::from_secs(10)).await;
+                tokio::time::sleep(POLL * 3 / 2).await;
                 let spec = json!({"renewTime": format!("2026-01-01T00:00:0{second}.000000Z")});
                 cluster.put("leases", json!({"metadata": {"name": "a", "namespace": LEASES}, "spec": spec}));
             }
         };
         let ((state, result), shutdown) = (watch::channel(State::Checking), Shutdown::new());
         let (name, silence, marker) =
-            ("a".to_owned(), Duration::from_secs(15), root.path().join(DUPLICATE_FILE));
+            ("a".to_owned(), Duration::from_secs(silence), root.path().join(DUPLICATE_FILE));
         let check = Check { cluster: cluster.clone(), name, silence, marker: marker.clone(), state };
         tokio::join!(renew, check.run(shutdown.clone()));
         assert_eq!(shutdown.has_begun(), marker.exists());
         (*result.borrow(), std::fs::read_to_string(marker).ok())
     }
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn only_a_running_kubelet_on_another_host_is_an_original() {
-        assert_eq!(check("192.0.2.77", 3).await, (State::Checking, Some("192.0.2.77\n".to_owned())));
+        assert_eq!(check("192.0.2.77", 3, 60).await, (State::Checking, Some("192.0.2.77\n".to_owned())));
         for (case, address, renewals) in [
             ("a new address", "192.0.2.77", 0),
             ("a late write", "192.0.2.77", 1),
             ("this host", "127.0.0.1", 3),
         ] {
-            assert_eq!(check(address, renewals).await, (State::Unique, None), "{case}");
+            assert_eq!(check(address, renewals, 2).await, (State::Unique, None), "{case}");
         }
     }
 }

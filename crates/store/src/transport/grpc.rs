@@ -363,7 +363,7 @@ async fn receive(
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_copy_takes_a_members_address_only_while_that_is_silent() {
         let transport =
             GrpcTransport::new(&[Peer { id: 2, address: "original".to_owned() }], &connect_plain());
@@ -373,7 +373,7 @@ mod tests {
         assert!(shared.hear(2, "copy").is_err());
         assert_eq!(address(), "original");
 
-        tokio::time::advance(INCUMBENCY).await;
+        shared.peers.lock().speaking.values_mut().for_each(|(_, last)| *last -= INCUMBENCY);
         shared.hear(2, "copy").unwrap();
         assert_eq!(address(), "copy");
         assert!(!shared.end_stream(2, "original") && shared.end_stream(2, "copy"));

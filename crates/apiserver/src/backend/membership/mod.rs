@@ -410,11 +410,11 @@ fn export(report: &Report) {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_member_is_cut_off_once_it_has_missed_an_election() {
+    #[test]
+    fn a_member_is_cut_off_once_it_has_missed_an_election() {
         let mut probe = Probe::default();
         assert!(!probe.is_cut_off(true));
-        tokio::time::advance(CUT_OFF).await;
+        probe.leaderless_since = probe.leaderless_since.and_then(|since| since.checked_sub(CUT_OFF));
         assert!(probe.is_cut_off(true));
         assert!(!probe.is_cut_off(false) && !probe.is_cut_off(true));
     }

@@ -65,8 +65,9 @@ async fn the_oldest_of_a_disk_give_way_also_after_a_restart() {
     let future = Timestamp::from_second(20 * 86_400).unwrap();
     trash.scan(0, &roots, future, &|| false);
     assert_eq!(kept(), 1, "a jump of the clock erases nothing");
-    tokio::time::pause();
-    tokio::time::advance(super::EXPIRY_GRACE).await;
+    for since in trash.expired.lock().values_mut().flat_map(|seen| seen.values_mut()) {
+        *since -= super::EXPIRY_GRACE;
+    }
     trash.scan(0, &roots, future, &|| false);
     assert_eq!(kept(), 0, "it expires without a controller");
 }

@@ -24,6 +24,10 @@ pub(super) struct LateExpiries(Mutex<HashMap<String, (Timestamp, Instant)>>);
 impl LateExpiries {
     /// The time by which to judge an entry: `now`, or as long before its expiry as its grace still lasts.
     pub(super) fn time_for(&self, name: &str, entry: &Entry, now: Timestamp) -> Timestamp {
+        self.time_at(name, entry, now, Instant::now())
+    }
+
+    fn time_at(&self, name: &str, entry: &Entry, now: Timestamp, instant: Instant) -> Timestamp {
         let between = |from, to: Timestamp| Duration::try_from(to.duration_since(from)).unwrap_or_default();
         if between(entry.expires_at, now) <= LATE {
             self.forget(name);
@@ -31,9 +35,9 @@ impl LateExpiries {
         }
         let mut late = self.0.lock();
         let known = late.get(name).filter(|(expiry, _)| *expiry == entry.expires_at);
-        let since = known.map_or_else(Instant::now, |(_, since)| *since);
+        let since = known.map_or(instant, |(_, since)| *since);
         late.insert(name.to_owned(), (entry.expires_at, since));
-        let left = GRACE.min(between(entry.deleted_at, entry.expires_at)).saturating_sub(since.elapsed());
+        let left = GRACE.min(between(entry.deleted_at, entry.expires_at)).saturating_sub(instant - since);
         if left.is_zero() { now } else { entry.expires_at.checked_sub(left).unwrap_or(now) }
     }
 
@@ -47,17 +51,16 @@ mod tests {
     use super::*;
     use crate::testing::now;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_jump_of_the_clock_erases_nothing_for_hours() {
-        let (late, day) = (LateExpiries::default(), Duration::from_hours(24));
+    #[test]
+    fn a_jump_of_the_clock_erases_nothing_for_hours() {
+        let (late, day, start) = (LateExpiries::default(), Duration::from_hours(24), Instant::now());
         let entry = Entry::new(&Default::default(), "n1", now(), now() + day * 7);
-        assert_eq!(late.time_for("a", &entry, entry.expires_at), entry.expires_at, "a punctual expiry");
+        let judge = |time, hours| late.time_at("a", &entry, time, start + Duration::from_hours(hours));
+        assert_eq!(judge(entry.expires_at, 0), entry.expires_at, "a punctual expiry");
         let wrong = now() + day * 20;
-        assert_eq!(late.time_for("a", &entry, wrong), entry.expires_at - GRACE);
-        tokio::time::advance(GRACE / 2).await;
-        assert_eq!(late.time_for("a", &entry, now()), now(), "the clock is corrected");
-        assert_eq!(late.time_for("a", &entry, wrong), entry.expires_at - GRACE, "and jumps again");
-        tokio::time::advance(GRACE).await;
-        assert_eq!(late.time_for("a", &entry, wrong), wrong);
+        assert_eq!(judge(wrong, 0), entry.expires_at - GRACE);
+        assert_eq!(judge(now(), 3), now(), "the clock is corrected");
+        assert_eq!(judge(wrong, 3), entry.expires_at - GRACE, "and jumps again");
+        assert_eq!(judge(wrong, 9), wrong);
     }
 }
