@@ -33,7 +33,7 @@ const TABLE: &[(&str, &str)] = &[
     ("container-runtime", "atomic-file api client component-rules daemon kubelet-logger wire"),
     (
         "apiserver",
-        "resources cel change-history component-rules store streaming client outbound wire daemon api upstream-config",
+        "atomic-file resources cel change-history component-rules store streaming client outbound wire daemon api upstream-config",
     ),
     ("scheduler", "client api daemon wire cel component-rules upstream-config"),
     ("controller-manager", "reconcile client api daemon wire resources cel component-rules upstream-config"),

@@ -22,7 +22,7 @@ fn permit(folder: &Path) -> String {
 /// A server that may create its store only at this first start.
 async fn founder() -> anyhow::Result<ControlPlane> {
     let plane = ControlPlane::start_with(|folder| {
-        std::fs::write(folder.join("permit"), "").unwrap();
+        assert!(std::fs::write(folder.join("permit"), "").is_ok());
         vec![permit(folder), format!("--store-join-file={}", folder.join("api-servers").display())]
     })
     .await?;
@@ -71,6 +71,10 @@ async fn a_missing_store_is_not_replaced_by_an_empty_one() -> anyhow::Result<()>
     }
     std::fs::remove_dir_all(&data)?;
     std::fs::rename(&disk, &data)?;
+    std::fs::create_dir(data.join("restore-new"))?;
+    let error = format!("{:#}", plane.restart().await.unwrap_err());
+    assert!(error.contains("was interrupted"), "{error}");
+    std::fs::remove_dir(data.join("restore-new"))?;
     plane.restart().await?;
     assert_eq!(uid(&plane.admin()?).await?, before);
     Ok(())
@@ -92,6 +96,21 @@ async fn the_founder_joins_the_others_when_its_store_is_lost() -> anyhow::Result
     failover::record_cluster(&second.admin()?, &record).await?;
     first.restart().await?;
     assert_eq!(uid(&first.admin()?).await?, uid(&second.admin()?).await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clone_without_its_data_disk_does_not_replace_the_original() -> anyhow::Result<()> {
+    let first = founder().await?;
+    let (second, _third) = (first.join().await?, first.join().await?);
+    are_healthy(&second, 3).await?;
+    let before = first.admin()?.store_report().await?.cluster;
+    let port = first.server().rsplit(':').next().context("no port")?.to_owned();
+    let join = format!("--store-join={}", second.server().trim_start_matches("https://"));
+    let flags = |_: &Path| vec![join, "--bind-address=127.0.0.2".into(), format!("--secure-port={port}")];
+    let Err(error) = ControlPlane::start_in(first.folder_beside()?, flags).await else { panic!("it joined") };
+    assert!(format!("{error:#}").contains("is a copy of its host"), "{error:#}");
+    assert_eq!(second.admin()?.store_report().await?.cluster, before);
     Ok(())
 }
 

@@ -20,6 +20,8 @@ use crate::options::ServerOptions;
 
 /// How long the others may take to answer.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a member that this host would replace may take to answer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether `path` is a directory with entries.
 pub(super) fn has_entries(path: &Path) -> anyhow::Result<bool> {
@@ -49,6 +51,10 @@ pub(super) async fn prepare(
     config: &store::Config,
     files: &ClientFiles,
 ) -> anyhow::Result<()> {
+    // `kubeadm restore` is swapping the entries of a mount point, so they are a mixture of two stores.
+    if exists(&config.data_dir.join("restore-new"))? {
+        bail!("a restore into {} was interrupted; run kubeadm restore again", config.data_dir.display());
+    }
     if !is_unused(&config.data_dir)? {
         return Ok(());
     }
@@ -88,7 +94,7 @@ pub(super) async fn ensure(
     if !is_unused(&config.data_dir)? {
         return Ok(());
     }
-    let channel = grpc_channel(&format!("https://{server}"), files)
+    let channel = grpc_channel(&format!("https://{server}"), files.clone())
         .with_context(|| format!("--store-join {server:?}"))?;
     let id = cluster.map(|id| AsciiMetadataValue::try_from(id.as_bytes())).transpose()?;
     let name_cluster = move |mut request: tonic::Request<()>| {
@@ -97,7 +103,7 @@ pub(super) async fn ensure(
         }
         Ok(request)
     };
-    let asking = ask(ClusterClient::with_interceptor(channel, name_cluster), config);
+    let asking = ask(ClusterClient::with_interceptor(channel, name_cluster), config, files);
     let Ok(answer) = tokio::time::timeout(PATIENCE, asking).await else {
         bail!("cannot join the store at {server}: timed out after {} seconds", PATIENCE.as_secs())
     };
@@ -106,14 +112,30 @@ pub(super) async fn ensure(
     identity.write(&config.data_dir).context("cannot save the member identity")
 }
 
+/// Whether a member serves at `address`.
+async fn is_serving(address: &str, files: ClientFiles) -> anyhow::Result<bool> {
+    let mut cluster = ClusterClient::new(grpc_channel(&format!("https://{address}"), files)?);
+    let members = cluster.member_list(pb::MemberListRequest { linearizable: false });
+    Ok(matches!(tokio::time::timeout(PROBE_TIMEOUT, members).await, Ok(Ok(_))))
+}
+
 async fn ask(
     mut cluster: ClusterClient<InterceptedService<Channel, impl Interceptor>>,
     config: &store::Config,
+    files: ClientFiles,
 ) -> anyhow::Result<Identity> {
     let known = cluster.member_list(pb::MemberListRequest { linearizable: true }).await?.into_inner();
     let url = format!("https://{}@{}", config.name, config.address);
     let own = format!("https://{}", config.address);
     for member in known.members.iter().filter(|member| member.peer_ur_ls.contains(&own)) {
+        if is_serving(&config.address, files.clone()).await? {
+            bail!(
+                "the member {} is running at {}, so this host is a copy of its host. To use this one, run kubeadm \
+                 reset, then kubeadm join",
+                member.name,
+                config.address
+            );
+        }
         // It had this address and lost its data: it can never vote again as who it was.
         cluster.member_remove(pb::MemberRemoveRequest { id: member.id }).await?;
     }
