@@ -277,6 +277,7 @@ impl Folder {
             return Authority::load(&Pair { certificate: read(&certificate)?, key: read(&key)? });
         }
         let (authority, pair) = Authority::generate(name, now)?;
+        replace_key(&key, &pair.key)?;
         self.write(file, &pair)?;
         Ok(authority)
     }
@@ -307,7 +308,7 @@ impl Folder {
             return Ok(());
         }
         let key = KeyPair::generate().context("cannot generate the service account key")?;
-        write_secret(&self.path("sa.key"), &key.serialize_pem())?;
+        replace_key(&self.path("sa.key"), &key.serialize_pem())?;
         files::write(&self.path("sa.pub"), key.public_key_pem(), 0o644)
     }
 
@@ -332,6 +333,20 @@ fn read(path: &Path) -> anyhow::Result<String> {
 /// The file cannot be written.
 pub fn write_secret(path: &Path, text: &str) -> anyhow::Result<()> {
     files::write(path, text, 0o600)
+}
+
+/// Writes a key that cannot be issued again. Another one in its place stays as `NAME.before-NUMBER`.
+pub(crate) fn replace_key(path: &Path, text: &str) -> anyhow::Result<()> {
+    let old = match fs::read(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        old => Some(old.with_context(|| format!("cannot read {}", path.display()))?),
+    };
+    if let Some(old) = old.filter(|old| old != text.as_bytes()) {
+        let mut names = (1_u32..).map(|number| path.with_added_extension(format!("before-{number}")));
+        let unused = names.find(|name| name.symlink_metadata().is_err()).context("no name is free")?;
+        files::write(&unused, old, 0o600)?;
+    }
+    write_secret(path, text)
 }
 
 #[cfg(test)]

@@ -57,3 +57,19 @@ fn a_lifetime_is_exact_to_the_second() {
     assert_eq!(certificate::read(&pair.certificate).expect("reads").expires, now + lifetime);
     assert!(issue(std::time::Duration::MAX).is_err());
 }
+
+#[test]
+fn a_key_without_its_public_half_is_kept() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let folder = Folder::new(dir.path());
+    for round in ["1", "2"] {
+        for (key, public) in [("ca.key", "ca.crt"), ("sa.key", "sa.pub")] {
+            fs::write(folder.path(key), round).expect("written");
+            drop(fs::remove_file(folder.path(public)));
+        }
+        folder.authority(NOW).and_then(|_| folder.ensure_service_account_keys()).expect("generated");
+    }
+    for (name, text) in [("ca.key.before-1", "1"), ("ca.key.before-2", "2"), ("sa.key.before-1", "1")] {
+        assert_eq!(read(&folder.path(name)).expect(name), text);
+    }
+}

@@ -21,7 +21,7 @@ use crate::cluster::bootstrap_token::{self, NAMESPACE, Token, TokenSpec};
 use crate::cluster::features::ENCRYPTION_FILE;
 use crate::host::Host;
 use crate::host::installation::manages_encryption;
-use crate::pki::write_secret;
+use crate::pki::replace_key;
 
 /// The secret, by upstream's name.
 pub(super) const SECRET: &str = "kubeadm-certs";
@@ -158,7 +158,7 @@ pub(super) async fn download(host: &Host, client: &Client, key: &CertificateKey)
         let Some(sealed) = data.get(name) else { bail!("the Secret {SECRET} has no {name}") };
         let plain = key.open(&sealed.0).with_context(|| format!("decrypt {name}"))?;
         let text = String::from_utf8(plain).with_context(|| format!("{name} is not valid UTF-8"))?;
-        write_secret(&host.pki.join(name), &text)?;
+        replace_key(&host.pki.join(name), &text)?;
     }
     Ok(data.contains_key(ENCRYPTION_FILE))
 }

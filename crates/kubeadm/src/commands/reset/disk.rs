@@ -13,6 +13,8 @@ use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, static_pods
 use crate::pki::STORE_CLIENT;
 
 const REPLACED_STORE: &str = "a store that a restore replaced";
+/// How the name of a replaced store starts, inside a store that is a mount point.
+const REPLACED: &str = "before-";
 const OWN_CNI_CONFIGURATION: &str = "10-corten.conflist";
 
 /// The users' data that a reset leaves on the host, each path with a description.
@@ -22,13 +24,14 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
         let description = match path.file_name().and_then(|name| name.to_str()).unwrap_or_default() {
             "backups" | "upgrade-backups" => "backups",
             "local-path" => "PersistentVolumes",
-            name if name.starts_with("store.") => REPLACED_STORE,
+            name if name.starts_with("store.") || name.starts_with(REPLACED) => REPLACED_STORE,
             _ => "other data",
         };
         (path, description)
     };
     let beside_store = host.data.parent().map(entries).unwrap_or_default();
     let mut kept: Vec<_> = beside_store.into_iter().filter(|path| *path != host.data).map(describe).collect();
+    kept.extend(entries(&host.data).into_iter().filter(|path| is_replaced_store(host, path)).map(describe));
     if !entries(Path::new(AUDIT_LOG_DIRECTORY)).is_empty() {
         kept.push((AUDIT_LOG_DIRECTORY.into(), "the audit log"));
     }
@@ -69,7 +72,7 @@ pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMu
         &host.cni_cache,
     ];
     for directory in directories.into_iter().filter(|directory| directory.exists()) {
-        step(&format!("Deleting {}", directory.display()), clear_directory(directory));
+        step(&format!("Deleting {}", directory.display()), clear_directory(host, directory));
     }
     if owns_encryption_keys {
         let keys = host.pki.join(ENCRYPTION_FILE);
@@ -98,9 +101,17 @@ fn keep_keys_with_replaced_stores(host: &Host) -> anyhow::Result<()> {
     missing.try_for_each(|path| crate::os::files::write(&path, &keys, 0o600))
 }
 
-fn clear_directory(directory: &Path) -> anyhow::Result<()> {
+fn is_replaced_store(host: &Host, path: &Path) -> bool {
+    path.parent() == Some(&host.data)
+        && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(REPLACED))
+}
+
+fn clear_directory(host: &Host, directory: &Path) -> anyhow::Result<()> {
     unmount_below(directory)?;
-    entries(directory).iter().try_for_each(|path| remove(path))?;
+    entries(directory)
+        .iter()
+        .filter(|path| !is_replaced_store(host, path))
+        .try_for_each(|path| remove(path))?;
     // An operator's mount point, or link to another disk, stays in place.
     let _ = fs::remove_dir(directory);
     Ok(())
@@ -169,6 +180,19 @@ mod tests {
         assert!(keys.exists(), "the operator's own file stays");
         clear(&host, true, &mut |step, outcome| outcome.expect(step));
         assert!(!keys.exists() && replaced.join(ENCRYPTION_FILE).exists());
+    }
+
+    #[test]
+    fn a_replaced_store_inside_a_mount_point_stays() {
+        let root = tempfile::tempdir().unwrap();
+        let host = fixtures::host(root.path());
+        let replaced = host.data.join("before-20260101T000000Z");
+        for file in [replaced.join("state/db"), host.data.join("state/db"), host.pki.join(ENCRYPTION_FILE)] {
+            write(&file, "x", 0o600).unwrap();
+        }
+        clear(&host, true, &mut |step, outcome| outcome.expect(step));
+        assert!(replaced.join("state/db").exists() && replaced.join(ENCRYPTION_FILE).exists());
+        assert!(!host.data.join("state").exists() && kept(&host).contains(&(replaced, REPLACED_STORE)));
     }
 
     #[test]

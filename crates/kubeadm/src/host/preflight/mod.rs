@@ -235,7 +235,9 @@ fn check_state(host: &Host, findings: &mut Findings) {
     }
     for folder in [&host.data, &host.kubelet.join("pki")] {
         let is_filled = std::fs::read_dir(folder).is_ok_and(|mut entries| {
-            entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
+            // `reset` leaves earlier stores in a store that is a mount point.
+            let is_harmless = |name: &str| name == "lost+found" || name.starts_with("before-");
+            entries.any(|entry| !entry.is_ok_and(|entry| is_harmless(&entry.file_name().to_string_lossy())))
         });
         if is_filled {
             let name = format!(
