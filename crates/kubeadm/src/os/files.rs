@@ -21,7 +21,7 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> anyhow::Resul
 /// so that the names still sort by age.
 pub(crate) fn archive_path(path: &Path, mut time: Timestamp) -> anyhow::Result<PathBuf> {
     loop {
-        let archive = path.with_extension(format!("before-{}", time.strftime("%Y%m%dT%H%M%SZ")));
+        let archive = path.with_added_extension(format!("before-{}", time.strftime("%Y%m%dT%H%M%SZ")));
         if archive.symlink_metadata().is_err() {
             return Ok(archive);
         }

@@ -75,9 +75,12 @@ pub(crate) async fn verify(host: &Host, options: &InspectOptions, say: &dyn Fn(&
     for lost in catalog.lost().filter(|_| only.is_none()) {
         report(&lost.name, Err(anyhow!("it is missing, and was taken after the backups that are left")));
     }
+    let has_volumes = catalog.backups.iter().any(|backup| backup.record.has_volumes == Some(true));
+    let gone =
+        || has_volumes.then(|| Err(anyhow!("the repository is missing, though backups saved volumes in it")));
     if only.is_none()
         && let Some(snapshots) =
-            volumes::read_snapshots(host, &destination, passphrase.as_ref()).await.transpose()
+            volumes::read_snapshots(host, &destination, passphrase.as_ref()).await.transpose().or_else(gone)
     {
         let describe = |count| {
             format!("volumes/ opens with the passphrase; snapshots: {count}, whose data was not read")

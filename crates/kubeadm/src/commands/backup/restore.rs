@@ -211,8 +211,18 @@ async fn reconcile(
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
     let client = init::admin(host)?.with_timeout(REQUEST_TIMEOUT);
-    point.record(&client).await?;
-    Forgotten::settle(host, &client, now, say).await?;
+    // A restored webhook whose Pods wait for their volumes may refuse these writes, however often they are tried.
+    if let Err(error) = point.record(&client).await {
+        say(&format!(
+            "\t[WARNING Volumes]: {error:#}. Without --snapshot, missing volumes may come from another run than \
+             the backup's"
+        ));
+    }
+    if let Err(error) = Forgotten::settle(host, &client, now, say).await {
+        say(&format!(
+            "\t[WARNING Volumes]: {error:#}. Newer volumes stay on their disks; see kubeadm restore --list-volumes"
+        ));
+    }
     rotation::withdraw_finished(host, &client, say).await
 }
 

@@ -29,8 +29,11 @@ const NEW: &str = "restore-new";
 const OLD: &str = "restore-old";
 /// The start of the names of earlier stores. A member that follows a restore uses it too.
 const KEPT: &str = "before-";
-/// The entry that makes a directory a store. It leaves first and arrives last, so that no mixture opens.
+/// The entry that makes a directory a store. It leaves first and arrives last.
 const STATE: &str = "state";
+/// How the names of a store's own directories start.
+const OWN: [&str; 8] =
+    [STATE, "raft", "history", "recover", "restoring", "snapshot-", "incoming-", "outgoing-"];
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// A restored store on the file system of its final place.
@@ -53,6 +56,7 @@ pub(super) fn stage(data: &Path, store: &Path) -> anyhow::Result<Staged> {
             return Ok(Staged::Beside(store.to_owned()));
         }
         remove_if_present(&copy)?;
+        check_only_store(data)?;
         // Only a rename tells a bind mount of the same disk from an ordinary directory.
         match fs::rename(store, &copy) {
             Ok(()) if data.is_symlink() => return Ok(Staged::Inside),
@@ -69,6 +73,17 @@ pub(super) fn stage(data: &Path, store: &Path) -> anyhow::Result<Staged> {
     staged.with_context(|| {
         format!("cannot put the restored store into {}; the store is unchanged", data.display())
     })
+}
+
+/// Backups or volumes on the store's disk would move with the old store, and be deleted with it one day.
+fn check_only_store(data: &Path) -> anyhow::Result<()> {
+    let is_own = |path: &PathBuf| {
+        path.file_name().is_some_and(|name| OWN.iter().any(|own| name.to_string_lossy().starts_with(own)))
+    };
+    match entries(data)?.iter().find(|path| path.is_dir() && !is_own(path)) {
+        Some(other) => anyhow::bail!("{} is no part of the store; move it elsewhere", other.display()),
+        None => Ok(()),
+    }
 }
 
 /// Replaces the store of a stopped API server. Returns where the old one is. If that cannot be moved, it stays.
@@ -262,6 +277,18 @@ mod tests {
             assert_eq!((content(data), others.len()), ("new".to_owned(), 1), "{done}");
             assert_eq!(content(&others[0]), "old", "{done}");
         }
+    }
+
+    #[test]
+    fn other_directories_do_not_move_with_the_store() {
+        let root = tempfile::tempdir().unwrap();
+        let [data, staged] = ["store", "staged"].map(|name| root.path().join(name));
+        fill(&data, "old");
+        fill(&data.join("backups"), "other");
+        fill(&staged, "new");
+        let error = format!("{:#}", stage(&data, &staged).err().unwrap());
+        assert!(error.contains("backups is no part of the store"), "{error}");
+        assert_eq!(content(&data), "old");
     }
 
     #[test]

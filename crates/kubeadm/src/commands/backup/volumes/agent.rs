@@ -122,6 +122,11 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Outcome> {
     let Task { expires, action } = decode(json, "the task")?;
     ensure!(SystemClock.now() < expires, "the task expired at {expires:.0}; check this host's clock");
     let mut outcome = Outcome::default();
+    match &action {
+        Action::FindMissing { paths } => paths.iter().try_for_each(|path| take_from_trash(path))?,
+        Action::Restore { path, .. } => take_from_trash(path)?,
+        _ => {}
+    }
     match action {
         // A path that cannot be checked is not known to be missing.
         Action::FindMissing { paths } => {
@@ -155,6 +160,23 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Outcome> {
         }
     }
     Ok(outcome)
+}
+
+/// A restore can bind a volume again that went to the trash after the backup. Its data there is newer than any
+/// snapshot, and would expire unless a Pod mounted it.
+fn take_from_trash(path: &str) -> anyhow::Result<()> {
+    let directory = Path::new(path);
+    let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let Some((volume, _)) = name.split_once('_').filter(|_| name.starts_with("pvc-") && is_missing(path))
+    else {
+        return Ok(());
+    };
+    match fs::rename(directory.with_file_name(".trash").join(volume).join("data"), directory) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        moved => moved
+            .and_then(|()| files::sync_parent(directory))
+            .with_context(|| format!("cannot take {path} out of the trash")),
+    }
 }
 
 fn list_volumes(root: &str) -> std::io::Result<Vec<String>> {
@@ -293,6 +315,26 @@ mod tests {
         let restored = find("/srv/pvc-1/.corten-backup").unwrap();
         assert_eq!(fs::metadata(restored).unwrap().mode() & 0o777, 0o777);
         assert!(find("/srv/link").is_err() && find("/srv/pvc-2").is_err());
+    }
+
+    #[tokio::test]
+    async fn a_bound_volume_in_the_trash_comes_back_instead_of_being_missing() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        let written = [
+            (".trash/pvc-1/data/rows", "newest"),
+            (".trash/pvc-2/data/rows", "old"),
+            ("pvc-2_shop_db/rows", "live"),
+            (".trash/pvc-3/erased/rows", "given up"),
+        ];
+        written.iter().for_each(|(file, text)| files::write(&at(file), text, 0o600).unwrap());
+        let paths: Vec<_> = (1..=3).map(|n| at(&format!("pvc-{n}_shop_db")).display().to_string()).collect();
+        let task =
+            Task { expires: jiff::Timestamp::MAX, action: Action::FindMissing { paths: paths.clone() } };
+        let host = crate::fixtures::host(root.path());
+        assert_eq!(perform(&host, encode(&task).unwrap().as_bytes()).await.unwrap().missing, paths[2..]);
+        assert_eq!(fs::read_to_string(at("pvc-1_shop_db/rows")).unwrap(), "newest");
+        assert_eq!(fs::read_to_string(at("pvc-2_shop_db/rows")).unwrap(), "live");
     }
 
     #[tokio::test]

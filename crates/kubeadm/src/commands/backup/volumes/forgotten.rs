@@ -92,7 +92,10 @@ impl Forgotten {
     /// A line of the restore's plan.
     pub(in crate::commands::backup) fn describe(&self) -> String {
         let fate = match &self.trash_node {
-            Some(node) => format!("goes to the trash of {node}"),
+            Some(node) => format!(
+                "goes to the trash of {node}, which erases it at once if its disk is nearly full. To keep it, \
+                 first set its persistentVolumeReclaimPolicy to Retain"
+            ),
             None => "stays as a Released PersistentVolume".to_owned(),
         };
         format!("{} is newer than the backup. Unless the backup has the claim, it {fate}", self.label())
@@ -100,11 +103,13 @@ impl Forgotten {
 
     /// Adds volumes to those that the next [`Self::settle`] handles.
     pub(in crate::commands::backup) fn note(host: &Host, volumes: Vec<Self>) -> anyhow::Result<()> {
-        if volumes.is_empty() {
+        let mut notes = read_notes(host)?;
+        if volumes.is_empty() && notes.volumes.is_empty() {
             return Ok(());
         }
-        let mut notes = read_notes(host)?;
         notes.volumes.retain(|earlier| volumes.iter().all(|one| one.name() != earlier.name()));
+        // This restore's plan did not name them, and their policy may have changed.
+        notes.volumes.iter_mut().for_each(|earlier| earlier.trash_node = None);
         notes.volumes.extend(volumes);
         files::write(&notes_file(host), encode(&notes)?, 0o600)
     }
@@ -170,7 +175,10 @@ impl Forgotten {
             }
             Disposal::Trash { node } => {
                 client.create(&Entry::new(&self.volume, node, now, expiry).to_config_map()).await?;
-                Some(format!("[volumes] {label} goes to the trash of {node}, until {expiry:.0}. {way_back}"))
+                Some(format!(
+                    "[volumes] {label} goes to the trash of {node}, until {expiry:.0} or until its disk is nearly \
+                 full. {way_back}"
+                ))
             }
             Disposal::Retain => {
                 self.create_volume(client, Some("Retain")).await?;
@@ -325,6 +333,19 @@ mod tests {
                 "{case}"
             );
         }
+    }
+
+    #[test]
+    fn a_note_of_an_earlier_restore_trashes_nothing() {
+        let root = tempfile::tempdir().unwrap();
+        let host = crate::fixtures::host(root.path());
+        Forgotten::note(&host, vec![forgotten("pvc-1")]).unwrap();
+        Forgotten::note(&host, Vec::new()).unwrap();
+        let noted = read_notes(&host).unwrap().volumes;
+        assert_eq!(
+            noted.iter().map(|one| (one.name(), &one.trash_node)).collect::<Vec<_>>(),
+            [("pvc-1", &None)]
+        );
     }
 
     #[test]

@@ -73,7 +73,7 @@ impl Volume {
     }
 
     fn lies_in(&self, outer: &PersistentVolume) -> bool {
-        let Some(spec) = &outer.spec else { return false };
+        let Some(spec) = outer.spec.as_ref().filter(|spec| spec.claim_ref.is_some()) else { return false };
         let parent = Path::new(&self.path).parent();
         directory(spec).is_ok_and(|path| parent.is_some_and(|parent| parent.starts_with(path)))
             && only_node(spec).is_none_or(|node| *node == self.node)
@@ -139,6 +139,8 @@ pub(super) struct Inventory {
     pub(super) volumes: Vec<Volume>,
     /// Local volumes that are annotated to be skipped, or unbound. `--claim` restores them from earlier snapshots.
     pub(super) opted_out: Vec<Volume>,
+    /// The names of the volumes that are left out because they lie in another.
+    pub(super) nested: Vec<String>,
     /// One warning for each claimed volume that backups leave out, with the reason.
     pub(super) skipped: Vec<String>,
     /// The names of all PersistentVolumes.
@@ -170,6 +172,7 @@ impl Inventory {
                 }
                 // A Pod of the outer volume could replace this one with a link to the host's files.
                 Some(Ok(volume)) if objects.iter().any(|outer| volume.lies_in(outer)) => {
+                    inventory.nested.push(volume.name);
                     Some("it lies in the directory of another volume")
                 }
                 Some(Ok(volume)) => {
@@ -312,7 +315,12 @@ mod tests {
             ("beside", "one", "/data/ab", "Bound"),
             ("reserved", "one", "/data/c", "Available"),
         ];
-        let Inventory { volumes, skipped, .. } = Inventory::of(&objects.map(volume));
+        let mut objects: Vec<PersistentVolume> = objects.map(volume).into();
+        let mut unclaimed = volume(("unclaimed", "one", "/data", "Available"));
+        unclaimed.spec.as_mut().unwrap().claim_ref = None;
+        objects.push(unclaimed);
+        let Inventory { volumes, skipped, nested, .. } = Inventory::of(&objects);
+        assert_eq!(nested, ["nested"]);
         assert_eq!(
             volumes.iter().map(|volume| &*volume.name).collect::<Vec<_>>(),
             ["beside", "elsewhere", "outer"]

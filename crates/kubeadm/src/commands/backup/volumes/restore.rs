@@ -114,6 +114,11 @@ async fn select(client: &Client, options: &VolumeOptions, say: &dyn Fn(&str)) ->
     }
     for claim in &options.claims {
         let is_known = volumes.iter().any(|volume| volume.label() == *claim);
+        if let Some(reason) =
+            skipped.iter().find(|text| !is_known && text.contains(&format!(" of {claim}: ")))
+        {
+            anyhow::bail!("--claim {claim}: {reason}");
+        }
         ensure!(is_known, "--claim {claim} is not the NAMESPACE/NAME of a claim with a local volume");
     }
     volumes.retain(|volume| options.claims.is_empty() || options.claims.contains(&volume.label()));

@@ -97,7 +97,11 @@ pub(in crate::commands::backup) async fn save(
         }
         let problems: Vec<Vec<Problem>> = stream::iter(nodes).buffer_unordered(NODES_AT_ONCE).collect().await;
         let problems: Vec<Problem> = problems.into_iter().flatten().collect();
-        let removed = rotate(problems.iter().all(|problem| problem.volume.is_none())).await;
+        let was_saved =
+            |name: &String| saver.earlier.iter().any(|snapshot| snapshot.tag("volume") == Some(name));
+        let is_complete = problems.iter().all(|problem| problem.volume.is_none())
+            && !inventory.nested.iter().any(was_saved);
+        let removed = rotate(is_complete).await;
         let maintaining =
             saver.expire_and_check(&inventory.names, &problems, removed.as_deref().unwrap_or_default());
         // It gets time of its own, or a slow hook would keep incomplete snapshots from expiring.
