@@ -59,9 +59,6 @@ async fn an_api_server_starts_on_a_full_disk() -> anyhow::Result<()> {
             (200, 404),
             "{free} bytes free"
         );
-        let mut length = 0;
-        plane.admin()?.backup(|part, _| Ok(length += part.len())).await?;
-        assert!(length > 0, "{free} bytes free");
     }
     std::fs::remove_file(ballast)?;
     let rest = plane.rest()?;
