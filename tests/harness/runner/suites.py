@@ -143,6 +143,8 @@ SLOW_SUITES = [
           'CORTEN_CREDENTIALS_SUITE=all "$TEST" credentials::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
     Suite("members", "a replacement, a rollback and a recovery of three control planes, with interruptions",
           'CORTEN_MEMBERS_SUITE=all "$TEST" members::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
+    Suite("identity", "lost, reverted and cloned disks of control planes and workers",
+          '"$TEST" --ignored members::identity::', SYSTEMD, DEBUG, Build("systemd", "--test systemd")),
     Suite("offsite", "backups to an S3 server, and PostgreSQL's rows after all four hosts are destroyed",
           'CORTEN_BACKUPS_SUITE=offsite "$TEST" backups::',
           (*SYSTEMD, tool("garage"), tool("restic"), tool("postgresql")), DEBUG, Build("systemd", "--test systemd")),
