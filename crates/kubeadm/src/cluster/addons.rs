@@ -12,7 +12,7 @@ use serde_json::json;
 
 /// The name of the default StorageClass, as in k3s.
 pub const STORAGE_CLASS: &str = "local-path";
-const LOCAL_PATH_PROVISIONER: &str = "corten.dev/local-path";
+pub(crate) const LOCAL_PATH_PROVISIONER: &str = "corten.dev/local-path";
 const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const NAME: &str = "kube-dns";
 /// Tells the API servers to keep the endpoints of a service: all control planes that live.

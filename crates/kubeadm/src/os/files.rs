@@ -17,11 +17,15 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> anyhow::Resul
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
+/// How the name of a replaced store or key starts, or its extension. A member that follows a restore uses it too.
+pub(crate) const ARCHIVE_PREFIX: &str = "before-";
+
 /// An unused `PATH.before-TIME` for what `path` holds now. If the name is taken, it uses a later second,
 /// so that the names still sort by age.
 pub(crate) fn archive_path(path: &Path, mut time: Timestamp) -> anyhow::Result<PathBuf> {
     loop {
-        let archive = path.with_added_extension(format!("before-{}", time.strftime("%Y%m%dT%H%M%SZ")));
+        let archive =
+            path.with_added_extension(format!("{ARCHIVE_PREFIX}{}", time.strftime("%Y%m%dT%H%M%SZ")));
         if archive.symlink_metadata().is_err() {
             return Ok(archive);
         }

@@ -21,14 +21,13 @@ use daemon::Clock;
 use jiff::Timestamp;
 
 use crate::host::{Host, installation, systemd};
-use crate::os::{files, program};
+use crate::os::files::{self, ARCHIVE_PREFIX};
+use crate::os::program;
 
 pub(super) const UNIT: &str = "kube-apiserver.service";
 const COPY: &str = "restore-copy";
 const NEW: &str = "restore-new";
 const OLD: &str = "restore-old";
-/// The start of the names of earlier stores. A member that follows a restore uses it too.
-const KEPT: &str = "before-";
 /// The entry that makes a directory a store. It leaves first and arrives last.
 const STATE: &str = "state";
 /// How the names of a store's own directories start.
@@ -178,7 +177,8 @@ fn swap_entries(data: &Path, now: Timestamp) -> anyhow::Result<Option<PathBuf>> 
             fs::remove_dir(&old)?;
         } else {
             let mut times = (0..).map(|seconds| now + Duration::from_secs(seconds));
-            let path = |time: Timestamp| data.join(format!("{KEPT}{}", time.strftime("%Y%m%dT%H%M%SZ")));
+            let path =
+                |time: Timestamp| data.join(format!("{ARCHIVE_PREFIX}{}", time.strftime("%Y%m%dT%H%M%SZ")));
             let unused = times.find(|time| !path(*time).exists()).map_or_else(|| path(now), path);
             fs::rename(&old, kept.insert(unused))?;
         }
@@ -195,7 +195,7 @@ fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
     entries.retain(|entry| {
         let name = entry.file_name().to_string_lossy().into_owned();
-        ![COPY, NEW, OLD, "lost+found"].contains(&name.as_str()) && !name.starts_with(KEPT)
+        ![COPY, NEW, OLD, "lost+found"].contains(&name.as_str()) && !name.starts_with(ARCHIVE_PREFIX)
     });
     entries.sort_by_key(|entry| entry.file_name() != STATE);
     Ok(entries.iter().map(fs::DirEntry::path).collect())

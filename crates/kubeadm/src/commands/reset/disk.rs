@@ -10,11 +10,10 @@ use crate::cluster::features::{AUDIT_LOG_DIRECTORY, AUDIT_POLICY_FILE, ENCRYPTIO
 use crate::cluster::ingress::ADDONS_DIRECTORY;
 use crate::host::cleanup::unmount_below;
 use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, static_pods};
+use crate::os::files::ARCHIVE_PREFIX;
 use crate::pki::STORE_CLIENT;
 
 const REPLACED_STORE: &str = "a store that a restore replaced";
-/// How the name of a replaced store starts, inside a store that is a mount point.
-const REPLACED: &str = "before-";
 const OWN_CNI_CONFIGURATION: &str = "10-corten.conflist";
 
 /// The users' data that a reset leaves on the host, each path with a description.
@@ -24,7 +23,7 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
         let description = match path.file_name().and_then(|name| name.to_str()).unwrap_or_default() {
             "backups" | "upgrade-backups" => "backups",
             "local-path" => "PersistentVolumes",
-            name if name.starts_with("store.") || name.starts_with(REPLACED) => REPLACED_STORE,
+            name if name.starts_with("store.") || name.starts_with(ARCHIVE_PREFIX) => REPLACED_STORE,
             _ => "other data",
         };
         (path, description)
@@ -103,7 +102,7 @@ fn keep_keys_with_replaced_stores(host: &Host) -> anyhow::Result<()> {
 
 fn is_replaced_store(host: &Host, path: &Path) -> bool {
     path.parent() == Some(&host.data)
-        && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(REPLACED))
+        && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(ARCHIVE_PREFIX))
 }
 
 fn clear_directory(host: &Host, directory: &Path) -> anyhow::Result<()> {

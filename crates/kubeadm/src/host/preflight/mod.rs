@@ -14,6 +14,7 @@ use std::path::Path;
 use anyhow::bail;
 
 use crate::host::Host;
+use crate::os::files::ARCHIVE_PREFIX;
 
 /// What was found.
 #[derive(Debug, Default)]
@@ -236,7 +237,7 @@ fn check_state(host: &Host, findings: &mut Findings) {
     for folder in [&host.data, &host.kubelet.join("pki")] {
         let is_filled = std::fs::read_dir(folder).is_ok_and(|mut entries| {
             // `reset` leaves earlier stores in a store that is a mount point.
-            let is_harmless = |name: &str| name == "lost+found" || name.starts_with("before-");
+            let is_harmless = |name: &str| name == "lost+found" || name.starts_with(ARCHIVE_PREFIX);
             entries.any(|entry| !entry.is_ok_and(|entry| is_harmless(&entry.file_name().to_string_lossy())))
         });
         if is_filled {

@@ -19,6 +19,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::inventory;
+use crate::cluster::addons::LOCAL_PATH_PROVISIONER;
 use crate::cluster::backup::{decode, encode};
 use crate::cluster::extra_args::KEEP_VOLUMES;
 use crate::commands::backup::identity::StoreId;
@@ -26,7 +27,7 @@ use crate::host::Host;
 use crate::host::installation::Installation;
 use crate::os::files;
 
-const PROVISIONER: (&str, &str) = ("pv.kubernetes.io/provisioned-by", "corten.dev/local-path");
+const PROVISIONER: (&str, &str) = ("pv.kubernetes.io/provisioned-by", LOCAL_PATH_PROVISIONER);
 
 /// A PersistentVolume that the running cluster has and the backup lacks.
 #[derive(Deserialize, Serialize)]
