@@ -10,10 +10,11 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 
-use crate::finding::{Link, UNREADABLE};
+use crate::finding::Link;
 use crate::object_list::ObjectList;
 use crate::object_ref::ObjectRef;
 use crate::problems::Subject;
+use crate::reason::Reason;
 use crate::report::{Cause, Report};
 use crate::snapshot::{Read, Request, Response, Scope, Snapshot};
 use crate::walk::Walk;
@@ -134,7 +135,7 @@ fn companion_problems(snapshot: &Snapshot, workload: &ObjectRef) -> Vec<String> 
     for link in rules::companions::of(snapshot, workload) {
         if let Some(cause) = walk.follow(snapshot, &link)
             && cause.health.is_problem()
-            && cause.reason != UNREADABLE
+            && cause.typed_reason != Reason::Unreadable
             && !ownership::is_intended(snapshot, &cause)
             && seen.insert(cause.key())
         {
@@ -214,7 +215,12 @@ impl<'a> Collector<'a> {
     }
 
     async fn finish(&mut self, mut cause: Cause) -> Cause {
-        let gaps = self.snapshot.gaps.take().into_iter().filter(|gap| !cause.says.contains(gap));
+        let gaps = self
+            .snapshot
+            .gaps
+            .take()
+            .into_iter()
+            .filter(|gap| cause.typed_reason != Reason::Unreadable || cause.evidence.message != *gap);
         cause.details.extend(gaps.map(|gap| format!("incomplete: {gap}")));
         self.settle(|snapshot| history::annotate(snapshot, cause.clone())).await
     }

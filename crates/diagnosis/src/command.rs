@@ -55,6 +55,8 @@ pub(crate) struct Script {
     pub(crate) is_destructive: bool,
     /// It gives a workload more than it has, such as access or quota.
     pub(crate) is_grant: bool,
+    /// It returns a workload to an earlier revision.
+    pub(crate) is_rollback: bool,
     /// No value looks like a flag, and the line can be printed as it is.
     pub(crate) is_safe: bool,
 }
@@ -67,6 +69,7 @@ impl Script {
             steps: vec![(String::new(), format!("{scope}{words}"))],
             is_destructive: false,
             is_grant: false,
+            is_rollback: false,
             is_safe,
         }
     }
@@ -119,6 +122,10 @@ impl Script {
         Self { is_grant: true, ..self }
     }
 
+    pub(crate) fn rolling_back(self) -> Self {
+        Self { is_rollback: true, ..self }
+    }
+
     pub(crate) fn deleting(self) -> Self {
         Self { is_destructive: true, ..self }
     }
@@ -157,6 +164,7 @@ impl Script {
         self.steps.append(&mut next.steps);
         self.is_destructive |= next.is_destructive;
         self.is_grant |= next.is_grant;
+        self.is_rollback |= next.is_rollback;
         self.is_safe &= next.is_safe;
         self
     }

@@ -4,14 +4,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::command::{Effect, Script};
+use crate::evidence::Evidence;
 use crate::object_ref::ObjectRef;
-
-/// The reason of an object whose evidence could not be read.
-pub(crate) const UNREADABLE: &str = "Unreadable";
-/// The reason of a reference that no object could satisfy. No command is suggested for it.
-pub(crate) const INVALID_NAME: &str = "InvalidName";
-/// The remedy for a program whose errors point to nothing in the cluster.
-pub(crate) const NO_CAUSE: &str = "correct what the program reports in its log";
+use crate::reason::Reason;
 
 /// The state of an object, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -38,10 +33,11 @@ impl Health {
 pub(crate) struct Finding {
     /// The object's own health. It also inherits the worst health of its links.
     pub(crate) health: Health,
-    pub(crate) reason: String,
+    pub(crate) reason: Reason,
     /// Follows the object's name. Equal for replicas with the same fault, so that they are merged.
     pub(crate) says: String,
     pub(crate) details: Vec<String>,
+    pub(crate) evidence: Evidence,
     pub(crate) remedy: Option<String>,
     pub(crate) scripts: Vec<(Effect, Script)>,
     pub(crate) links: Vec<Link>,
@@ -77,19 +73,19 @@ impl Finding {
     }
 
     /// A state that is no problem, but is shown in the tree of a named object.
-    pub(crate) fn notice(reason: &str, says: impl Into<String>) -> Self {
-        Self { reason: reason.to_owned(), ..Self::healthy(says) }
+    pub(crate) fn notice(reason: Reason, says: impl Into<String>) -> Self {
+        Self { reason, ..Self::healthy(says) }
     }
 
     pub(crate) fn progressing(says: impl Into<String>) -> Self {
         Self { health: Health::Progressing, ..Self::healthy(says) }
     }
 
-    pub(crate) fn failing(reason: &str, says: impl Into<String>) -> Self {
-        Self { health: Health::Failing, reason: reason.to_owned(), ..Self::healthy(says) }
+    pub(crate) fn failing(reason: Reason, says: impl Into<String>) -> Self {
+        Self { health: Health::Failing, reason, ..Self::healthy(says) }
     }
 
-    pub(crate) fn unknown(reason: &str, says: impl Into<String>) -> Self {
+    pub(crate) fn unknown(reason: Reason, says: impl Into<String>) -> Self {
         Self { health: Health::Unknown, ..Self::failing(reason, says) }
     }
 
@@ -110,6 +106,36 @@ impl Finding {
 
     pub(crate) fn remedy(mut self, advice: impl Into<String>) -> Self {
         self.remedy = Some(advice.into());
+        self.evidence.is_unexplained = false;
+        self
+    }
+
+    /// The remedy for a program whose errors point to nothing in the cluster.
+    pub(crate) fn unexplained(self) -> Self {
+        self.remedy("correct what the program reports in its log")
+            .record(|evidence| evidence.is_unexplained = true)
+    }
+
+    pub(crate) fn record(mut self, change: impl FnOnce(&mut Evidence)) -> Self {
+        change(&mut self.evidence);
+        self
+    }
+
+    pub(crate) fn in_container(self, name: &str) -> Self {
+        self.record(|evidence| evidence.containers.push(name.to_owned()))
+    }
+
+    /// Records the message of the status, Event or failed request.
+    pub(crate) fn with_message(self, message: &str) -> Self {
+        self.record(|evidence| evidence.message = message.to_owned())
+    }
+
+    /// Quotes lines of the container's log.
+    pub(crate) fn quoting(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        for line in lines {
+            self = self.details([format!("log: {line}")]);
+            self.evidence.log.push(line);
+        }
         self
     }
 
@@ -122,7 +148,7 @@ impl Finding {
     }
 
     pub(crate) fn script(mut self, effect: Effect, script: Option<Script>) -> Self {
-        let script = script.filter(|script| script.is_safe && self.reason != INVALID_NAME);
+        let script = script.filter(|script| script.is_safe && self.reason != Reason::InvalidName);
         self.scripts.extend(
             script.map(|script| (if script.is_destructive { Effect::Choice } else { effect }, script)),
         );
@@ -139,7 +165,7 @@ impl Finding {
         faults.retain(|fault| !self.leads_to(fault));
         // A failure without another explanation is put down to them.
         let is_explained =
-            self.remedy.as_deref() == Some(NO_CAUSE) || faults.iter().any(|fault| self.logs_path_of(fault));
+            self.evidence.is_unexplained || faults.iter().any(|fault| self.logs_path_of(fault));
         if faults.is_empty() || !self.health.is_problem() || is_explained {
             return self.because(faults);
         }
@@ -150,10 +176,11 @@ impl Finding {
     /// Whether the quoted log names a path that a fault is about.
     fn logs_path_of(&self, fault: &Link) -> bool {
         let Link::Found(_, fault) = fault else { return false };
-        let words = fault.details.iter().flat_map(|line| line.split(' '));
+        let words =
+            fault.evidence.log.iter().flat_map(|line| line.split(' ')).chain(fault.evidence.path.as_deref());
         words
             .filter(|word| word.len() > 1 && word.starts_with('/'))
-            .any(|path| self.details.iter().any(|line| line.starts_with("log: ") && line.contains(path)))
+            .any(|path| self.evidence.log.iter().any(|line| line.contains(path)))
     }
 
     fn leads_to(&self, fault: &Link) -> bool {

@@ -6,7 +6,8 @@ use api::types::core::v1::{Namespace, Node};
 use change_history::{ChangeList, ChangeQuery, Operation};
 
 use crate::command::{Command, Effect, kubectl};
-use crate::finding::{NO_CAUSE, Suspect};
+use crate::finding::Suspect;
+use crate::reason::{Property, Reason};
 use crate::report::{Cause, Change, Report};
 use crate::snapshot::{Request, Snapshot};
 use crate::{escape, ownership};
@@ -17,8 +18,13 @@ const MAX_FIELDS: usize = 5;
 /// Seconds for which an update is a suspect in itself.
 const DAY: i64 = 24 * 3600;
 
-/// A change, whether `kubectl undo` can revert it, and the client that made it.
-type Found = (Change, bool, Option<String>);
+struct Found {
+    change: Change,
+    can_undo: bool,
+    changes_image: bool,
+    /// The client that made it.
+    client: Option<String>,
+}
 
 /// Leaves out the intended states, and annotates the other problems.
 pub(crate) fn annotate_report(snapshot: &Snapshot, mut report: Report) -> Report {
@@ -72,7 +78,7 @@ pub(crate) fn last_update(snapshot: &Snapshot, suspects: &[Suspect]) -> Option<u
 pub(crate) fn recent_update(snapshot: &Snapshot, suspects: &[Suspect]) -> Option<Change> {
     let changes = suspects.iter().filter_map(|suspect| last_change(snapshot, suspect));
     changes
-        .map(|(change, ..)| change)
+        .map(|found| found.change)
         .filter(|change| is_recent_update(snapshot, change))
         .max_by_key(|change| change.revision)
 }
@@ -80,7 +86,7 @@ pub(crate) fn recent_update(snapshot: &Snapshot, suspects: &[Suspect]) -> Option
 /// The revision of the newest write to one of the suspects, which may be its creation.
 pub(crate) fn last_write(snapshot: &Snapshot, suspects: &[Suspect]) -> Option<u64> {
     let changes = suspects.iter().filter_map(|suspect| last_change(snapshot, suspect));
-    changes.map(|(change, ..)| change.revision).max()
+    changes.map(|found| found.change.revision).max()
 }
 
 /// A line of detail for an update that is not the prime suspect.
@@ -93,17 +99,6 @@ fn is_recent_update(snapshot: &Snapshot, change: &Change) -> bool {
     change.operation == "Update"
         && api::time::parse(&change.time)
             .is_some_and(|time| snapshot.now.as_second() - time.as_second() <= DAY)
-}
-
-/// Whether the remedy for a reason adapts a Service, a probe or a limit to the present state.
-fn is_adaptation(reason: &str) -> bool {
-    ["ProbeFailed", "Mismatch", "NoEndpoints", "TooManyReplicas"].iter().any(|end| reason.ends_with(end))
-}
-
-/// Whether the errors of a program are those of another image than before.
-fn is_new_program(reason: &str, change: &Change) -> bool {
-    matches!(reason, "LoggedErrors" | "CrashLoopBackOff")
-        && change.fields.iter().any(|field| field.contains("].image: "))
 }
 
 /// Lines about what people have updated or deleted in a namespace within the last hour.
@@ -129,28 +124,30 @@ fn changes_nearby(snapshot: &Snapshot, namespace: &str) -> Vec<String> {
 }
 
 fn explain_root(snapshot: &Snapshot, mut cause: Cause) -> Cause {
-    if cause.remedy.as_deref() == Some(NO_CAUSE) && last_update(snapshot, &cause.suspects).is_none() {
+    if cause.evidence.is_unexplained && last_update(snapshot, &cause.suspects).is_none() {
         cause.details.extend(changes_nearby(snapshot, &cause.origin.namespace));
     }
     // A deletion explains a missing object better than a later reference to it.
     let changes = cause.suspects.iter().filter_map(|suspect| last_change(snapshot, suspect));
-    let Some((change, can_undo, client)) =
-        changes.max_by_key(|(change, ..)| (change.operation == "Delete", change.revision))
+    let Some(Found { change, can_undo, changes_image, client }) =
+        changes.max_by_key(|Found { change, .. }| (change.operation == "Delete", change.revision))
     else {
         return ownership::annotate(snapshot, cause, None);
     };
     let others = cause.suspects.iter().filter(|suspect| suspect.object != change.object);
-    let others = others.filter_map(|suspect| last_change(snapshot, suspect)).map(|(other, ..)| other);
+    let others = others.filter_map(|suspect| last_change(snapshot, suspect)).map(|other| other.change);
     let others: BTreeSet<String> =
         others.filter(|other| is_recent_update(snapshot, other)).map(|other| aside(&other)).collect();
     cause.details.extend(others);
-    if change.operation != "Create" && cause.remedy.as_deref() == Some(NO_CAUSE) {
+    let is_new_program =
+        changes_image && matches!(cause.typed_reason, Reason::LoggedErrors | Reason::CrashLoopBackOff);
+    if change.operation != "Create" && cause.evidence.is_unexplained {
         let restart = if change.object == cause.origin { "" } else { ", and restart the Pods" };
         cause.remedy = Some(format!(
             "the failure follows this change to {}: correct or undo it{restart}",
             change.object
         ));
-    } else if (is_adaptation(&cause.reason) || is_new_program(&cause.reason, &change))
+    } else if (cause.typed_reason.has(Property::Adaptation) || is_new_program)
         && is_recent_update(snapshot, &change)
     {
         let otherwise = cause.remedy.take().map(|advice| format!(". If it is right: {advice}"));
@@ -164,9 +161,9 @@ fn explain_root(snapshot: &Snapshot, mut cause: Cause) -> Cause {
     if can_undo && undo.is_safe {
         // A change that precedes a fault need not be its cause, so reverting it is the user's choice.
         let position = cause.commands.partition_point(|command| command.effect == Effect::Fix);
-        cause
-            .commands
-            .insert(position, Command { line: undo.line(&snapshot.kubectl_flags), effect: Effect::Choice });
+        let command = Command { line: undo.line(&snapshot.kubectl_flags), effect: Effect::Choice };
+        cause.rollbacks.push(command.clone());
+        cause.commands.insert(position, command);
     }
     ownership::annotate(snapshot, Cause { change: Some(change), ..cause }, client.as_deref())
 }
@@ -195,6 +192,7 @@ fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<Found> {
             time.zip(suspect.before).is_some_and(|(time, limit)| time.as_second() > limit.as_second());
         let relevant =
             change.fields.iter().filter(|field| suspect.fields.iter().any(|part| field.path.contains(part)));
+        let changes_image = relevant.clone().take(MAX_FIELDS).any(|field| field.path.ends_with("].image"));
         let fields: Vec<String> = relevant.take(MAX_FIELDS).map(ToString::to_string).collect();
         let is_relevant = match change.operation {
             Operation::Update => !fields.is_empty(),
@@ -209,13 +207,14 @@ fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<Found> {
             revision: change.revision,
             fields,
         };
-        (is_relevant && !is_later).then_some((
-            summary,
-            suspect.offers_undo
+        (is_relevant && !is_later).then_some(Found {
+            change: summary,
+            changes_image,
+            can_undo: suspect.offers_undo
                 && change.operation != Operation::Create
                 && !change.content_expired
                 && !change.terminating,
-            author.client.clone(),
-        ))
+            client: author.client.clone(),
+        })
     })
 }

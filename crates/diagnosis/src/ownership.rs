@@ -12,6 +12,7 @@ use serde::Deserialize;
 use crate::command::{Command, Effect, kubectl};
 use crate::object_list::controller_of;
 use crate::object_ref::{ObjectRef, rest_path};
+use crate::reason::Property;
 use crate::report::{Cause, Problem};
 use crate::snapshot::{Request, Snapshot};
 
@@ -54,7 +55,7 @@ pub(crate) fn is_intended_problem(snapshot: &Snapshot, problem: &Problem) -> boo
     let is_generated = |object: &ObjectRef| object.is::<Pod>() || object.is::<ReplicaSet>();
     let users: Vec<&ObjectRef> = problem.affected.iter().filter(|object| !is_generated(object)).collect();
     is_intended(snapshot, cause)
-        || (cause.reason.ends_with("NotFound")
+        || (cause.typed_reason.has(Property::Missing)
             && !cause.origin.namespace.is_empty()
             && !users.is_empty()
             && users.iter().all(|user| intends(snapshot, user, &cause.reason)))
@@ -106,7 +107,7 @@ fn add_helm_commands(
     let is_first = records.iter().filter(|name| name.starts_with(&prefix)).count() == 1;
     if is_by_helm && !is_first {
         // An upgrade changes several objects, and reverting one leaves the others.
-        cause.commands.retain(|command| !command.line.contains(" undo "));
+        cause.commands.retain(|command| !cause.rollbacks.contains(command));
         if let Some(line) = kubectl!(namespace, "rollback", release).helm_line(flags) {
             cause.commands.insert(0, Command { line, effect: Effect::Choice });
         }

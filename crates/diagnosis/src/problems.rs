@@ -15,9 +15,11 @@ use api::types::networking::v1::Ingress;
 use api::types::policy::v1::PodDisruptionBudget;
 
 use crate::escape;
-use crate::finding::{Link, UNREADABLE};
+use crate::evidence::IngressDenial;
+use crate::finding::Link;
 use crate::object_list::Entry;
 use crate::object_ref::ObjectRef;
+use crate::reason::Reason;
 use crate::report::{Cause, Problem, Report};
 use crate::rules::control_plane::{CONTROLLER_MANAGER, SCHEDULER, leader};
 use crate::rules::{cluster, custom_resources, evidence};
@@ -135,7 +137,7 @@ pub(crate) fn report(snapshot: &Snapshot, walk: &mut Walk, subjects: &[Subject])
     let mut problems = BTreeMap::new();
     for subject in subjects {
         let Some(mut cause) = walk.follow(snapshot, &subject.link) else { continue };
-        if cause.health.is_problem() && cause.reason != UNREADABLE {
+        if cause.health.is_problem() && cause.typed_reason != Reason::Unreadable {
             cause.objects.extend_from_slice(&subject.replicas);
             add_roots(&mut problems, &cause, &[]);
         }
@@ -162,10 +164,14 @@ pub(crate) fn report(snapshot: &Snapshot, walk: &mut Walk, subjects: &[Subject])
 
 /// A policy that closes a port to every client is one problem, whichever clients have noticed.
 fn merge_denials(problems: &mut BTreeMap<(ObjectRef, String), Problem>) {
-    let pairs = problems.keys().filter_map(|key| {
-        let (_, port) = key.1.strip_prefix("denies ingress from ")?.rsplit_once(" on port ")?;
-        let general = (key.0.clone(), format!("denies ingress from every client on port {port}"));
-        (general != *key && problems.contains_key(&general)).then(|| (key.clone(), general))
+    let denials = problems
+        .iter()
+        .filter_map(|(key, problem)| Some((key, problem.cause.evidence.ingress_denial.as_ref()?)));
+    let (total, partial): (Vec<_>, Vec<_>) = denials.partition(|(_, denial)| denial.is_for_every_client);
+    let pairs = partial.into_iter().filter_map(|(key, denial)| {
+        let wanted = IngressDenial { is_for_every_client: true, ..denial.clone() };
+        let (general, _) = total.iter().find(|(other, denial)| other.0 == key.0 && **denial == wanted)?;
+        Some((key.clone(), (*general).clone()))
     });
     let pairs: Vec<_> = pairs.collect();
     for (key, general) in pairs {

@@ -7,8 +7,10 @@ use serde::Serialize;
 
 use crate::command::Command;
 use crate::escape;
+use crate::evidence::Evidence;
 use crate::finding::{Health, Suspect};
 use crate::object_ref::ObjectRef;
+use crate::reason::Reason;
 
 /// Names printed in one line.
 const MAX_NAMES: usize = 6;
@@ -47,6 +49,13 @@ pub struct Cause {
     pub because: Vec<Cause>,
     #[serde(skip)]
     pub(crate) suspects: Vec<Suspect>,
+    #[serde(skip)]
+    pub(crate) typed_reason: Reason,
+    #[serde(skip)]
+    pub(crate) evidence: Evidence,
+    /// Those of `commands` that revert one object.
+    #[serde(skip)]
+    pub(crate) rollbacks: Vec<Command>,
     /// The workload of a Pod, or else the object itself.
     #[serde(skip)]
     pub(crate) origin: ObjectRef,

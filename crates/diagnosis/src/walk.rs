@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use crate::command::Command;
-use crate::finding::{Finding, Health, Link, UNREADABLE};
+use crate::command::{Command, Effect, Script};
+use crate::finding::{Finding, Health, Link};
 use crate::object_ref::ObjectRef;
+use crate::reason::Reason;
 use crate::report::Cause;
 use crate::rules;
 use crate::snapshot::Snapshot;
@@ -39,7 +40,7 @@ impl Walk {
         let is_shown = |cause: &Cause| {
             cause.health != Health::Healthy || !cause.reason.is_empty() || !cause.because.is_empty()
         };
-        for cause in causes.filter(|cause| is_shown(cause) && cause.reason != UNREADABLE) {
+        for cause in causes.filter(|cause| is_shown(cause) && cause.typed_reason != Reason::Unreadable) {
             match because.iter_mut().find(|known| known.key() == cause.key()) {
                 Some(known) if known.objects.contains(&cause.objects[0]) => {}
                 Some(known) => known.add_object(&cause.objects[0]),
@@ -49,32 +50,38 @@ impl Walk {
         self.path.pop();
         because.sort_by_key(|cause| Reverse(cause.health));
         let health = because.first().map_or(finding.health, |worst| worst.health.max(finding.health));
-        if health == Health::Unknown && finding.health == Health::Unknown && finding.reason != UNREADABLE {
+        if health == Health::Unknown
+            && finding.health == Health::Unknown
+            && finding.reason != Reason::Unreadable
+        {
             finding.says += "; the cause is unknown";
         }
         if because.iter().any(|cause| cause.health == Health::Failing) {
             // The remedy belongs to the root cause.
-            (finding.remedy, finding.scripts) = (None, Vec::new());
+            (finding.remedy, finding.scripts, finding.evidence.is_unexplained) = (None, Vec::new(), false);
         }
         let mut seen = HashSet::new();
         finding.details.retain(|line| seen.insert(line.clone()));
         finding.scripts.sort_by_key(|(effect, _)| *effect);
-        let commands = finding
-            .scripts
-            .iter()
-            .map(|(effect, script)| Command { line: script.line(&snapshot.kubectl_flags), effect: *effect });
+        let command = |(effect, script): &(Effect, Script)| Command {
+            line: script.line(&snapshot.kubectl_flags),
+            effect: *effect,
+        };
         Cause {
             about: vec![object.to_string()],
             objects: vec![object.clone()],
             health,
-            reason: finding.reason.replace('\n', " "),
+            reason: finding.reason.name().replace('\n', " "),
             says: finding.says.trim().replace('\n', " "),
             details: finding.details,
             remedy: finding.remedy,
-            commands: commands.collect(),
+            commands: finding.scripts.iter().map(command).collect(),
+            rollbacks: finding.scripts.iter().filter(|(_, script)| script.is_rollback).map(command).collect(),
             change: None,
             because,
             suspects: finding.suspects,
+            typed_reason: finding.reason,
+            evidence: finding.evidence,
             origin: finding.workload.unwrap_or_else(|| object.clone()),
         }
     }
@@ -90,7 +97,10 @@ impl Walk {
         }
         let finding = result.unwrap_or_else(|status| {
             snapshot.gaps.borrow_mut().insert(status.message.clone());
-            Some(Finding::unknown(UNREADABLE, format!("cannot be diagnosed: {}", status.message)))
+            Some(
+                Finding::unknown(Reason::Unreadable, format!("cannot be diagnosed: {}", status.message))
+                    .with_message(&status.message),
+            )
         });
         self.findings.insert(object.clone(), finding.clone());
         finding

@@ -13,6 +13,7 @@ use super::template::PodContainer;
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Read, Request, Snapshot, describe_failure};
 
 /// The cause behind a log line that reports a Forbidden error or a missing token.
@@ -26,7 +27,7 @@ pub(super) fn denial(snapshot: &Snapshot, container: &PodContainer<'_>, line: &s
         items(at!(spec.volume_mounts)).any(|mount| mount.mount_path.contains("kubernetes.io/serviceaccount"));
     if !has_token && line.contains("kubernetes.io/serviceaccount/") && mentions(line, &["no such file"]) {
         let finding = Finding::failing(
-            "TokenNotMounted",
+            Reason::TokenNotMounted,
             format!("has no token in the Pods of {}: automountServiceAccountToken is false", template.object),
         )
         .remedy("mount the token if the program needs the Kubernetes API")
@@ -88,7 +89,7 @@ fn forbidden(user: &str, verb: &str, resource: &str, namespace: &str) -> Finding
         (namespace.is_empty(), "caution: a permission at the cluster scope holds in every namespace"),
         (is_foreign, "caution: the Pod is in another namespace"),
     ];
-    Finding::failing("Forbidden", format!("may not {verb} {resource} {scope}"))
+    Finding::failing(Reason::Forbidden, format!("may not {verb} {resource} {scope}"))
         .details(warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)))
         .remedy(
             "check in the program's documentation that it needs this permission, and only then bind a role",

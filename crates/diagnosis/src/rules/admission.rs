@@ -19,6 +19,7 @@ use super::{MAX_LINKS, service};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Read, Snapshot};
 
 /// Explains a controller's failure to create `absent` more objects.
@@ -31,7 +32,8 @@ pub(super) fn rejection(
 ) -> Finding {
     let namespace = &*template.object.namespace;
     let error = message.split_once("is forbidden: ").map_or(message, |(_, error)| error);
-    let finding = Finding::failing("FailedCreate", format!("cannot create Pods (FailedCreate): {error}"));
+    let finding =
+        Finding::failing(Reason::FailedCreate, format!("cannot create Pods (FailedCreate): {error}"));
     let defaults = resource_defaults(snapshot, namespace, error);
     let finding = finding.details(&defaults);
     let set_resources = kubectl!(namespace, "set resources", template.object);
@@ -166,7 +168,7 @@ fn exceeded_quota(
             usage.push(format!("{resource}: {used} of {hard} used"));
         }
     }
-    let finding = Finding::failing("ExceededQuota", format!("has no room for {}", usage.join(", ")))
+    let finding = Finding::failing(Reason::ExceededQuota, format!("has no room for {}", usage.join(", ")))
         .remedy("raise the quota, or lower the usage in the namespace")
         .choice(Script::patch(&quota.reference(), &json!({"spec": {"hard": raised}})).granting())
         .suspect(quota.reference(), &["spec"]);
@@ -294,7 +296,7 @@ impl Webhook<'_> {
 
     fn failure(&self, cause: &str) -> Finding {
         Finding::failing(
-            "WebhookUnavailable",
+            Reason::WebhookUnavailable,
             format!("rejects requests, because webhook {} cannot be called: {cause}", self.name),
         )
         .remedy("restore the webhook's server, or admit requests without its checks")

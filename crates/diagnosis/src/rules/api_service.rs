@@ -8,6 +8,7 @@ use super::service;
 use crate::command::kubectl;
 use crate::finding::Finding;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::snapshot::{Read, Snapshot};
 
 pub(super) fn explain(snapshot: &Snapshot, api: &APIService) -> Read<Finding> {
@@ -19,7 +20,7 @@ pub(super) fn explain(snapshot: &Snapshot, api: &APIService) -> Read<Finding> {
     });
     let reason = text_or(at!(failed.reason), "Unavailable");
     Ok(Finding::failing(
-        reason,
+        Reason::reported(reason),
         format!(
             "is unavailable, which breaks discovery and Namespace deletion: {}",
             text(at!(failed.message))

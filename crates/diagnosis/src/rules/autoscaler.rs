@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{GRACE, Read, Snapshot};
 
 /// Seconds until new Pods normally have metrics.
@@ -38,7 +39,7 @@ pub(super) fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler)
     };
     let Some(spec) = spec else {
         return Ok(Finding::failing(
-            "FailedGetScale",
+            Reason::FailedGetScale,
             format!("cannot scale {target}, which does not exist"),
         )
         .remedy("correct scaleTargetRef, or delete the autoscaler")
@@ -63,7 +64,7 @@ pub(super) fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler)
         && snapshot.names::<LimitRange>(namespace).is_ok_and(|names| !names.is_empty());
     if let Some((container, resource)) = missing_request(autoscaler, spec).filter(|_| !has_defaults) {
         return Ok(Finding::failing(
-            reason,
+            Reason::reported(reason),
             format!(
                 "cannot compute utilization: container {container} of {target} has no {resource} request"
             ),
@@ -80,7 +81,7 @@ pub(super) fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler)
         .suspect(target, &["resources"]));
     }
     let is_resource = reason.ends_with("ResourceMetric");
-    Ok(Finding::failing(reason, format!("cannot scale: {message}"))
+    Ok(Finding::failing(Reason::reported(reason), format!("cannot scale: {message}"))
         .remedy(match reason.ends_with("Metric") {
             true if is_resource => "check that the Pods are ready and appear in kubectl top pod",
             true => "install or repair the adapter that serves this metric",
@@ -107,7 +108,7 @@ fn scaling(
         && number(at!(autoscaler.spec.min_replicas)) < number(at!(autoscaler.spec.max_replicas));
     let (metrics, doubt) = readings(autoscaler);
     let finding = match is_capped {
-        true => Finding::failing("TooManyReplicas", format!("holds {target} at maxReplicas"))
+        true => Finding::failing(Reason::TooManyReplicas, format!("holds {target} at maxReplicas"))
             .details([says])
             .details(metrics)
             .remedy(doubt.unwrap_or_else(|| {

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
+use api::Status;
 use api::types::core::v1::{Node, Pod, Service, ServicePort};
 use api::types::discovery::v1::{Endpoint, EndpointSlice};
-use api::{Reason, Status};
 use component_rules::typed::{at, int_or_string, is_true, items, text, text_or};
 use ipnet::IpNet;
 use network_policy::pods::{container_ports, pod_ips};
@@ -14,9 +14,10 @@ use super::missing::{link_if_missing, not_found};
 use super::template::Template;
 use super::{MAX_LINKS, policy, ports, service};
 use crate::command::{Script, kubectl};
-use crate::finding::{Finding, Health, Link, UNREADABLE};
+use crate::finding::{Finding, Health, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{Read, Snapshot};
 
@@ -34,11 +35,12 @@ pub(crate) fn trace(
         .ok_or_else(|| Status::not_found("", "pods", &from.name))?;
     let target = format!("{to}{}", port.map(|port| format!(":{port}")).unwrap_or_default());
     let steps = match follow(snapshot, client, to, port) {
-        Err(status) if status.reason != Reason::BadRequest => {
+        Err(status) if status.reason != api::Reason::BadRequest => {
             return Ok(Finding::unknown(
-                UNREADABLE,
+                Reason::Unreadable,
                 format!("cannot be traced to {target}: {}", status.message),
-            ));
+            )
+            .with_message(&status.message));
         }
         steps => steps?,
     };
@@ -79,8 +81,9 @@ fn follow(snapshot: &Snapshot, client: &Pod, to: &ObjectRef, port: Option<&str>)
 
 fn without_ip(pod: &Pod) -> Finding {
     let script = kubectl!(pod.namespace(), "why", pod.reference());
-    Finding::default()
-        .because([Finding::failing("NoPodIP", "has no IP address").inspect(script).about(pod.reference())])
+    Finding::default().because([Finding::failing(Reason::NoPodIP, "has no IP address")
+        .inspect(script)
+        .about(pod.reference())])
 }
 
 /// The reason why a Pod cannot resolve the names of Services.
@@ -100,7 +103,7 @@ pub(super) fn dns_fault(snapshot: &Snapshot, pod: &Pod) -> Read<Option<Link>> {
             patch["dnsConfig"] = json!({"nameservers": null});
         }
         let finding = Finding::failing(
-            "DNSPolicy",
+            Reason::DNSPolicy,
             format!("does not use the cluster DNS: dnsPolicy is {policy}{note}"),
         )
         .remedy(format!("to resolve the names of Services, set dnsPolicy to {wanted}"))
@@ -175,7 +178,7 @@ pub(super) fn to_service(
         && endpoints.iter().all(|endpoint| endpoint.node_name.as_ref() != node)
     {
         let finding = Finding::failing(
-            "NoLocalEndpoints",
+            Reason::NoLocalEndpoints,
             format!("has internalTrafficPolicy Local, and no endpoint on Node {}", text(node)),
         )
         .remedy("route to all Nodes, or run a Pod on each")
@@ -213,7 +216,7 @@ fn stale_endpoints(snapshot: &Snapshot, service: &Service, endpoints: &[&Endpoin
     }
     let says = format!("has no selector, and its endpoints are stale: no Pod has {}", abridged(&addresses));
     let selector = format!("kubernetes.io/service-name={}", service.name());
-    let finding = Finding::failing("StaleEndpoints", says)
+    let finding = Finding::failing(Reason::StaleEndpoints, says)
         .remedy("start the server, and put its present address into the Service's EndpointSlice")
         .inspect(kubectl!(service.namespace(), "get endpointslices", "--selector" = selector));
     Some(finding.about(service.reference()))
@@ -253,7 +256,7 @@ fn external_denial(
         }
         _ => Ok(Some(
             Finding::failing(
-                "PortNameMismatch",
+                Reason::PortNameMismatch,
                 format!("has no port named {:?} in its EndpointSlice", text(at!(port.name))),
             )
             .remedy("give the port the same name in the Service and the EndpointSlice")
@@ -270,7 +273,7 @@ fn port_not_exposed(service: &Service, wanted: &str) -> Link {
         .filter(|_| ports.len() == 1)
         .map(|port| Script::set(&service.reference(), "/spec/ports/0/port", &port.into()));
     Finding::failing(
-        "ServicePortNotFound",
+        Reason::ServicePortNotFound,
         format!("has no port {wanted}, only {}", abridged(ports.map(port_text))),
     )
     .remedy("connect to a port of the Service; changing the Service's port breaks its other clients")
@@ -319,7 +322,7 @@ fn last_hop(
             steps.details.push(format!("Port: {port}/{protocol} of Pod {} was not tested", server.name()))
         }
         Some(false) => steps.links.push(
-            Finding::failing("ConnectionRefused", format!("does not listen on port {port}/TCP"))
+            Finding::failing(Reason::ConnectionRefused, format!("does not listen on port {port}/TCP"))
                 .details([format!(
                     "container ports: {}",
                     abridged(container_ports(server).map(|own| own.container_port))

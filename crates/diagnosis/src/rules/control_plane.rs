@@ -7,6 +7,7 @@ use component_rules::typed::{at, number, text_or};
 use super::cluster;
 use crate::finding::{Finding, Link};
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::snapshot::{GRACE, Read, Snapshot};
 
 pub(crate) const SCHEDULER: &str = "kube-scheduler";
@@ -29,13 +30,13 @@ pub(super) fn lease(snapshot: &Snapshot, lease: &Lease) -> Read<Finding> {
     let says = format!("was last renewed at {}", api::time::format(renewed.0));
     Ok(match name {
         SCHEDULER | CONTROLLER_MANAGER => Finding::failing(
-            "LeaseExpired",
+            Reason::LeaseExpired,
             format!("{says}: no {name} is running"),
         )
         .remedy(format!(
             "on a control plane host, run: systemctl restart {name}. If it is running, compare the clocks"
         ))
         .because(cluster::blocking_disks(snapshot)),
-        _ => Finding::failing("LeaseExpired", says).remedy("check the program that holds it"),
+        _ => Finding::failing(Reason::LeaseExpired, says).remedy("check the program that holds it"),
     })
 }

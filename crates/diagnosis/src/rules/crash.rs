@@ -11,8 +11,9 @@ use super::logs::Log;
 use super::template::PodContainer;
 use super::{configuration, probes, startup};
 use crate::command::kubectl;
-use crate::finding::{Finding, NO_CAUSE};
+use crate::finding::Finding;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::snapshot::{RECENT, Snapshot};
 
 /// A program that exits with 0 after this many seconds has done its work, and means to be restarted.
@@ -35,15 +36,15 @@ pub(super) fn explain(snapshot: &Snapshot, container: &PodContainer<'_>) -> Opti
     let finding = match (text(at!(exit.reason)), hook) {
         ("OOMKilled", _) => Log::of_exit(snapshot, container).attach(out_of_memory(container)),
         ("StartError" | "ContainerCannotRun", _) => {
-            startup::start_error(snapshot, container, "RunContainerError", text(at!(exit.message)))
+            startup::start_error(snapshot, container, Reason::RunContainerError, text(at!(exit.message)))
         }
-        (_, Some(message)) => startup::start_error(snapshot, container, "PostStartHookError", message),
+        (_, Some(message)) => startup::start_error(snapshot, container, Reason::PostStartHookError, message),
         _ => probes::killed(snapshot, container, exit).unwrap_or_else(|| exited(snapshot, container, exit)),
     };
     // One exit is routine: the Node rebooted, or a dependency started late.
     let is_persistent = status.restart_count > 0
         || text(at!(pod.spec.restart_policy)) == "Never"
-        || finding.reason == "OOMKilled";
+        || finding.reason == Reason::OOMKilled;
     Some(finding.details(restarts).once_overdue(is_persistent))
 }
 
@@ -113,7 +114,7 @@ fn out_of_memory(container: &PodContainer<'_>) -> Finding {
             };
             let is_main = items(at!(pod.spec.containers)).any(|main| main.name == spec.name);
             Finding::failing(
-                "OOMKilled",
+                Reason::OOMKilled,
                 format!("was OOMKilled: {container} exceeded its memory limit of {limit}"),
             )
             .remedy("raise the limit; if the program outgrows that too, look for a leak")
@@ -124,7 +125,7 @@ fn out_of_memory(container: &PodContainer<'_>) -> Finding {
             )
         }
         None => Finding::failing(
-            "OOMKilled",
+            Reason::OOMKilled,
             format!("was OOMKilled: {container} has no memory limit, so its Pod or Node ran out of memory"),
         )
         .remedy("request the memory that the container needs")
@@ -148,13 +149,14 @@ fn exited(snapshot: &Snapshot, container: &PodContainer<'_>, exit: &ContainerSta
         _ => "",
     };
     let (reason, state) = match text(at!(pod.spec.restart_policy)) {
-        "Never" => ("Error", "failed"),
-        _ if at!(status.state.running).is_some() => ("CrashLoopBackOff", "keeps restarting"),
-        _ => ("CrashLoopBackOff", "is in CrashLoopBackOff"),
+        "Never" => (Reason::Error, "failed"),
+        _ if at!(status.state.running).is_some() => (Reason::CrashLoopBackOff, "keeps restarting"),
+        _ => (Reason::CrashLoopBackOff, "is in CrashLoopBackOff"),
     };
-    let log = Log::of_exit(snapshot, container);
+    let (log, message) = (Log::of_exit(snapshot, container), text(at!(exit.message)));
     let says = format!("{state}: {container} exited with code {}{meaning}", exit.exit_code);
-    let finding = log.attach(Finding::failing(reason, says).details(text(at!(exit.message)).lines().take(5)));
+    let finding =
+        log.attach(Finding::failing(reason, says).details(message.lines().take(5)).with_message(message));
     let set_command = container.patch(json!({"command": ["<command>"]}));
     // Without an error, only the command shows why the program ends.
     let finding = finding.details(container.command().filter(|_| !log.has_errors()));
@@ -170,7 +172,7 @@ fn exited(snapshot: &Snapshot, container: &PodContainer<'_>, exit: &ContainerSta
         (0, None) if !log.has_errors() => finding
             .remedy("the program finishes and is restarted: keep it in the foreground, or run it as a Job")
             .choice(set_command),
-        (_, None) => finding.remedy(NO_CAUSE),
+        (_, None) => finding.unexplained(),
     };
     configuration::blame(container, log.with_causes(snapshot, finding), PROGRAM_FIELDS)
 }

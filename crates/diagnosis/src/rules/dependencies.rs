@@ -18,6 +18,7 @@ use super::{LOG, MAX_LINKS, connection, policy};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{Read, Snapshot};
 
@@ -29,12 +30,27 @@ const MAX_ERRORS: usize = 50;
 const REPETITIONS: usize = 3;
 const SETTINGS: &[&str] = &["env", "command", "args"];
 
+/// The setting that has an address.
+pub(super) struct Setting {
+    description: String,
+    /// The ConfigMap or Secret that it comes from.
+    object: Option<ObjectRef>,
+}
+
+impl Setting {
+    fn add_to(&self, finding: Finding) -> Finding {
+        finding
+            .details([format!("the address is in {}", self.description)])
+            .record(|evidence| evidence.address_source.clone_from(&self.object))
+    }
+}
+
 /// An attempt to connect.
 struct Call<'a> {
     container: &'a PodContainer<'a>,
     address: &'a Address,
     /// The setting that has the host.
-    source: Option<&'a String>,
+    source: Option<&'a Setting>,
     is_unresolved: bool,
     /// The absence of its Service is a fault.
     is_required: bool,
@@ -73,7 +89,7 @@ pub(super) fn causes(snapshot: &Snapshot, container: &PodContainer<'_>, lines: &
     let logged: BTreeSet<Address> = errors.iter().flat_map(|line| addresses(&line.text)).collect();
     let logged_hosts: BTreeSet<&str> = logged.iter().map(|address| &*address.host).collect();
     let configured = configured(snapshot, container, &logged_hosts);
-    let sources: BTreeMap<&str, &String> =
+    let sources: BTreeMap<&str, &Setting> =
         configured.iter().rev().map(|(address, source)| (&*address.host, source)).collect();
     // A word counts only if its form or the settings show that it is a host; any other could match a
     // Service by chance. A timeout often does not name its host.
@@ -134,9 +150,7 @@ pub(super) fn malformed(snapshot: &Snapshot, pod: &Pod, template: &Template, is_
                 is_fault.then(|| connection::missing_service(snapshot, namespace, name))?
             }
         };
-        Some(link.map(|finding| {
-            template.blame(finding.details([format!("the address is in {source}")]), SETTINGS)
-        }))
+        Some(link.map(|finding| template.blame(source.add_to(finding), SETTINGS)))
     });
     faults.take(MAX_LINKS).collect()
 }
@@ -147,17 +161,23 @@ pub(super) fn configured(
     snapshot: &Snapshot,
     container: &PodContainer<'_>,
     logged: &BTreeSet<&str>,
-) -> Vec<(Address, String)> {
+) -> Vec<(Address, Setting)> {
     let spec = container.spec;
     let variables = configuration::variables(snapshot, container.pod.namespace(), spec, false);
     let mut found = in_variables(&variables);
     let command: Vec<&str> =
         items(at!(spec.command)).chain(items(at!(spec.args))).map(String::as_str).collect();
     let command = addresses(&configuration::expand(&command.join(" "), &variables));
-    found.extend(command.into_iter().map(|address| (address, "the container's command".to_owned())));
+    found.extend(command.into_iter().map(|address| {
+        (address, Setting { description: "the container's command".to_owned(), object: None })
+    }));
     for (map, content) in configuration::files(snapshot, container) {
         let named = addresses(&content).into_iter().filter(|address| logged.contains(&*address.host));
-        found.extend(named.map(|address| (address, map.to_string())));
+        found.extend(
+            named.map(|address| {
+                (address, Setting { description: map.to_string(), object: Some(map.clone()) })
+            }),
+        );
     }
     found
 }
@@ -168,7 +188,7 @@ pub(super) fn needs_dns(snapshot: &Snapshot, container: &PodContainer<'_>) -> bo
     found.iter().any(|(address, _)| address.is_explicit && !address.is_ip() && !address.is_loopback())
 }
 
-fn in_variables(variables: &[Variable]) -> Vec<(Address, String)> {
+fn in_variables(variables: &[Variable]) -> Vec<(Address, Setting)> {
     let mut found = Vec::new();
     for variable in variables {
         // Longer values are scripts or documents.
@@ -181,9 +201,8 @@ fn in_variables(variables: &[Variable]) -> Vec<(Address, String)> {
             let port = port.and_then(|port| port.value.as_deref()).filter(|_| !value.contains(':'));
             value = format!("tcp://{}:{}", value.trim(), port.unwrap_or_default());
         }
-        found.extend(
-            addresses(&value).into_iter().take(MAX_ADDRESSES).map(|address| (address, variable.describe())),
-        );
+        let setting = || Setting { description: variable.describe(), object: variable.source.clone() };
+        found.extend(addresses(&value).into_iter().take(MAX_ADDRESSES).map(|address| (address, setting())));
     }
     found
 }
@@ -202,8 +221,8 @@ fn service_link(snapshot: &Snapshot, container: &PodContainer<'_>, lines: &[&Lin
     let variable = format!("{}_PORT", service.name().to_uppercase().replace('-', "_"));
     let says =
         format!("gets the variable {variable}=tcp://... from Service {}, and rejects it", service.name());
-    let finding = Finding::failing("ServiceLinkConflict", says)
-        .details([line.excerpt()])
+    let finding = Finding::failing(Reason::ServiceLinkConflict, says)
+        .quoting([line.shown()])
         .remedy(format!("set enableServiceLinks to false, or set {variable} in the Pod spec"))
         .choice(template.patch(&json!({"enableServiceLinks": false})));
     (at!(pod.spec.enable_service_links) != Some(&false)).then(|| finding.about(template.object.clone()))
@@ -213,8 +232,8 @@ fn service_link(snapshot: &Snapshot, container: &PodContainer<'_>, lines: &[&Lin
 fn follow(snapshot: &Snapshot, call: &Call<'_>) -> Read<Vec<Link>> {
     let (pod, address) = (call.container.pod, call.address);
     let blame = |link: Link| {
-        let source = call.source.map(|source| format!("the address is in {source}"));
-        vec![link.map(|finding| configuration::blame(call.container, finding.details(source), SETTINGS))]
+        let link = call.source.iter().fold(link, |link, source| link.map(|finding| source.add_to(finding)));
+        vec![link.map(|finding| configuration::blame(call.container, finding, SETTINGS))]
     };
     if address.is_loopback() {
         return Ok(closed_local_port(snapshot, call).map(blame).unwrap_or_default());
@@ -254,7 +273,8 @@ fn follow(snapshot: &Snapshot, call: &Call<'_>) -> Read<Vec<Link>> {
     let Some(service) = service.filter(|service| !is_own(service, pod)) else { return Ok(Vec::new()) };
     if let Some(target) = at!(service.spec.external_name).filter(|_| call.is_unresolved) {
         let says = format!("is an ExternalName for {target}, which its clients cannot resolve");
-        let finding = Finding::failing("ExternalNameUnresolved", says).remedy("correct spec.externalName");
+        let finding =
+            Finding::failing(Reason::ExternalNameUnresolved, says).remedy("correct spec.externalName");
         return Ok(vec![finding.suspect(service.reference(), &["externalName"]).about(service.reference())]);
     }
     if let Some(fault) = address.port.and_then(|port| wrong_port(call.container.template, service, port)) {
@@ -310,7 +330,7 @@ fn wrong_port(template: &Template, service: &Service, port: u16) -> Option<Link>
     }
     let says =
         format!("connects to port {port} of Service {}, which has only {}", service.name(), abridged(&ports));
-    let finding = Finding::failing("ServicePortNotFound", says)
+    let finding = Finding::failing(Reason::ServicePortNotFound, says)
         .remedy("correct the port in the client's settings, or add it to the Service")
         .suspect(service.reference(), &["ports"]);
     Some(finding.about(template.object.clone()))
@@ -326,7 +346,7 @@ fn closed_local_port(snapshot: &Snapshot, call: &Call<'_>) -> Option<Link> {
     let services = snapshot.list::<Service>(pod.namespace()).unwrap_or_default().into_iter();
     let serving = services.filter(|&service| items(at!(service.spec.ports)).any(|own| own.port == port));
     let finding = Finding::failing(
-        "LocalPortClosed",
+        Reason::LocalPortClosed,
         format!("connects to localhost:{port}, where nothing in its Pod listens"),
     )
     .details([
@@ -364,12 +384,12 @@ fn unnamed_pod(snapshot: &Snapshot, call: &Call<'_>) -> Option<Link> {
     if actual != subdomain {
         let says =
             format!("gives its Pods no DNS names under Service {subdomain}: their subdomain is {actual:?}");
-        let finding = Finding::failing("SubdomainMismatch", says).remedy(
+        let finding = Finding::failing(Reason::SubdomainMismatch, says).remedy(
             "make the StatefulSet's serviceName, or the Pod's subdomain, the name of the headless Service",
         );
         return Some(finding.about(Template::of(snapshot, peer).object));
     }
-    let finding = Finding::failing("NotHeadless", "is not headless, so its Pods have no DNS names")
+    let finding = Finding::failing(Reason::NotHeadless, "is not headless, so its Pods have no DNS names")
         .remedy("recreate it with clusterIP: None");
     Some(match text(at!(service.spec.cluster_ip)) {
         "None" => Link::Object(service.reference()),

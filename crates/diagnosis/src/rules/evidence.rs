@@ -12,6 +12,7 @@ use super::{MAX_LINKS, log_lines};
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{ObjectRef, rest_path};
+use crate::reason::Reason;
 use crate::snapshot::{Read, Request, Snapshot};
 
 /// Seconds for which a failure is shown without being asked for.
@@ -27,13 +28,14 @@ pub(crate) fn gone(snapshot: &Snapshot, object: &ObjectRef) -> Option<Finding> {
         (Some(("Complete", _)), _) => Finding::healthy("has completed, and no longer exists"),
         (_, Some(last)) if object.is::<Pod>() => failure(last),
         (Some((_, reason)), last) => {
-            Finding::failing(reason, format!("failed: {reason}; it no longer exists")).because(last.map(link))
+            Finding::failing(Reason::reported(reason), format!("failed: {reason}; it no longer exists"))
+                .because(last.map(link))
         }
         (None, Some(last)) => {
             Finding::progressing("no longer exists; a container of it failed").because([link(last)])
         }
         (None, None) if events.is_empty() => return None,
-        (None, None) => Finding::unknown("NotFound", "no longer exists, and had Warning Events"),
+        (None, None) => Finding::unknown(Reason::NotFound, "no longer exists, and had Warning Events"),
     };
     Some(finding.details(events))
 }
@@ -46,7 +48,9 @@ pub(crate) fn earlier(snapshot: &Snapshot, object: &ObjectRef) -> Vec<String> {
             format!("earlier: at {}, in Pod {}, {}", one.exit.finished_at, one.pod, describe(one))
         }));
     if let Some(last) = exits.first() {
-        lines.extend(log_lines::summary(&log_lines::parse(&last.exit.log)));
+        lines.extend(
+            Finding::default().quoting(log_lines::summary(&log_lines::parse(&last.exit.log))).details,
+        );
     }
     lines
 }
@@ -166,13 +170,13 @@ fn link(termination: &Termination) -> Link {
 fn failure(termination: &Termination) -> Finding {
     let Termination { namespace, pod, exit, .. } = termination;
     let (reason, remedy) = match &*exit.reason {
-        "OOMKilled" => ("OOMKilled", "raise the memory limit, and run it again"),
-        _ => ("Error", "correct what its last lines report, and run it again"),
+        "OOMKilled" => (Reason::OOMKilled, "raise the memory limit, and run it again"),
+        _ => (Reason::Error, "correct what its last lines report, and run it again"),
     };
     Finding::failing(reason, format!("is gone; {}", describe(termination)))
         .details([format!("it ended at {} on Node {}", exit.finished_at, termination.node)])
         .details(exit.message.lines().take(MAX_LINKS))
-        .details(log_lines::summary(&log_lines::parse(&exit.log)))
+        .quoting(log_lines::summary(&log_lines::parse(&exit.log)))
         .remedy(remedy)
         .inspect(kubectl!(namespace, "logs", pod, "-c", exit.container))
 }

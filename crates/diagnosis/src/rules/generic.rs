@@ -11,6 +11,7 @@ use super::{MAX_LINKS, operators};
 use crate::command::kubectl;
 use crate::finding::Finding;
 use crate::object_ref::{ObjectRef, rest_path};
+use crate::reason::Reason;
 use crate::snapshot::{GRACE, RECENT, Read, Request, Snapshot, optional};
 
 #[derive(Deserialize)]
@@ -75,7 +76,7 @@ pub(super) fn explain(snapshot: &Snapshot, object: &ObjectRef) -> Read<Option<Fi
     let finding = match failures.split_first() {
         Some((first, others)) => {
             let patience = if mentions(first.reason, TRANSITIONAL) { RECENT } else { GRACE };
-            Finding::failing(first.reason, format!("is unhealthy: {}", first.text))
+            Finding::failing(Reason::reported(first.reason), format!("is unhealthy: {}", first.text))
                 .details(others.iter().take(MAX_LINKS).map(|other| &other.text))
                 .remedy("correct what the status reports; the log of its controller may say more")
                 .inspect(kubectl!(&object.namespace, "describe", object))
@@ -83,7 +84,7 @@ pub(super) fn explain(snapshot: &Snapshot, object: &ObjectRef) -> Read<Option<Fi
                 .once_overdue(snapshot.is_focused() || snapshot.age(first.since.as_ref()) > patience)
         }
         None if is_behind(metadata.generation, &spec, &status) => Finding::notice(
-            "NotObserved",
+            Reason::NotObserved,
             "has a spec that its controller has not processed: observedGeneration is behind",
         ),
         None if status.is_null() && !spec.is_null() && object.group().contains('.') => {
@@ -181,23 +182,25 @@ pub(super) fn is_negative(condition: &str) -> bool {
 
 pub(super) fn terminating(snapshot: &Snapshot, object: &ObjectRef, metadata: &ObjectMeta) -> Finding {
     let finding = match &*joined(at!(metadata.finalizers), ", ") {
-        "" => Finding::unknown("Terminating", "is Terminating")
+        "" => Finding::unknown(Reason::Terminating, "is Terminating")
             .details(
                 at!(metadata.deletion_grace_period_seconds)
                     .map(|seconds| format!("its grace period is {seconds}s")),
             )
             .details(snapshot.warning(metadata, &["FailedKillPod", "FailedPreStopHook"]))
             .inspect(kubectl!(&object.namespace, "describe", object)),
-        names => Finding::failing("Finalizers", format!("is Terminating, blocked by finalizers: {names}"))
-            .remedy("check the controllers that own these finalizers; removing them skips their cleanup")
-            .choice(kubectl!(
-                &object.namespace,
-                "patch",
-                object,
-                "--type=merge",
-                "-p",
-                json!({"metadata": {"finalizers": null}})
-            )),
+        names => {
+            Finding::failing(Reason::Finalizers, format!("is Terminating, blocked by finalizers: {names}"))
+                .remedy("check the controllers that own these finalizers; removing them skips their cleanup")
+                .choice(kubectl!(
+                    &object.namespace,
+                    "patch",
+                    object,
+                    "--type=merge",
+                    "-p",
+                    json!({"metadata": {"finalizers": null}})
+                ))
+        }
     };
     let is_overdue = snapshot.age(at!(metadata.deletion_timestamp)) > GRACE;
     let operators = if is_overdue { operators::stopped(snapshot, object, metadata) } else { Vec::new() };

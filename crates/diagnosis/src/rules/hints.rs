@@ -29,8 +29,6 @@ const MISSING_FILE: &[&str] = &[
     "missing",
 ];
 const NOT_PERMITTED: &[&str] = &["permission denied", "not permitted", "eacces", "accessdenied"];
-const ALIGN_CREDENTIALS: &str =
-    "the server rejects these credentials: give both sides the same, and restart the Pods";
 const UNSET: &[&str] = &[
     "not set",
     "unset",
@@ -55,6 +53,8 @@ pub(super) struct Hint {
     pod_patch: Option<Value>,
     /// The spec has a mistake that produces this error.
     pub(super) is_confirmed: bool,
+    /// A server rejects credentials in which the spec shows no mistake.
+    is_rejected_login: bool,
 }
 
 impl Hint {
@@ -64,8 +64,10 @@ impl Hint {
 
     pub(super) fn apply(self, container: &PodContainer<'_>, finding: Finding) -> Finding {
         // The server's log may tell more than its answer to the client.
-        let lacks_user = self.remedy == ALIGN_CREDENTIALS
-            && finding.details.iter().any(|line| mentions(line, known_errors::MISSING_USER));
+        let evidence = &finding.evidence;
+        let mut quoted = evidence.log.iter().chain(&evidence.server_log).chain(Some(&evidence.message));
+        let lacks_user =
+            self.is_rejected_login && quoted.any(|line| mentions(line, known_errors::MISSING_USER));
         finding
             .details(self.details)
             .remedy(if lacks_user { known_errors::CREATE_USER.to_owned() } else { self.remedy })
@@ -139,7 +141,7 @@ fn known_error(
         let maps = configuration::files(snapshot, container);
         details.extend(maps.iter().map(|(map, _)| format!("it mounts its configuration from {map}")));
     }
-    if remedy.contains("run the migrations") {
+    if known_errors::is_missing_schema(line) {
         let jobs = snapshot.list::<Job>(container.pod.namespace()).unwrap_or_default().into_iter();
         let suspended = jobs.filter(|&job| is_true(at!(job.spec.suspend))).take(MAX_LINKS);
         details.extend(
@@ -282,10 +284,14 @@ fn rejected_login(snapshot: &Snapshot, container: &PodContainer<'_>, line: &Line
     let is_confirmed = variables.first().and_then(flaw_of).is_some();
     let remedy = match is_confirmed {
         true => "store the value without the extra characters, as with echo -n, and restart the Pods",
-        false => ALIGN_CREDENTIALS,
+        false => "the server rejects these credentials: give both sides the same, and restart the Pods",
     };
     // A server logs the failed logins of its clients too.
-    (!details.is_empty()).then(|| Hint { is_confirmed, ..Hint::new(remedy, details) })
+    (!details.is_empty()).then(|| Hint {
+        is_confirmed,
+        is_rejected_login: !is_confirmed,
+        ..Hint::new(remedy, details)
+    })
 }
 
 fn file_error(snapshot: &Snapshot, container: &PodContainer<'_>, line: &Line) -> Option<Hint> {

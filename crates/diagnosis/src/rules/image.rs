@@ -10,6 +10,7 @@ use super::template::PodContainer;
 use crate::command::kubectl;
 use crate::finding::Finding;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::Snapshot;
 
@@ -94,10 +95,12 @@ pub(super) fn explain(
             "check the image name, imagePullSecrets, and the Node's access to the registry",
         ),
     };
-    let mut finding =
-        Finding::failing(reason, format!("is in {reason}: cannot pull {image} for {container}: {cause}"))
-            .details([message])
-            .remedy(advice);
+    let mut finding = Finding::failing(
+        Reason::reported(reason),
+        format!("is in {reason}: cannot pull {image} for {container}: {cause}"),
+    )
+    .details([message])
+    .remedy(advice);
     let pull_if_absent = || container.patch(json!({"imagePullPolicy": "IfNotPresent"}));
     if text(at!(spec.image_pull_policy)) == "Always" && is_on_node(snapshot, pod, image) {
         finding = finding

@@ -13,6 +13,7 @@ use super::service::needed;
 use crate::command::{Effect, Script, kubectl};
 use crate::finding::Finding;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{Read, Snapshot};
 
@@ -94,7 +95,7 @@ fn wrong_port(
     );
     let script = Script::set(ingress, &format!("{pointer}/port"), &json!({"number": ports.first()?.port}));
     Some(
-        Finding::failing("ServicePortNotFound", says)
+        Finding::failing(Reason::ServicePortNotFound, says)
             .remedy("use the Service's port, not its targetPort")
             .script(if ports.len() == 1 { Effect::Fix } else { Effect::Choice }, Some(script))
             .suspect(ingress.clone(), &["spec"])
@@ -112,10 +113,10 @@ fn class_fault(snapshot: &Snapshot, ingress: &Ingress) -> Option<Finding> {
     {
         Some(class) if classes.contains(&&**class) => return None,
         Some(class) => Finding::failing(
-            "IngressClassNotFound",
+            Reason::IngressClassNotFound,
             format!("has no address: IngressClass {class} does not exist"),
         ),
-        None => Finding::failing("NoIngressClass", "has no address and no ingressClassName")
+        None => Finding::failing(Reason::NoIngressClass, "has no address and no ingressClassName")
             .once_overdue(snapshot.is_past_grace(&ingress.metadata)),
     };
     Some(match classes.first() {

@@ -12,6 +12,7 @@ use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Read, Snapshot, last_seen};
 
 /// A Job is overdue once this many runs of its CronJob were due.
@@ -44,7 +45,10 @@ pub(super) fn explain(snapshot: &Snapshot, job: &Job) -> Read<Finding> {
         return Ok(finding.because(failed_pods.filter(|_| keeps_failing)));
     };
     let reason = text_or(at!(failure.reason), "Failed");
-    let finding = Finding::failing(reason, format!("failed: {reason}: {}", text(at!(failure.message))));
+    let finding = Finding::failing(
+        Reason::reported(reason),
+        format!("failed: {reason}: {}", text(at!(failure.message))),
+    );
     let template = Template::of(snapshot, job);
     let mut failed_pods: Vec<Link> = failed_pods.collect();
     if failed_pods.is_empty() && reason != "DeadlineExceeded" {
@@ -59,7 +63,9 @@ pub(super) fn explain(snapshot: &Snapshot, job: &Job) -> Read<Finding> {
         // The deadline kills the Pod, so its exit is no cause. Its last lines show where it hung.
         let last = evidence::last_failure(snapshot, &job.reference(), at!(job.metadata.creation_timestamp));
         let finding = match last {
-            Some(Link::Found(_, last)) => finding.details(last.details),
+            Some(Link::Found(_, last)) => {
+                Finding { evidence: last.evidence, ..finding }.details(last.details)
+            }
             _ => finding,
         };
         let finding = past_deadline(finding, &template, deadline);
@@ -73,7 +79,7 @@ pub(super) fn explain(snapshot: &Snapshot, job: &Job) -> Read<Finding> {
 
 /// The advice for a Job that ran out of time. More time does not help one that was stuck.
 fn past_deadline(finding: Finding, template: &Template, deadline: i64) -> Finding {
-    let last_line = finding.details.iter().rfind(|line| line.starts_with("log: "));
+    let last_line = finding.evidence.log.last();
     if last_line.is_some_and(|line| mentions(line, &["waiting", "retry", "not ready", "blocked"])) {
         return finding.remedy(format!(
             "it was waiting, not working, when activeDeadlineSeconds, now {deadline}, ended it: supply what \
@@ -106,11 +112,11 @@ pub(super) fn cron_job(snapshot: &Snapshot, cron_job: &CronJob) -> Read<Finding>
                     .without_grants("an Event", None)
             }
             reason if message.contains("less than 1 second") => Finding::failing(
-                reason,
+                Reason::reported(reason),
                 format!("never runs: no date matches its schedule {:?}", text(at!(cron_job.spec.schedule))),
             )
             .remedy("correct the day or the month in the schedule"),
-            reason => Finding::failing(reason, format!("did not start a Job: {message}"))
+            reason => Finding::failing(Reason::reported(reason), format!("did not start a Job: {message}"))
                 .remedy("check schedule, timeZone and startingDeadlineSeconds"),
         });
     }
@@ -126,8 +132,11 @@ pub(super) fn cron_job(snapshot: &Snapshot, cron_job: &CronJob) -> Read<Finding>
                 > OVERDUE_RUNS * period(text(at!(cron_job.spec.schedule)));
         let is_forbidden = text(at!(cron_job.spec.concurrency_policy)) == "Forbid";
         if is_overdue {
-            let (reason, effect) =
-                if is_forbidden { ("JobAlreadyActive", "are skipped") } else { ("JobsOverlap", "pile up") };
+            let (reason, effect) = if is_forbidden {
+                (Reason::JobAlreadyActive, "are skipped")
+            } else {
+                (Reason::JobsOverlap, "pile up")
+            };
             finding = Finding::failing(
                 reason,
                 format!("has a Job that does not end, {name}, so later runs {effect}"),
@@ -175,7 +184,7 @@ fn period(schedule: &str) -> i64 {
 }
 
 fn suspended(object: &ObjectRef) -> Finding {
-    Finding { reason: "Suspended".into(), ..Finding::healthy("is suspended, and starts no Pods") }
+    Finding::notice(Reason::Suspended, "is suspended, and starts no Pods")
         .remedy("unless it is meant to wait, as in a queue, set spec.suspend to false")
         .choice(Script::patch(object, &json!({"spec": {"suspend": false}})))
 }

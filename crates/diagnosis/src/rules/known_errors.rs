@@ -110,6 +110,8 @@ const MISSING_GRANT: &[&str] = &[
     "noperm ",
     "authorizationexception",
 ];
+const MISSING_SCHEMA: &[&str] =
+    &["no such table", "unknown column", "unknown database", "relation \"", "column \"", "database \""];
 const RATE_LIMITS: &[&str] = &["too many requests", "rate limit exceeded"];
 /// Phrases of errors that the spec says nothing about, with the remedy. The first match wins.
 const KNOWN_ERRORS: &[(&[&str], &str)] = &[
@@ -165,10 +167,7 @@ const KNOWN_ERRORS: &[(&[&str], &str)] = &[
     ),
     (POOL_ERRORS, "the program's connection pool is used up: enlarge it, or find what holds the connections"),
     (RATE_LIMITS, "the server limits this client's rate: send less, or raise the limit"),
-    (
-        &["no such table", "unknown column", "unknown database", "relation \"", "column \"", "database \""],
-        "the database lacks what the program expects: check its name, and run the migrations",
-    ),
+    (MISSING_SCHEMA, "the database lacks what the program expects: check its name, and run the migrations"),
     (
         &["no module named", "cannot find module", "classnotfound", "noclassdeffound", "shared librar"],
         "the image lacks a library, or a volume hides it",
@@ -193,7 +192,12 @@ const KNOWN_ERRORS: &[(&[&str], &str)] = &[
 ];
 
 pub(super) fn remedy(line: &Line) -> Option<&'static str> {
-    KNOWN_ERRORS.iter().find(|(phrases, _)| line.mentions(phrases)).map(|(_, remedy)| *remedy)
+    classify(line).map(|(_, remedy)| remedy)
+}
+
+/// Whether a database lacks a table or column that the program expects.
+pub(super) fn is_missing_schema(line: &Line) -> bool {
+    classify(line).is_some_and(|(phrases, _)| phrases == MISSING_SCHEMA)
 }
 
 /// Whether an error is about the answer of another program.
@@ -202,4 +206,8 @@ pub(super) fn is_remote(line: &Line) -> bool {
     [MISSING_GRANT, RATE_LIMITS, REJECTED_LOGIN, SERVER_ERRORS, SERVER_STATES, CONNECTION_ERRORS, protocols]
         .into_iter()
         .any(|phrases| line.mentions(phrases))
+}
+
+fn classify(line: &Line) -> Option<(&'static [&'static str], &'static str)> {
+    KNOWN_ERRORS.iter().copied().find(|(phrases, _)| line.mentions(phrases))
 }

@@ -219,8 +219,13 @@ impl Line {
         port.filter(|_| !self.is_error() && !is_auxiliary).map(i32::from)
     }
 
+    /// As much of the text as a report quotes.
+    pub(super) fn shown(&self) -> String {
+        self.text.chars().take(SHOWN_LENGTH).collect()
+    }
+
     pub(super) fn excerpt(&self) -> String {
-        "log: ".chars().chain(self.text.chars().take(SHOWN_LENGTH)).collect()
+        format!("log: {}", self.shown())
     }
 }
 
@@ -254,7 +259,7 @@ pub(super) fn summary(lines: &[Line]) -> Vec<String> {
         .chain(errors.iter().take(SHOWN_ERRORS))
         .chain(errors.last())
         .collect();
-    shown.into_iter().map(|index| lines[*index].excerpt()).collect()
+    shown.into_iter().map(|index| lines[*index].shown()).collect()
 }
 
 /// Whether a line belongs to a stack trace of Go, Java, Python, Node.js, .NET, Ruby or Rust.
@@ -368,7 +373,7 @@ mod tests {
             ("thread 'main' panicked at a.rs:1:1", "stack backtrace:\n   0: a::main\n      at ./a.rs:1:1"),
         ] {
             let lines = parse(&format!("{message}\n{}", format!("{frame}\n").repeat(50)));
-            assert_eq!(summary(&lines), [format!("log: {message}")]);
+            assert_eq!(summary(&lines), [message]);
             assert!(lines[0].is_error(), "{message}");
         }
     }

@@ -11,9 +11,10 @@ use super::log_lines::{self, Level, Line};
 use super::template::PodContainer;
 use super::{access, configuration, dependencies, known_errors, servers, stale};
 use crate::command::kubectl;
-use crate::finding::{Finding, Link, NO_CAUSE};
+use crate::finding::{Finding, Link};
 use crate::history;
 use crate::object_ref::{Kind as _, rest_path};
+use crate::reason::Reason;
 use crate::report::Change;
 use crate::snapshot::{GRACE, RECENT, Request, Snapshot, describe_failure};
 
@@ -76,7 +77,7 @@ impl<'a> Log<'a> {
         let PodContainer { pod, spec, .. } = *self.container;
         let script = kubectl!(pod.namespace(), "logs", pod.name(), "-c", spec.name);
         finding
-            .details(log_lines::summary(&self.lines))
+            .quoting(log_lines::summary(&self.lines))
             .details(self.failure.as_ref().map(|status| describe_failure(status, "get", "pods/log")))
             .inspect(if self.is_previous { script.literal("--previous") } else { script })
     }
@@ -139,7 +140,7 @@ impl<'a> Log<'a> {
     pub(super) fn with_causes(&self, snapshot: &Snapshot, finding: Finding) -> Finding {
         let causes = self.causes(snapshot);
         if causes.is_empty() {
-            return finding.details(servers::recent_events(snapshot, self.container));
+            return servers::with_recent_events(snapshot, self.container, finding);
         }
         finding.because(causes)
     }
@@ -201,11 +202,11 @@ impl<'a> Log<'a> {
                     false => format!("is running and ready, but {container} logs errors"),
                 };
                 let finding =
-                    self.attach(Finding::failing("LoggedErrors", says)).details([lines[0].excerpt()]);
-                let finding = finding.details(servers::recent_events(snapshot, container));
+                    self.attach(Finding::failing(Reason::LoggedErrors, says)).quoting([lines[0].shown()]);
+                let finding = servers::with_recent_events(snapshot, container, finding);
                 let finding = match hint.filter(|_| is_fault) {
                     Some(hint) => hint.apply(container, finding),
-                    None => finding.remedy(NO_CAUSE),
+                    None => finding.unexplained(),
                 };
                 return Some(configuration::blame(container, finding, PROGRAM_FIELDS));
             }
@@ -217,17 +218,16 @@ impl<'a> Log<'a> {
             "is running and ready; the log of {container} has errors or warnings, which may be harmless"
         );
         let counted =
-            errors.iter().map(|lines| format!("{} ({} in the lines read)", lines[0].excerpt(), lines.len()));
+            errors.iter().map(|lines| format!("{} ({} in the lines read)", lines[0].shown(), lines.len()));
         let has_stopped = self.lines.last().is_some_and(|line| line.level < Level::Warning)
             && errors.iter().all(|lines| age(snapshot, lines[0]) > GRACE && !is_ongoing(snapshot, lines));
         if has_stopped {
             let says = format!("is running and ready; the earlier errors of {container} have stopped");
-            return Some(Finding::notice("EarlierErrors", says).details(counted));
+            return Some(Finding::notice(Reason::EarlierErrors, says).quoting(counted));
         }
         let change = self.last_update(snapshot);
-        let finding = Finding::notice("LoggedErrors", says)
-            .details(counted)
-            .details(servers::recent_events(snapshot, container))
+        let finding = Finding::notice(Reason::LoggedErrors, says).quoting(counted);
+        let finding = servers::with_recent_events(snapshot, container, finding)
             .details(change.as_ref().map(history::aside));
         Some(match self.hint(snapshot) {
             Some(hint) => Finding { scripts: Vec::new(), ..hint.apply(container, finding) },

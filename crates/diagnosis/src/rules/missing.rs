@@ -6,8 +6,9 @@ use api::types::core::v1::Service;
 use super::parse::closest;
 use super::{custom_resources, near_misses};
 use crate::command::kubectl;
-use crate::finding::{Finding, INVALID_NAME, Link};
+use crate::finding::{Finding, Link};
 use crate::object_ref::ObjectRef;
+use crate::reason::Reason;
 use crate::snapshot::Snapshot;
 
 /// The finding for a referenced object, unless it exists or cannot be listed.
@@ -42,7 +43,7 @@ pub(super) fn link_if_missing<K: api::Resource>(
 ) -> Option<Link> {
     let finding = if_missing::<K>(snapshot, namespace, name)?;
     let finding = match K::KIND {
-        _ if finding.remedy.as_ref().is_some_and(|own| own.starts_with(near_misses::OTHER_KIND)) => finding,
+        _ if finding.evidence.exists_as_other_kind => finding,
         "ConfigMap" => {
             finding.choice(kubectl!(namespace, "create configmap", name, "--from-literal=<key>=<value>"))
         }
@@ -74,19 +75,19 @@ pub(super) fn not_found(object: &ObjectRef) -> Finding {
     };
     if !errors.is_empty() {
         return Finding::failing(
-            INVALID_NAME,
+            Reason::InvalidName,
             format!("cannot exist: the name is not valid for a {}", object.kind),
         )
         .details(errors)
         .remedy("correct the reference to it");
     }
     if object.kind == "Node" {
-        return Finding::failing("NodeNotFound", "does not exist").remedy(
+        return Finding::failing(Reason::NodeNotFound, "does not exist").remedy(
             "if the host is gone, its Pods are deleted within a minute; restore its local volumes with kubeadm \
              restore --volumes --to-node NODE. Otherwise restart its kubelet, or correct the Pod's nodeName",
         );
     }
-    Finding::failing(&format!("{}NotFound", object.kind), "does not exist")
+    Finding::failing(Reason::not_found(&object.kind), "does not exist")
         .remedy(format!("create the {}, or correct the reference to it", object.kind))
         .suspect(object.clone(), &[])
 }

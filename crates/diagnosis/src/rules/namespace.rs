@@ -10,6 +10,7 @@ use super::{MAX_LINKS, generic};
 use crate::command::kubectl;
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef, rest_path};
+use crate::reason::Reason;
 use crate::snapshot::{GRACE, Read, Request, Snapshot};
 
 pub(super) fn explain(snapshot: &Snapshot, namespace: &Namespace) -> Read<Finding> {
@@ -21,7 +22,8 @@ pub(super) fn explain(snapshot: &Snapshot, namespace: &Namespace) -> Read<Findin
     if conditions.is_empty() && !is_empty(at!(namespace.metadata.finalizers)) {
         return Ok(generic::terminating(snapshot, &namespace.reference(), &namespace.metadata));
     }
-    let mut finding = Finding::unknown("Terminating", "is Terminating").because([leader(CONTROLLER_MANAGER)]);
+    let mut finding =
+        Finding::unknown(Reason::Terminating, "is Terminating").because([leader(CONTROLLER_MANAGER)]);
     for condition in conditions {
         let message = text(at!(condition.message));
         finding = finding.details([message]);

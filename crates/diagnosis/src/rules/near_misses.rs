@@ -9,9 +9,6 @@ use crate::object_ref::{Kind as _, ObjectRef, rest_path};
 use crate::report::abridged;
 use crate::snapshot::{Request, Response, Snapshot};
 
-/// Starts the remedy for an object that exists as another kind, and so should not be created.
-pub(super) const OTHER_KIND: &str = "refer to it as a ";
-
 /// Adds the objects that have the name of a missing one, but another kind or namespace.
 pub(super) fn namesakes<K: api::Resource>(
     snapshot: &Snapshot,
@@ -38,7 +35,8 @@ pub(super) fn namesakes<K: api::Resource>(
     {
         return finding
             .details([format!("{name} exists, but it is a {kind}, not a {}", K::KIND)])
-            .remedy(format!("{OTHER_KIND}{kind}, with {fields}"));
+            .record(|evidence| evidence.exists_as_other_kind = true)
+            .remedy(format!("refer to it as a {kind}, with {fields}"));
     }
     if !matches!(K::KIND, "ConfigMap" | "Secret" | "ServiceAccount" | "PersistentVolumeClaim" | "Role") {
         return finding;

@@ -12,6 +12,7 @@ use super::parse::mentions;
 use crate::command::{Script, kubectl};
 use crate::finding::Finding;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::snapshot::Snapshot;
 
 /// The port of the built-in DNS server on every node.
@@ -58,7 +59,7 @@ pub(super) fn stranded_pods(node: &Node) -> Option<Finding> {
         node.name()
     );
     Some(
-        Finding::failing("PodNetworkChanged", "has Pods on its previous pod network")
+        Finding::failing(Reason::PodNetworkChanged, "has Pods on its previous pod network")
             .details(text(at!(changed.message)).split("; recreate").next())
             .remedy("recreate the Node's Pods; those without a controller do not come back")
             .choice(kubectl!("", "delete pods -A --field-selector", selector)),
@@ -69,7 +70,9 @@ pub(super) fn stranded_pods(node: &Node) -> Option<Finding> {
 pub(super) fn handed_over(service: &Service) -> Option<Finding> {
     let state = condition!(service, "corten.dev/NodeLoadBalancer")?;
     let is_pending = is_empty(at!(service.status.load_balancer.ingress));
-    let pending = || Finding::failing(&state.reason, format!("has no external IP: {}", state.message));
+    let pending = || {
+        Finding::failing(Reason::reported(&state.reason), format!("has no external IP: {}", state.message))
+    };
     match state.reason.as_str() {
         "OtherLoadBalancerInstalled" if is_pending => Some(
             pending()
@@ -82,7 +85,7 @@ pub(super) fn handed_over(service: &Service) -> Option<Finding> {
         )),
         "OtherLoadBalancerRemoved" => Some(
             Finding::failing(
-                &state.reason,
+                Reason::reported(&state.reason),
                 "has the external IP of a load balancer that is no longer installed",
             )
             .remedy("install it again, or clear the address to get those of the nodes")
@@ -120,7 +123,7 @@ pub(super) fn blocked_dns(snapshot: &Snapshot, service: &Service) -> Option<Find
     let rule = json!({"ports": [{"protocol": "UDP", "port": NODE_DNS_PORT}, {"protocol": "TCP", "port": NODE_DNS_PORT}]});
     let causes = policies.iter().take(MAX_LINKS).map(|policy| {
         Finding::failing(
-            "DnsBlocked",
+            Reason::DnsBlocked,
             format!(
                 "does not allow cluster DNS under {engine}, which sees it on port {NODE_DNS_PORT} of a node"
             ),

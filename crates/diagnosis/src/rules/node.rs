@@ -12,6 +12,7 @@ use super::{cluster, generic, network, unstable_pods};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Read, Snapshot};
 
 /// The conditions for which a kubelet evicts Pods.
@@ -68,7 +69,7 @@ fn bad_conditions<'a>(snapshot: &Snapshot, node: &'a Node) -> Vec<(&'a str, Find
         "False" => {
             let message = text(at!(ready.message));
             let reason = text_or(at!(ready.reason), "KubeletNotReady");
-            let finding = Finding::failing(reason, format!("is NotReady: {message}"))
+            let finding = Finding::failing(Reason::reported(reason), format!("is NotReady: {message}"))
                 .remedy(not_ready_advice(message, node.name()))
                 .inspect(kubectl!("", "describe", node.reference()));
             faults.push(("Ready", finding.once_overdue(snapshot.is_past_grace(&node.metadata))));
@@ -104,7 +105,7 @@ fn dead_peers(snapshot: &Snapshot, bad: &NodeCondition) -> Option<Finding> {
         let lease = snapshot.get::<Lease>("kube-node-lease", name).ok()??;
         let renewed = Time(at!(lease.spec.renew_time)?.0);
         let says = format!("is probably down: its last heartbeat was at {}", api::time::format(renewed.0));
-        let finding = Finding::failing("HostDown", says)
+        let finding = Finding::failing(Reason::HostDown, says)
             .remedy("check that the host is up; the Node is about to become NotReady");
         (snapshot.age(Some(&renewed)) > MISSED_HEARTBEAT)
             .then(|| finding.about(ObjectRef::new::<Node>("", name)))
@@ -120,7 +121,7 @@ fn status_unknown(snapshot: &Snapshot, node: &Node, ready: Option<&NodeCondition
         }
         None => "is NotReady: its kubelet has never posted a status".to_owned(),
     };
-    Finding::failing("NodeStatusUnknown", says)
+    Finding::failing(Reason::NodeStatusUnknown, says)
         .remedy(
             "check that the host is up and reaches the API server, and run there: \
              systemctl restart kubelet. Delete the Node only if the host is gone for good",
@@ -131,8 +132,10 @@ fn status_unknown(snapshot: &Snapshot, node: &Node, ready: Option<&NodeCondition
 }
 
 fn bad_condition(node: &Node, bad: &NodeCondition) -> Finding {
-    let finding =
-        Finding::failing(&bad.type_, format!("has the condition {}: {}", bad.type_, text(at!(bad.message))));
+    let finding = Finding::failing(
+        Reason::reported(&bad.type_),
+        format!("has the condition {}: {}", bad.type_, text(at!(bad.message))),
+    );
     match &*bad.type_ {
         "DiskPressure" => finding.remedy(format!(
             "free disk space on {}; see: df -h /var/lib/kubelet /var/lib/containerd",
@@ -221,7 +224,7 @@ pub(super) fn disruption_budget(snapshot: &Snapshot, budget: &PodDisruptionBudge
     let is_overdue = snapshot.is_focused()
         || (expected > 0 && snapshot.is_past_grace(&budget.metadata))
         || pods.iter().any(|pod| is_drained(&pod.spec.node_name));
-    Ok(Finding::failing("DisruptionBudget", says)
+    Ok(Finding::failing(Reason::DisruptionBudget, says)
         .remedy("run more replicas than the budget requires, or let it allow one eviction")
         .choice(Script::patch(&budget.reference(), &json!({"spec": spec})))
         .suspect(budget.reference(), &["spec"])

@@ -177,6 +177,14 @@ fn pod_affinity<'a>(snapshot: &'a Snapshot, pod: &Pod, node: &Node) -> Read<Opti
 }
 
 impl Obstacle<'_> {
+    /// The resource of which the Node has too little.
+    pub(super) fn shortage(&self) -> Option<String> {
+        match self {
+            Self::Insufficient { resource, .. } => Some(resource.clone()),
+            _ => None,
+        }
+    }
+
     /// How unlikely it is that the Pod was meant for such a Node.
     fn cost(&self) -> u32 {
         match self {

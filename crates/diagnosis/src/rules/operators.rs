@@ -10,6 +10,7 @@ use super::parse::mentions;
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Request, Snapshot};
 
 const ROLES: &[&str] = &["operator", "controller", "manager", "provisioner", "reconciler"];
@@ -59,13 +60,13 @@ pub(super) fn stopped(snapshot: &Snapshot, object: &ObjectRef, metadata: &Object
     let links = found.into_iter().filter_map(|(workload, replicas)| {
         let finding = match replicas {
             Some((0, _)) => {
-                Finding::failing("ScaledToZero", "is scaled to 0 replicas, and objects wait for it")
+                Finding::failing(Reason::ScaledToZero, "is scaled to 0 replicas, and objects wait for it")
                     .remedy("scale it up, so that it can finish its work")
                     .choice(kubectl!(&workload.namespace, "scale", workload, "--replicas=1"))
             }
             Some((_, 0)) => return Some(Link::Object(workload)),
             Some(_) => return None,
-            None => Finding::failing("DeploymentNotFound", "was deleted, and objects wait for it")
+            None => Finding::failing(Reason::DeploymentNotFound, "was deleted, and objects wait for it")
                 .remedy("restore it; removing its finalizers instead skips their cleanup"),
         };
         let finding = finding.details([format!("it is taken for the controller of {object} by {basis}")]);

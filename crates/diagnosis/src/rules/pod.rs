@@ -18,6 +18,7 @@ use super::{
 use crate::command::{Effect, kubectl};
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{GRACE, RECENT, Read, Snapshot};
 
 /// Seconds after which a Pod that is still starting is reported, even without an error.
@@ -72,7 +73,7 @@ fn failed_unmount(snapshot: &Snapshot, pod: &Pod) -> Option<Finding> {
         true => format!("reinstall the CSI driver, or check its Pod on Node {node}"),
         false => format!("check the volume's mount and its server on Node {node}"),
     };
-    let finding = Finding::failing("FailedUnmount", "is Terminating, but a volume cannot be unmounted");
+    let finding = Finding::failing(Reason::FailedUnmount, "is Terminating, but a volume cannot be unmounted");
     Some(finding.details([message]).remedy(advice))
 }
 
@@ -85,7 +86,7 @@ fn blocked_rollout(snapshot: &Snapshot, pod: &Pod, owner: &ObjectRef) -> Option<
         lookup(at!(pod.metadata.labels), "controller-revision-hash")? != at!(set.status.update_revision)?;
     let is_held_back = number(at!(set.spec.update_strategy.rolling_update.partition)) > 0;
     let finding = Finding::failing(
-        "RolloutBlocked",
+        Reason::RolloutBlocked,
         format!("has a newer template, but does not replace the unready Pod {}", pod.name()),
     )
     .remedy("delete the Pod; it is recreated from the new template")
@@ -131,7 +132,9 @@ fn scheduled(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
     {
         return finding;
     }
-    let faults = all.iter().filter_map(|container| container_fault(snapshot, container));
+    let faults = all.iter().filter_map(|container| {
+        Some(container_fault(snapshot, container)?.in_container(&container.spec.name))
+    });
     if let Some(worst) = combine(pod, template, faults.collect()) {
         return worst;
     }
@@ -145,7 +148,9 @@ fn scheduled(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
         None => startup::sandbox_fault(snapshot, pod, template),
         Some(container) if condition!(pod, "Initialized").is_some_and(|done| done.status != "True") => {
             let log = Log::read(snapshot, container);
-            let finding = Finding::unknown("PodInitializing", format!("waits for {container} to finish"));
+            let finding =
+                Finding::unknown(Reason::PodInitializing, format!("waits for {container} to finish"))
+                    .in_container(&container.spec.name);
             let is_silent = log.lines.is_empty() && log.failure.is_none();
             let is_outage = age > 4 * GRACE && is_silent && is_new_obstacle(snapshot, container);
             let is_overdue = age > START_TIMEOUT || (age > 2 * GRACE && log.is_stuck()) || is_outage;
@@ -168,9 +173,13 @@ fn scheduled(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
             .or_else(|| lingering(snapshot, &all, container)),
     };
     finding.unwrap_or_else(|| match age > START_TIMEOUT || phase == "Failed" {
-        true => Finding::unknown("ContainersNotReady", format!("is {phase} and not ready"))
-            .details(snapshot.warning(&pod.metadata, &[]))
-            .inspect(kubectl!(pod.namespace(), "describe", pod.reference())),
+        true => {
+            let warning = snapshot.warning(&pod.metadata, &[]);
+            Finding::unknown(Reason::ContainersNotReady, format!("is {phase} and not ready"))
+                .details(warning)
+                .with_message(warning.unwrap_or_default())
+                .inspect(kubectl!(pod.namespace(), "describe", pod.reference()))
+        }
         false => Finding::progressing("is starting"),
     })
 }
@@ -220,9 +229,11 @@ fn lingering(snapshot: &Snapshot, all: &[PodContainer<'_>], running: &PodContain
         || mentions(&command.join(" "), &["sleep inf", "tail -f", "while true", "while :", "httpd"]);
     let patience = if is_sidecar { GRACE } else { START_TIMEOUT };
     let finding = Finding::failing(
-        "SidecarStillRunning",
+        Reason::SidecarStillRunning,
         format!("does not complete: {done} has finished, and {running} runs on"),
     )
+    .in_container(&done.spec.name)
+    .in_container(&spec.name)
     .remedy(format!(
         "make {} a native sidecar: move it to initContainers, with restartPolicy: Always",
         spec.name
@@ -244,14 +255,14 @@ fn container_fault(snapshot: &Snapshot, container: &PodContainer<'_>) -> Option<
         "" | "CrashLoopBackOff" => crash::explain(snapshot, container)
             .or_else(|| usage::killed_children(snapshot, container))
             .or_else(|| probes::unready(snapshot, container)),
-        reason => Some(startup::start_error(snapshot, container, reason, message)),
+        reason => Some(startup::start_error(snapshot, container, Reason::reported(reason), message)),
     }
 }
 
 fn ready(snapshot: &Snapshot, pod: &Pod, template: &Template, running: &[&PodContainer<'_>]) -> Finding {
     if let Some(resize) = condition!(pod, "PodResizePending").filter(|resize| resize.status == "True") {
         return Finding::failing(
-            "PodResizePending",
+            Reason::PodResizePending,
             format!("cannot be resized: {}", text(at!(resize.message))),
         )
         .remedy("lower the new requests, or recreate the Pod on a larger Node");
@@ -260,7 +271,9 @@ fn ready(snapshot: &Snapshot, pod: &Pod, template: &Template, running: &[&PodCon
     for container in running {
         let log = Log::read(snapshot, container);
         log.failure.iter().for_each(|status| snapshot.failed("the logs of ready Pods", status, "pods/log"));
-        findings.extend(usage::throttled(snapshot, container, false));
+        findings.extend(
+            usage::throttled(snapshot, container, false).map(|own| own.in_container(&container.spec.name)),
+        );
         let causes = log.causes(snapshot);
         let last_error = log.lines.iter().rfind(|line| line.is_error() || line.is_network_error());
         let says = if last_error.is_some() {
@@ -269,10 +282,10 @@ fn ready(snapshot: &Snapshot, pod: &Pod, template: &Template, running: &[&PodCon
             "is running and ready"
         };
         findings.extend(match (log.complaint(snapshot), causes.is_empty()) {
-            (Some(complaint), _) => Some(complaint.because(causes)),
+            (Some(complaint), _) => Some(complaint.in_container(&container.spec.name).because(causes)),
             (None, true) => None,
             (None, false) => {
-                Some(Finding::healthy(says).details(last_error.map(|line| line.excerpt())).because(causes))
+                Some(Finding::healthy(says).quoting(last_error.map(|line| line.shown())).because(causes))
             }
         });
     }
@@ -298,9 +311,10 @@ fn readiness_gates(pod: &Pod, template: &Template) -> Option<Finding> {
     let mut gates = items(at!(pod.spec.readiness_gates)).map(|gate| &gate.condition_type);
     let gate =
         gates.find(|gate| condition!(pod, **gate).is_none_or(|condition| condition.status != "True"))?;
-    let finding = Finding::failing("ReadinessGatesNotReady", format!("waits for its readiness gate {gate}"))
-        .remedy("check the controller that sets this condition, or remove the gate")
-        .choice(template.patch(&json!({"readinessGates": null})));
+    let finding =
+        Finding::failing(Reason::ReadinessGatesNotReady, format!("waits for its readiness gate {gate}"))
+            .remedy("check the controller that sets this condition, or remove the gate")
+            .choice(template.patch(&json!({"readinessGates": null})));
     Some(template.blame(finding, &["readinessGates"]))
 }
 
@@ -314,7 +328,9 @@ fn rejected(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
     if is_replaced && (is_old || reason == "Terminated") && !snapshot.is_focused() {
         return Finding::healthy("has been replaced");
     }
-    let finding = Finding::failing(reason, format!("failed: {reason}")).details([message]);
+    let finding = Finding::failing(Reason::reported(reason), format!("failed: {reason}"))
+        .details([message])
+        .with_message(message);
     let finding = if let Some(volume) = quoted(message, "EmptyDir volume") {
         finding.remedy("write less to the volume, or raise its sizeLimit").choice(
             template.patch(&json!({"volumes": [{"name": volume, "emptyDir": {"sizeLimit": "<size>"}}]})),

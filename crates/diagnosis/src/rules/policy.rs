@@ -19,9 +19,11 @@ use super::parse::{near_miss, parse_selector, stable_labels};
 use super::template::Template;
 use super::{MAX_LINKS, ports};
 use crate::command::{Script, kubectl};
+use crate::evidence::IngressDenial;
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{Read, Snapshot};
 
@@ -134,7 +136,10 @@ pub(super) fn denials(
         denials.push(
             verdict.link(
                 verdict
-                    .finding("NetworkPolicyDenied", &traffic)
+                    .finding(Reason::NetworkPolicyDenied, &traffic)
+                    .record(|evidence| {
+                        evidence.ingress_denial = verdict.ingress_denial(protocol, port, false)
+                    })
                     .details([note])
                     .details(miss)
                     .choice(allow.granting()),
@@ -165,7 +170,7 @@ pub(super) fn address_denial(
             );
             verdict.link(
                 verdict
-                    .finding("NetworkPolicyDenied", &format!("to {address} on port {port}/{protocol}"))
+                    .finding(Reason::NetworkPolicyDenied, &format!("to {address} on port {port}/{protocol}"))
                     .choice(allow.granting()),
             )
         },
@@ -186,7 +191,7 @@ pub(super) fn dns_denial(snapshot: &Snapshot, pod: &Pod) -> Read<Option<Link>> {
         let ports = json!([{"port": DNS_PORT, "protocol": "UDP"}, {"port": DNS_PORT, "protocol": "TCP"}]);
         verdict.link(
             verdict
-                .finding("DNSBlocked", "to the cluster DNS on port 53/UDP")
+                .finding(Reason::DNSBlocked, "to the cluster DNS on port 53/UDP")
                 .choice(verdict.allow(snapshot, pod, "dns", &peer, &ports)),
         )
     }))
@@ -262,7 +267,8 @@ pub(super) fn check_ingress(
         &json!([{"port": port, "protocol": protocol}]),
     );
     let denial = verdict
-        .finding("NetworkPolicyDenied", &format!("from every client on port {port}/{protocol}"))
+        .finding(Reason::NetworkPolicyDenied, &format!("from every client on port {port}/{protocol}"))
+        .record(|evidence| evidence.ingress_denial = verdict.ingress_denial(protocol, *port, true))
         .remedy("allow the intended clients; the command allows the Pods of this namespace")
         .choice(allow);
     Ok(Finding { says: format!("{}, but no client may connect", finding.says), ..finding }
@@ -286,7 +292,15 @@ impl Verdict<'_> {
         if self.direction == Direction::Ingress { ("ingress", "from") } else { ("egress", "to") }
     }
 
-    fn finding(&self, reason: &str, traffic: &str) -> Finding {
+    fn ingress_denial(&self, protocol: &str, port: i32, is_for_every_client: bool) -> Option<IngressDenial> {
+        (self.direction == Direction::Ingress).then(|| IngressDenial {
+            port,
+            protocol: protocol.to_owned(),
+            is_for_every_client,
+        })
+    }
+
+    fn finding(&self, reason: Reason, traffic: &str) -> Finding {
         let finding = Finding::failing(reason, format!("denies {} {traffic}", self.fields().0))
             .details(self.rules())
             .remedy("add a NetworkPolicy that allows this traffic");

@@ -16,6 +16,7 @@ use crate::command::{Effect, Script, kubectl};
 use crate::finding::{Finding, Health};
 use crate::history;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::Snapshot;
 
@@ -111,8 +112,10 @@ pub(super) fn mismatch(snapshot: &Snapshot, service: &Service, index: usize, pod
         Some(own.container_port) == target && !is_declared && tested != Some(true) && !is_served(own)
     }) {
         let actual = text_or(at!(own.protocol), "TCP");
-        let finding =
-            Finding::failing("ProtocolMismatch", format!("{route}, which its Pods declare as {actual}"));
+        let finding = Finding::failing(
+            Reason::ProtocolMismatch,
+            format!("{route}, which its Pods declare as {actual}"),
+        );
         return Some(
             finding
                 .remedy("use the Pods' protocol")
@@ -128,9 +131,10 @@ pub(super) fn mismatch(snapshot: &Snapshot, service: &Service, index: usize, pod
         }
         _ => return None,
     };
-    let finding = Finding { health, ..Finding::failing("TargetPortMismatch", format!("{route}, {problem}")) }
-        .details([format!("container ports of Pod {}: {}", pod.name(), abridged(&declared))])
-        .suspect(service.reference(), &["ports"]);
+    let finding =
+        Finding { health, ..Finding::failing(Reason::TargetPortMismatch, format!("{route}, {problem}")) }
+            .details([format!("container ports of Pod {}: {}", pod.name(), abridged(&declared))])
+            .suspect(service.reference(), &["ports"]);
     let finding = advise_target(snapshot, service, index, pod, &declared, finding);
     Some(after_rollout(snapshot, pod, port, &declared, finding))
 }
@@ -159,7 +163,7 @@ fn after_rollout(
         return finding;
     }
     let cause =
-        Finding::failing("PortNotServed", format!("does not serve port {target} since it was changed"))
+        Finding::failing(Reason::PortNotServed, format!("does not serve port {target} since it was changed"))
             .remedy("correct or undo that change; adapt the Service only if the port was meant to move")
             .inspect(kubectl!(pod.namespace(), "logs", pod.name(), "--all-containers"));
     finding.because([Finding { suspects, ..cause }.about(template.object)])
@@ -222,5 +226,8 @@ fn loopback_only(pod: &Pod, port: i32) -> Option<Finding> {
         (is_listen_flag && matches!(host, "127.0.0.1" | "localhost")).then_some(pair[1])
     })?;
     let says = format!("cannot reach container {}, which listens on {address} only", container.name);
-    Some(Finding::failing("LoopbackOnly", says).remedy(format!("make the program listen on 0.0.0.0:{port}")))
+    Some(
+        Finding::failing(Reason::LoopbackOnly, says)
+            .remedy(format!("make the program listen on 0.0.0.0:{port}")),
+    )
 }

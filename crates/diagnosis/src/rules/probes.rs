@@ -12,9 +12,10 @@ use super::parse::mentions;
 use super::template::PodContainer;
 use super::{configuration, ports, usage};
 use crate::command::Effect;
-use crate::finding::{Finding, NO_CAUSE};
+use crate::finding::Finding;
 use crate::object_list::controller_of;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::snapshot::{GRACE, Snapshot, last_seen};
 
 /// The finding for a container that the kubelet killed because of a probe.
@@ -60,7 +61,7 @@ pub(super) fn unready(snapshot: &Snapshot, container: &PodContainer<'_>) -> Opti
     }
     if is_standby(snapshot, container, was_ready) {
         let says = format!("is not ready while another replica is: {container} looks like a standby");
-        return Some(Finding::notice("Standby", says).details(container.warning(
+        return Some(Finding::notice(Reason::Standby, says).details(container.warning(
             snapshot,
             "Unhealthy",
             "Readiness",
@@ -130,12 +131,15 @@ fn failure(snapshot: &Snapshot, container: &PodContainer<'_>, kind: &str, probe:
         (.., Some(grpc)) => ("grpc", Some(IntOrString::Int(grpc.port)), format!(":{}", grpc.port)),
         _ => ("exec", None, joined(at!(probe.exec.command), " ")),
     };
-    let state = if kind == "Readiness" { "is not ready" } else { "is killed and restarted" };
-    let finding = Finding::failing(
-        &format!("{kind}ProbeFailed"),
-        format!("{state}: {container} fails its {name} probe, {handler} {target}"),
-    )
-    .details([message]);
+    let (reason, state) = match kind {
+        "Readiness" => (Reason::ReadinessProbeFailed, "is not ready"),
+        "Liveness" => (Reason::LivenessProbeFailed, "is killed and restarted"),
+        _ => (Reason::StartupProbeFailed, "is killed and restarted"),
+    };
+    let finding =
+        Finding::failing(reason, format!("{state}: {container} fails its {name} probe, {handler} {target}"))
+            .details([message])
+            .with_message(message);
     let log = Log::read(snapshot, container);
     if let Some(deadlock) = withheld_peers(snapshot, container.pod, &log) {
         return log.with_causes(snapshot, log.attach(deadlock.details([&*finding.says, message])));
@@ -172,7 +176,7 @@ fn withheld_peers(snapshot: &Snapshot, pod: &Pod, log: &Log<'_>) -> Option<Findi
          exist, as podManagementPolicy is OrderedReady",
         owner.name
     );
-    let finding = Finding::failing("OrderedReadyDeadlock", says).remedy(
+    let finding = Finding::failing(Reason::OrderedReadyDeadlock, says).remedy(
         "set podManagementPolicy to Parallel. The field is immutable: delete the StatefulSet with \
          --cascade=orphan, which keeps its Pods and claims, and apply it again",
     );
@@ -247,10 +251,10 @@ fn advise(
             .remedy("the image lacks the probe's command; probe with one that it has, or with httpGet or tcpSocket")
             .choice(patch(json!({"exec": {"command": ["<command>"]}})))
     } else if log.has_errors() && (handler == "exec" || mentions(message, &["statuscode: 5"])) {
-        finding.remedy(NO_CAUSE)
+        finding.unexplained()
     } else if kind == "Readiness" && message.contains("statuscode") && has_been_ready(snapshot, container) {
         // The same probe has passed, so it is not at fault.
-        finding.details(["this probe passed earlier"]).remedy(NO_CAUSE)
+        finding.details(["this probe passed earlier"]).unexplained()
     } else if mentions(message, &["statuscode: 40"]) {
         let advice = match mentions(message, &["statuscode: 404"]) {
             true => "the program does not serve this path: probe one that it serves",

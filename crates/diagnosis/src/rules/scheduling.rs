@@ -18,6 +18,7 @@ use crate::command::{Effect, Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, rest_path};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{RECENT, Request, Snapshot, last_seen};
 
@@ -39,7 +40,7 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Fi
     let is_overdue = snapshot.is_past_grace(&pod.metadata);
     if let Some(gates) = at!(pod.spec.scheduling_gates).filter(|gates| !gates.is_empty()) {
         return Finding::failing(
-            "SchedulingGated",
+            Reason::SchedulingGated,
             format!("is SchedulingGated: {}", abridged(gates.iter().map(|gate| &gate.name))),
         )
         .remedy("check the controllers that own these gates, or remove the gates")
@@ -57,12 +58,19 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Fi
     }
     if is_placeholder(pod) {
         return Finding::notice(
-            "Placeholder",
+            Reason::Placeholder,
             "is Pending, as a placeholder with a negative priority may be",
         );
     }
     let message = text(at!(condition.message)).split(" preemption:").next().unwrap_or_default();
-    let pending = Finding::failing("Unschedulable", format!("is Pending (Unschedulable): {message}"));
+    let pending = Finding::failing(Reason::Unschedulable, format!("is Pending (Unschedulable): {message}"))
+        .with_message(message)
+        .record(|evidence| {
+            let short = ["cpu", "memory"]
+                .into_iter()
+                .filter(|name| message.contains(&format!("Insufficient {name}")));
+            evidence.shortages.extend(short.map(str::to_owned));
+        });
     let claims = unbound_claims(snapshot, pod);
     if !claims.is_empty()
         && mentions(message, &["persistentvolumeclaim", "persistent volumes to bind", "volumebinding"])
@@ -79,14 +87,15 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Fi
                 nodes.iter().map(|(node, obstacles)| format!("{}: {}", node.name(), describe(obstacles)));
             let (node, obstacles) = &nodes[0];
             let finding = Finding::failing(
-                "Unschedulable",
+                Reason::Unschedulable,
                 format!(
                     "is Pending (Unschedulable); the closest Node is {}: {}",
                     node.name(),
                     describe(obstacles)
                 ),
             );
-            let finding = finding.details([message]).details(details.skip(1));
+            let mut finding = finding.details([message]).details(details.skip(1)).with_message(message);
+            finding.evidence.shortages.extend(obstacles.iter().filter_map(Obstacle::shortage));
             // The template is not at fault in these cases, so no rollback is suggested.
             if let Some(finding) = surge_deadlock(snapshot, pod, template, &finding, node, obstacles)
                 .or_else(|| preempted(snapshot, pod, &finding, obstacles))
@@ -150,7 +159,7 @@ fn preempted(
         text_or(at!(winner.spec.priority_class_name), "none"),
         number(at!(pod.spec.priority))
     );
-    let finding = Finding::failing("Preempted", says).details([&priorities, &pending.says]);
+    let finding = Finding::failing(Reason::Preempted, says).details([&priorities, &pending.says]);
     Some(finding.remedy("add capacity for both, or change their PriorityClasses"))
 }
 
@@ -159,13 +168,13 @@ fn unprocessed(pod: &Pod, template: &Template) -> Finding {
     let says = format!("is Pending, and not yet processed by {scheduler}");
     if scheduler == "default-scheduler" {
         let claims = claim_names(pod).map(|claim| Link::to::<PersistentVolumeClaim>(pod.namespace(), &claim));
-        return Finding::unknown("Pending", says)
+        return Finding::unknown(Reason::Pending, says)
             .remedy("check the log of kube-scheduler")
             .because([leader(SCHEDULER)])
             .because(claims);
     }
-    let finding =
-        Finding::failing("SchedulerNotRunning", says).remedy("start that scheduler, or use the default one");
+    let finding = Finding::failing(Reason::SchedulerNotRunning, says)
+        .remedy("start that scheduler, or use the default one");
     template.blame(
         finding.choice(template.patch(&json!({"schedulerName": "default-scheduler"}))),
         &["schedulerName"],
@@ -204,7 +213,7 @@ fn advise(
             }
             Obstacle::Cordoned if obstacles.len() == 1 => {
                 let cordon = Finding::failing(
-                    "NodeCordoned",
+                    Reason::NodeCordoned,
                     "is cordoned (SchedulingDisabled), and Pods fit nowhere else",
                 )
                 .remedy(&words)
@@ -409,7 +418,7 @@ fn scheduler_advice(
     candidate: Option<&Node>,
 ) -> Finding {
     let constraints = items(at!(pod.spec.topology_spread_constraints));
-    if pending.says.contains("topology spread") {
+    if pending.evidence.message.contains("topology spread") {
         let relaxed = constraints
             .clone()
             .map(|spread| json!({"topologyKey": spread.topology_key, "whenUnsatisfiable": "ScheduleAnyway"}));

@@ -7,6 +7,7 @@ use component_rules::typed::{at, items};
 
 use super::log_lines::{self, Level, Line};
 use super::service;
+use crate::finding::Finding;
 use crate::object_ref::{Kind as _, rest_path};
 use crate::snapshot::{Request, Snapshot};
 
@@ -39,12 +40,13 @@ pub(super) fn complaints<'a>(snapshot: &'a Snapshot, service: &Service) -> Optio
     Some((pod, lines.take(SHOWN_LINES).collect()))
 }
 
-/// The complaints as lines of detail.
-pub(super) fn quotes(snapshot: &Snapshot, service: &Service) -> Vec<String> {
+/// Adds the complaints to a finding.
+pub(super) fn quote(snapshot: &Snapshot, service: &Service, mut finding: Finding) -> Finding {
     let lines = complaints(snapshot, service).map(|(_, lines)| lines).unwrap_or_default();
     let quoted =
         lines.iter().rev().map(|line| format!("behind Service {}, {}", service.name(), line.excerpt()));
     let scans = lines.iter().any(|line| line.mentions(&["seq scan on", "collscan", "full_scan: yes"]));
     let note = "that query reads a whole table: an index on the filtered column may be missing";
-    quoted.chain(scans.then(|| note.to_owned())).collect()
+    finding.evidence.server_log.extend(lines.iter().map(Line::shown));
+    finding.details(quoted).details(scans.then_some(note))
 }

@@ -18,6 +18,7 @@ use crate::command::kubectl;
 use crate::finding::{Finding, Link, Suspect};
 use crate::history;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::Snapshot;
 
 /// Words in the errors of client libraries, with the usual port of their server.
@@ -45,13 +46,14 @@ pub(super) fn blocked(snapshot: &Snapshot, client: &PodContainer<'_>, line: &Lin
     services.into_iter().find_map(|service| {
         let (pod, lines) = server_logs::complaints(snapshot, service)?;
         lines.iter().find(|own| own.mentions(server_logs::LOCK_WAITS) && own.mentions(&["lock"]))?;
-        let finding =
-            Finding::failing("ServerBlocked", "makes its clients wait for a lock that another session holds")
-                .details([format!("the client's {}", line.excerpt())])
-                .details(server_logs::quotes(snapshot, service))
-                .details(recent_events(snapshot, client))
-                .remedy("find the session or Job that holds the database lock, and let it finish or end it")
-                .inspect(kubectl!(pod.namespace(), "logs", pod.name(), "--all-containers"));
+        let finding = Finding::failing(
+            Reason::ServerBlocked,
+            "makes its clients wait for a lock that another session holds",
+        )
+        .details([format!("the client's {}", line.excerpt())]);
+        let finding = with_recent_events(snapshot, client, server_logs::quote(snapshot, service, finding))
+            .remedy("find the session or Job that holds the database lock, and let it finish or end it")
+            .inspect(kubectl!(pod.namespace(), "logs", pod.name(), "--all-containers"));
         Some(finding.about(Template::of(snapshot, pod).object))
     })
 }
@@ -59,11 +61,11 @@ pub(super) fn blocked(snapshot: &Snapshot, client: &PodContainer<'_>, line: &Lin
 /// The server that is to blame for an error, unless the client was changed more recently.
 pub(super) fn explain(snapshot: &Snapshot, client: &PodContainer<'_>, line: &Line) -> Option<Link> {
     let (reason, says) = if line.mentions(SERVER_STATES) || line.mentions(SERVER_ERRORS) {
-        ("ServerErrors", "answers its clients with errors")
+        (Reason::ServerErrors, "answers its clients with errors")
     } else if line.mentions(TIMEOUTS) && !line.mentions(POOL_ERRORS) {
-        ("ServerTimeout", "does not answer its clients in time")
+        (Reason::ServerTimeout, "does not answer its clients in time")
     } else if line.mentions(REJECTED_LOGIN) {
-        ("ServerRejectsLogin", "rejects its clients' credentials since it was changed")
+        (Reason::ServerRejectsLogin, "rejects its clients' credentials since it was changed")
     } else {
         return None;
     };
@@ -77,29 +79,28 @@ pub(super) fn explain(snapshot: &Snapshot, client: &PodContainer<'_>, line: &Lin
         return None;
     }
     let server = PodContainer { pod, spec, status, template: &template };
-    let finding = configuration::blame(&server, Finding::failing(reason, says), PROGRAM_FIELDS);
+    let finding = configuration::blame(&server, Finding::failing(reason.clone(), says), PROGRAM_FIELDS);
     let own = configuration::blame(client, Finding::default(), PROGRAM_FIELDS);
     let changed = history::last_update(snapshot, &finding.suspects);
     let is_named = is_named_in(line, service) || line.mentions(SERVER_STATES);
     if history::last_update(snapshot, &own.suspects) > changed
-        || (changed.is_none() && (!is_named || reason == "ServerRejectsLogin"))
+        || (changed.is_none() && (!is_named || reason == Reason::ServerRejectsLogin))
     {
         return None;
     }
     let advice = match known_errors::remedy(line).filter(|_| line.mentions(SERVER_STATES)) {
         Some(advice) => advice,
         None if changed.is_some() => "it was changed after its client: correct or undo that change",
-        None if reason == "ServerTimeout" => {
+        None if reason == Reason::ServerTimeout => {
             "find out why it is slow, or raise the client's timeout if that is too short"
         }
         None => "find the cause in its log",
     };
-    let finding = finding
-        .details([
-            format!("{} calls it through Service {}", client.template.object, service.name()),
-            format!("the client's {}", line.excerpt()),
-        ])
-        .details(server_logs::quotes(snapshot, service))
+    let finding = finding.details([
+        format!("{} calls it through Service {}", client.template.object, service.name()),
+        format!("the client's {}", line.excerpt()),
+    ]);
+    let finding = server_logs::quote(snapshot, service, finding)
         .remedy(advice)
         .inspect(kubectl!(pod.namespace(), "logs", pod.name(), "-c", spec.name))
         .because([Link::Object(pod.reference())]);
@@ -146,7 +147,7 @@ pub(super) fn changed(
     if history::last_write(snapshot, &own.suspects) > Some(change.revision) {
         return None;
     }
-    let finding = Finding::failing("DependencyChanged", "was changed, and its clients fail since then")
+    let finding = Finding::failing(Reason::DependencyChanged, "was changed, and its clients fail since then")
         .details([
             format!("{} calls it through Service {}", client.template.object, service.name()),
             format!("the client's {}", line.excerpt()),
@@ -163,17 +164,20 @@ pub(super) fn changed(
     })
 }
 
-/// Lines about what has happened to the Services in a client's settings: updates, complaints in
+/// Adds what has happened to the Services in a client's settings: updates, complaints in
 /// their logs, and newer Jobs that use them too.
-pub(super) fn recent_events(snapshot: &Snapshot, client: &PodContainer<'_>) -> Vec<String> {
-    let mut lines = Vec::new();
+pub(super) fn with_recent_events(
+    snapshot: &Snapshot,
+    client: &PodContainer<'_>,
+    mut finding: Finding,
+) -> Finding {
     for service in configured_services(snapshot, client) {
         let update = history::recent_update(snapshot, &behind(snapshot, service).1);
-        lines.extend(update.as_ref().map(history::aside));
-        lines.extend(server_logs::quotes(snapshot, service));
+        finding = finding.details(update.as_ref().map(history::aside));
+        finding = server_logs::quote(snapshot, service, finding);
         if at!(service.spec.selector).is_none() {
             let endpoints = service::ready_endpoints(snapshot, service).unwrap_or_default();
-            lines.extend(endpoints.iter().take(2).map(|endpoint| {
+            finding = finding.details(endpoints.iter().take(2).map(|endpoint| {
                 let address = text(endpoint.addresses.first());
                 format!(
                     "Service {} has no selector: nothing checks that its endpoint {address} is up",
@@ -191,11 +195,11 @@ pub(super) fn recent_events(snapshot: &Snapshot, client: &PodContainer<'_>) -> V
                 && job.metadata.owner_references.is_none()
                 && items(at!(job.spec.template.spec.containers)).flat_map(settings).any(is_user)
         });
-        lines.extend(jobs.take(2).map(|job| {
+        finding = finding.details(jobs.take(2).map(|job| {
             format!("{} is newer than this Pod and uses Service {} too", job.reference(), service.name())
         }));
     }
-    lines
+    finding
 }
 
 /// The Services that a container's variables, command and mounted ConfigMaps name.

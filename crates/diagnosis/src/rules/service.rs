@@ -19,6 +19,7 @@ use crate::command::{Effect, Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Read, Snapshot};
 
 pub(super) fn explain(snapshot: &Snapshot, service: &Service) -> Read<Finding> {
@@ -28,11 +29,11 @@ pub(super) fn explain(snapshot: &Snapshot, service: &Service) -> Read<Finding> {
             _ => None,
         };
         if let Some(Link::Found(object, missing)) = &target
-            && missing.reason == "ServiceNotFound"
+            && missing.reason == Reason::ServiceNotFound
         {
             // The words are those for a client's failed lookup, so that both are one problem.
             let says = format!("is an ExternalName for {name}, which its clients cannot resolve");
-            return Ok(Finding::failing("ExternalNameUnresolved", says)
+            return Ok(Finding::failing(Reason::ExternalNameUnresolved, says)
                 .details([format!("{object} does not exist in namespace {}", object.namespace)])
                 .details(&missing.details)
                 .remedy("correct spec.externalName, or restore that Service")
@@ -131,7 +132,7 @@ pub(super) fn backend_fault(
     let labels = stable_labels(&working.metadata.labels);
     let narrower = Script::set(&service.reference(), "/spec/selector", &json!(labels));
     let finding = Finding::failing(
-        "SelectorTooBroad",
+        Reason::SelectorTooBroad,
         format!("also selects Pod {}, which does not serve port {port}", stray.name()),
     );
     Some(
@@ -145,7 +146,7 @@ pub(super) fn backend_fault(
 fn without_endpoints(snapshot: &Snapshot, service: &Service) -> Read<Finding> {
     let selector = LabelSelector::from_map(entries(at!(service.spec.selector)));
     if selector.is_everything() {
-        return Ok(Finding::failing("NoEndpoints", "has no selector and no ready endpoints")
+        return Ok(Finding::failing(Reason::NoEndpoints, "has no selector and no ready endpoints")
             .remedy("set spec.selector, or create an EndpointSlice for it")
             .choice(kubectl!(service.namespace(), "set selector", service.reference(), "<key>=<value>"))
             .suspect(service.reference(), &["selector"])
@@ -212,7 +213,7 @@ fn selected_workload(
 
 fn scaled_to_zero(workload: ObjectRef) -> Finding {
     let finding =
-        Finding::failing("ScaledToZero", "is scaled to 0 replicas, so its Service has no endpoints")
+        Finding::failing(Reason::ScaledToZero, "is scaled to 0 replicas, so its Service has no endpoints")
             .remedy("scale it up, unless it is meant to be off")
             .choice(kubectl!(&workload.namespace, "scale", workload, "--replicas=1"));
     Finding::progressing("has no endpoints: its workload has no Pods")
@@ -226,7 +227,7 @@ fn selector_mismatch(
     pods: &[Entry],
 ) -> Finding {
     let finding = Finding::failing(
-        "SelectorMismatch",
+        Reason::SelectorMismatch,
         format!("has no endpoints: no Pod matches the selector {selector}"),
     )
     .remedy("correct the selector, or start the Pods that it is meant for")
@@ -269,7 +270,7 @@ fn selector_mismatch(
 
 fn pending_load_balancer(snapshot: &Snapshot, service: &Service) -> Finding {
     if let Some(conflict) = snapshot.warning(&service.metadata, &["PortConflict"]) {
-        return Finding::failing("PortConflict", format!("has no external IP: {conflict}"))
+        return Finding::failing(Reason::PortConflict, format!("has no external IP: {conflict}"))
             .remedy("use another port, or put both Services behind an Ingress")
             .choice(kubectl!(service.namespace(), "edit", service.reference()))
             .suspect(service.reference(), &["ports", "type"]);
@@ -279,7 +280,7 @@ fn pending_load_balancer(snapshot: &Snapshot, service: &Service) -> Finding {
         None => "install a load balancer, or run kube-controller-manager with --service-load-balancer=nodes"
             .to_owned(),
     };
-    Finding::failing("LoadBalancerPending", "has ready endpoints, but its external IP is pending")
+    Finding::failing(Reason::LoadBalancerPending, "has ready endpoints, but its external IP is pending")
         .details(snapshot.warning(&service.metadata, &[]))
         .remedy(advice)
         .choice(Script::patch(&service.reference(), &json!({"spec": {"type": "NodePort"}})))

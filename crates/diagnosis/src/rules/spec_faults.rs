@@ -9,6 +9,7 @@ use super::missing::link_if_missing;
 use super::template::Template;
 use super::{MAX_LINKS, startup, storage};
 use crate::finding::{Finding, Link};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::Snapshot;
 
@@ -54,12 +55,13 @@ fn missing_sub_path(
         let map = at!(volume.config_map).filter(|map| map.optional != Some(true))?;
         let files = configuration::projections(namespace, volume).first()?.files(snapshot)?;
         let says = format!("mounts subPath {path}, which ConfigMap {} lacks", text(at!(map.name)));
-        let finding = Finding::failing("SubPathNotFound", says)
+        let finding = Finding::failing(Reason::SubPathNotFound, says)
             .details([format!(
                 "{} becomes an empty directory; the files are: {}",
                 mount.mount_path,
                 abridged(&files)
             )])
+            .record(|evidence| evidence.path = Some(mount.mount_path.clone()))
             .remedy("set subPath to one of the files");
         (!files.iter().any(|file| file.starts_with(path.as_str()) && is_whole(file, path.len())))
             .then_some(finding)
@@ -88,6 +90,6 @@ fn unexpanded(container: &Container) -> Option<Finding> {
             later.name, variable.name, container.name
         );
         let remedy = format!("move {} above {} in env", later.name, variable.name);
-        Some(Finding::failing("VariableNotExpanded", says).remedy(remedy))
+        Some(Finding::failing(Reason::VariableNotExpanded, says).remedy(remedy))
     })
 }

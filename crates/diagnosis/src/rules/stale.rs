@@ -13,6 +13,7 @@ use super::{MAX_LINKS, configuration};
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{GRACE, Request, Scope, Snapshot};
 
@@ -37,7 +38,8 @@ pub(super) fn explain(snapshot: &Snapshot, container: &PodContainer<'_>) -> Opti
         let says = format!("still runs with former values of {source}: {}", abridged(&keys));
         let restart = kubectl!(pod.namespace(), "rollout restart", template.object);
         let can_restart = matches!(&*template.object.kind, "Deployment" | "StatefulSet" | "DaemonSet");
-        let finding = Finding::failing("StaleConfiguration", says)
+        let finding = Finding::failing(Reason::StaleConfiguration, says)
+            .record(|evidence| evidence.stale_source = Some(source.clone()))
             .details([last, "variables and subPath mounts are read only when a container starts".to_owned()])
             .remedy("check the new values, then restart the Pods")
             .choice(can_restart.then_some(restart));
@@ -52,10 +54,7 @@ pub(super) fn explain(snapshot: &Snapshot, container: &PodContainer<'_>) -> Opti
 /// Whether a fault is about an address that the container has from the outdated source.
 pub(super) fn explains(stale: &Link, fault: &Link) -> bool {
     let (Link::Found(_, stale), Link::Found(_, fault)) = (stale, fault) else { return false };
-    let origins = fault.details.iter().filter(|line| line.starts_with("the address is in "));
-    origins
-        .filter_map(|line| line.rsplit(' ').next())
-        .any(|source| stale.says.contains(&format!(" {source}: ")))
+    fault.evidence.address_source.is_some() && fault.evidence.address_source == stale.evidence.stale_source
 }
 
 fn has_unready_replica(snapshot: &Snapshot, pod: &Pod) -> bool {

@@ -13,6 +13,7 @@ use super::template::{PodContainer, Template};
 use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::Snapshot;
 
@@ -28,17 +29,19 @@ const SANDBOX_REASONS: &[&str] = &[
 pub(super) fn start_error(
     snapshot: &Snapshot,
     container: &PodContainer<'_>,
-    reason: &str,
+    reason: Reason,
     message: &str,
 ) -> Finding {
     let spec = container.spec;
     let hook = at!(spec.lifecycle.post_start.exec.command)
-        .filter(|_| reason == "PostStartHookError")
+        .filter(|_| reason == Reason::PostStartHookError)
         .map(|words| format!("the hook runs: {:.300}", joined(Some(words), " ")));
-    let finding = Finding::failing(reason, format!("is in {reason}: {container} cannot start"))
-        .details([message])
-        .details(hook);
-    let (advice, patch, fields): (_, _, &[&str]) = if reason == "PostStartHookError" {
+    let finding =
+        Finding::failing(reason.clone(), format!("is in {}: {container} cannot start", reason.name()))
+            .details([message])
+            .with_message(message)
+            .details(hook);
+    let (advice, patch, fields): (_, _, &[&str]) = if reason == Reason::PostStartHookError {
         ("correct or remove the postStart hook", json!({"lifecycle": {"postStart": null}}), &["lifecycle"])
     } else if mentions(message, &["runasnonroot", "non-root policy"]) {
         (
@@ -91,7 +94,9 @@ pub(super) fn sandbox_fault(snapshot: &Snapshot, pod: &Pod, template: &Template)
     let event = *snapshot.warnings(&pod.metadata, SANDBOX_REASONS).first()?;
     let (reason, message) = (text(at!(event.reason)), text(at!(event.message)));
     let finding =
-        Finding::failing(reason, format!("is stuck in ContainerCreating: {reason}")).details([message]);
+        Finding::failing(Reason::reported(reason), format!("is stuck in ContainerCreating: {reason}"))
+            .details([message])
+            .with_message(message);
     let node = text(at!(pod.spec.node_name));
     if let Some((container, limit)) =
         containers(pod).find_map(|container| Some((container, unusable_memory_limit(container)?)))
@@ -239,7 +244,7 @@ fn key_not_found(snapshot: &Snapshot, object: &ObjectRef, key: &str) -> Option<L
         format!("correct the reference if it means {similar}, or add the key")
     });
     let field = if object.is::<Secret>() { "stringData" } else { "data" };
-    let finding = Finding::failing("KeyNotFound", format!("has no key {key}"))
+    let finding = Finding::failing(Reason::KeyNotFound, format!("has no key {key}"))
         .details(keys.map(|keys| format!("keys: {}", abridged(keys))))
         .remedy(advice)
         .choice(Script::patch(object, &json!({field: {key: "<value>"}})));

@@ -14,6 +14,7 @@ use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::{Entry, controller_of};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{Read, Snapshot, last_seen};
 
@@ -28,7 +29,7 @@ pub(super) fn claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<
     let finding = match text(at!(claim.status.phase)) {
         "Bound" => bound(claim, volume),
         "Lost" => Finding::failing(
-            "ClaimLost",
+            Reason::ClaimLost,
             format!("is Lost: PersistentVolume {volume} is gone or bound to another claim"),
         )
         .remedy("restore the PersistentVolume, or recreate the claim")
@@ -70,7 +71,7 @@ pub(super) fn missing_path(snapshot: &Snapshot, pod: &Pod) -> Option<Finding> {
     }
     let node = text(at!(pod.spec.node_name));
     let finding = Finding::failing(
-        "VolumePathMissing",
+        Reason::VolumePathMissing,
         format!("cannot start: its volume's data is missing on Node {node}"),
     );
     Some(finding.details([text(at!(event.message))]).remedy(format!(
@@ -103,7 +104,7 @@ fn terminating_claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read
         None => delete,
     };
     Ok(Finding::failing(
-        "ClaimInUse",
+        Reason::ClaimInUse,
         format!("is Terminating, but Pods still use it: {}", abridged(users.iter().map(|pod| pod.name()))),
     )
     .remedy(
@@ -119,8 +120,11 @@ fn bound(claim: &PersistentVolumeClaim, volume: &str) -> Finding {
     let conditions = items(at!(claim.status.conditions))
         .filter(|condition| condition.status == "True" && condition.type_ != "corten.dev/DirectoryCreated");
     let finding = match conditions.clone().find(|condition| condition.type_.ends_with("Error")) {
-        Some(error) => Finding::failing(&error.type_, format!("cannot change PersistentVolume {volume}"))
-            .remedy("check the log of the CSI driver"),
+        Some(error) => Finding::failing(
+            Reason::reported(&error.type_),
+            format!("cannot change PersistentVolume {volume}"),
+        )
+        .remedy("check the log of the CSI driver"),
         None => Finding::healthy(format!("is Bound to PersistentVolume {volume}")),
     };
     finding
@@ -131,7 +135,7 @@ fn unbound(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> 
     let name = text(at!(claim.spec.storage_class_name));
     let Ok(classes) = snapshot.list::<StorageClass>("") else {
         return Ok(match snapshot.warning(&claim.metadata, &[]) {
-            Some(message) => Finding::failing("ProvisioningFailed", format!("is Pending: {message}")),
+            Some(message) => Finding::failing(Reason::ProvisioningFailed, format!("is Pending: {message}")),
             None => Finding::progressing("is Pending"),
         });
     };
@@ -151,7 +155,7 @@ fn unbound(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> 
             return Ok(static_binding(snapshot, claim)?.choice(switch_class));
         }
         return Ok(Finding::failing(
-            "StorageClassNotFound",
+            Reason::StorageClassNotFound,
             format!("is Pending: StorageClass {name} does not exist"),
         )
         .details(claim_template(snapshot, claim))
@@ -169,7 +173,7 @@ fn unbound(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> 
         let supported = mentions(message, &["readwrite", "access mode", "block"])
             .then(|| recreate(json!({"accessModes": ["ReadWriteOnce"], "volumeMode": "Filesystem"})));
         return Ok(Finding::failing(
-            "ProvisioningFailed",
+            Reason::ProvisioningFailed,
             format!("is Pending (ProvisioningFailed): {message}"),
         )
         .remedy(format!(
@@ -199,7 +203,7 @@ fn unbound(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Finding> 
                 .map_or(&claim.metadata, |pod| &pod.metadata),
         );
         Finding::failing(
-            "ExternalProvisioning",
+            Reason::ExternalProvisioning,
             format!("is Pending: provisioner {} has not created a volume", class.provisioner),
         )
         .details(unfit_volumes(snapshot, claim))
@@ -247,7 +251,7 @@ fn static_binding(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Fi
         "is Pending: no PersistentVolume matches, and none is provisioned for StorageClass {:?}",
         text(at!(claim.spec.storage_class_name))
     );
-    let mut finding = Finding::failing("FailedBinding", says)
+    let mut finding = Finding::failing(Reason::FailedBinding, says)
         .remedy("create a matching PersistentVolume, or recreate the claim to match one");
     let mut volumes = candidates(snapshot, claim)?;
     // Those of other claims must not crowd out the one that was meant.
@@ -262,7 +266,7 @@ fn static_binding(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Fi
             "is Pending: PersistentVolume {} is Released, and still reserved for a deleted claim of this name",
             volume.name()
         );
-        finding = Finding::failing("FailedBinding", says)
+        finding = Finding::failing(Reason::FailedBinding, says)
             .remedy("clear the volume's claimRef; the claim then binds to it, with its former data");
     }
     for volume in volumes {
@@ -330,12 +334,12 @@ pub(super) fn volume(snapshot: &Snapshot, volume: &PersistentVolume) -> Read<Fin
         format!("{}/{}", text(at!(volume.spec.claim_ref.namespace)), text(at!(volume.spec.claim_ref.name)));
     Ok(match (text(at!(volume.status.phase)), volume.metadata.deletion_timestamp.is_some()) {
         ("Bound", true) => {
-            Finding::failing("VolumeInUse", format!("is Terminating, but still bound to claim {claim}"))
+            Finding::failing(Reason::VolumeInUse, format!("is Terminating, but still bound to claim {claim}"))
                 .remedy("save the data, then delete the claim")
         }
         (_, true) => generic::terminating(snapshot, &volume.reference(), &volume.metadata),
         ("Failed", _) => Finding::failing(
-            "VolumeFailed",
+            Reason::VolumeFailed,
             format!("could not be reclaimed: {}", text(at!(volume.status.message))),
         )
         .remedy("remove its storage by hand, then delete it")

@@ -113,7 +113,10 @@ impl Template {
         (is_owned_by(&pod.metadata, &newest.metadata)
             && !is_available(newest)
             && !is_true(at!(deployment.spec.paused)))
-        .then(|| kubectl!(&object.namespace, "rollout undo", object, "--to-revision" = revision(working)))
+        .then(|| {
+            kubectl!(&object.namespace, "rollout undo", object, "--to-revision" = revision(working))
+                .rolling_back()
+        })
     }
 }
 

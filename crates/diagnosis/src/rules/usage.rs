@@ -8,6 +8,7 @@ use serde_json::json;
 use super::template::PodContainer;
 use crate::finding::Finding;
 use crate::object_ref::{Kind as _, rest_path};
+use crate::reason::Reason;
 use crate::snapshot::{Request, Snapshot};
 
 /// The counter has no times, so a kill counts as current for this many seconds of uptime.
@@ -20,7 +21,7 @@ pub(super) fn killed_children(snapshot: &Snapshot, container: &PodContainer<'_>)
     let limit = limit(container, "memory")?;
     let kills = counter(snapshot, container, "container_oom_events_total")?;
     let says = format!("has processes that are OOMKilled: {container} reaches its memory limit of {limit}");
-    let finding = Finding::failing("OOMKilled", says)
+    let finding = Finding::failing(Reason::OOMKilled, says)
         .details([format!(
             "OOM kills: {kills}; the main process survives them, so the container is not restarted"
         )])
@@ -43,7 +44,7 @@ pub(super) fn throttled(
     let throttled = counter(snapshot, container, "container_cpu_cfs_throttled_periods_total")?;
     let (min_periods, min_share) = if times_out { (20.0, 0.5) } else { (300.0, 0.75) };
     let finding = Finding::failing(
-        "CPUThrottled",
+        Reason::CPUThrottled,
         format!("is throttled: {container} is held to its CPU limit of {limit}"),
     )
     .details([format!("throttled in {:.0}% of the periods in which it ran", 100.0 * throttled / periods)])

@@ -14,6 +14,7 @@ use crate::command::kubectl;
 use crate::finding::{Finding, Health, Link};
 use crate::object_list::Entry;
 use crate::object_ref::Kind;
+use crate::reason::Reason;
 use crate::snapshot::{Read, Snapshot, last_seen};
 
 pub(super) fn deployment(snapshot: &Snapshot, deployment: &Deployment) -> Read<Finding> {
@@ -32,7 +33,7 @@ pub(super) fn deployment(snapshot: &Snapshot, deployment: &Deployment) -> Read<F
             Finding::healthy(format!("is rolled out: {available} of {desired} Pods are available"))
         }
         _ if is_true(at!(deployment.spec.paused)) && (updated < desired || total > updated) => {
-            return Ok(Finding::failing("DeploymentPaused", format!("is paused: {counts}"))
+            return Ok(Finding::failing(Reason::DeploymentPaused, format!("is paused: {counts}"))
                 .remedy("resume the rollout")
                 .choice(kubectl!(deployment.namespace(), "rollout resume", deployment.reference()))
                 .suspect(deployment.reference(), &["paused"]));
@@ -47,7 +48,7 @@ pub(super) fn deployment(snapshot: &Snapshot, deployment: &Deployment) -> Read<F
             ));
         }
         reason @ "ProgressDeadlineExceeded" => {
-            Finding::unknown(reason, format!("is stuck ({reason}): {counts}"))
+            Finding::unknown(Reason::ProgressDeadlineExceeded, format!("is stuck ({reason}): {counts}"))
         }
         _ if total > updated => {
             Finding::progressing(format!("is rolling out: {counts}, {} old", total - updated))
@@ -119,7 +120,7 @@ pub(super) fn daemon_set(snapshot: &Snapshot, set: &DaemonSet) -> Read<Finding> 
         true if number(at!(set.metadata.generation)) <= 1 && is_for_other_nodes(spec, &nodes) => {
             Finding::healthy("has no Pods: it is for a kind of Node that the cluster does not have")
         }
-        true => Finding::failing("NoMatchingNodes", "matches no Node")
+        true => Finding::failing(Reason::NoMatchingNodes, "matches no Node")
             .remedy("label the Nodes, or correct nodeSelector, affinity and tolerations")
             .choice(
                 Template::of(snapshot, set)

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::Snapshot;
 
 const SUBJECT: &str = "backups";
@@ -48,13 +49,19 @@ fn fault(run: &RunStatus) -> Option<Finding> {
     let host = if run.node.is_empty() { "a control plane" } else { run.node.as_str() };
     let finding = if let Some(error) = &run.error {
         let kind = if run.key == "run.manual" { "manual" } else { "scheduled" };
-        Finding::failing("BackupFailed", format!("records that the last {kind} backup on {host} failed"))
-            .details([error])
-            .remedy(format!("correct that error, and run on {host}: kubeadm backup"))
+        Finding::failing(
+            Reason::BackupFailed,
+            format!("records that the last {kind} backup on {host} failed"),
+        )
+        .details([error])
+        .remedy(format!("correct that error, and run on {host}: kubeadm backup"))
     } else {
         let due = api::time::format(run.stale_since?);
-        Finding::failing("BackupStale", format!("records no backup on {host} since one was due at {due}"))
-            .remedy(format!("check that kubeadm-monitor runs on {host}, and run there: kubeadm backup"))
+        Finding::failing(
+            Reason::BackupStale,
+            format!("records no backup on {host} since one was due at {due}"),
+        )
+        .remedy(format!("check that kubeadm-monitor runs on {host}, and run there: kubeadm backup"))
     };
     let last = run.last_success.map_or_else(|| "none is recorded".to_owned(), api::time::format);
     let unfinished = run.unfinished_since.map(api::time::format);

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::Snapshot;
 
@@ -46,10 +47,14 @@ impl Validity {
 fn fault(snapshot: &Snapshot, subject: &str, end: Timestamp, notice: i64) -> Option<Finding> {
     let (left, time) = (end.as_second() - snapshot.now.as_second(), api::time::format(end));
     if left < 0 {
-        return Some(Finding::failing("CertificateExpired", format!("has {subject} that expired at {time}")));
+        return Some(Finding::failing(
+            Reason::CertificateExpired,
+            format!("has {subject} that expired at {time}"),
+        ));
     }
-    (left < notice)
-        .then(|| Finding::failing("CertificateExpiring", format!("has {subject} that expires at {time}")))
+    (left < notice).then(|| {
+        Finding::failing(Reason::CertificateExpiring, format!("has {subject} that expires at {time}"))
+    })
 }
 
 /// The cluster's CA. During a rotation the bundle also has its successor, which counts.
@@ -69,12 +74,12 @@ pub(super) fn rotation(snapshot: &Snapshot) -> Option<Link> {
     let credential = ["ca", "service-account-key", "secrets-key"]
         .into_iter()
         .find(|name| announced["step"]["credential"] == *name)?;
-    let finding =
-        Finding::failing("RotationUnfinished", format!("records an unfinished rotation of the {credential}"))
-            .details(["the old credential is still accepted"])
-            .remedy(format!(
-                "unless it is still running, run on a control plane: kubeadm certs rotate {credential}"
-            ));
+    let finding = Finding::failing(
+        Reason::RotationUnfinished,
+        format!("records an unfinished rotation of the {credential}"),
+    )
+    .details(["the old credential is still accepted"])
+    .remedy(format!("unless it is still running, run on a control plane: kubeadm certs rotate {credential}"));
     Some(finding.about(map.reference()))
 }
 
@@ -90,7 +95,7 @@ pub(super) fn kubeconfig(snapshot: &Snapshot) -> Option<Link> {
 
 pub(super) fn expired_kubeconfig(snapshot: &Snapshot) -> Option<Link> {
     kubeconfig(snapshot)
-        .filter(|link| matches!(link, Link::Found(_, found) if found.reason == "CertificateExpired"))
+        .filter(|link| matches!(link, Link::Found(_, found) if found.reason == Reason::CertificateExpired))
 }
 
 pub(super) fn on_hosts(snapshot: &Snapshot, nodes: &[&Node]) -> Vec<Link> {
@@ -119,7 +124,7 @@ pub(crate) fn expired_on_host(snapshot: &Snapshot, node: &Node) -> Option<Link> 
 
 fn on_host(snapshot: &Snapshot, node: &Node, notice: i64) -> Option<Link> {
     let finding = fault(snapshot, "a certificate", expiry(node)?, notice)?;
-    let remedy = if finding.reason == "CertificateExpired" {
+    let remedy = if finding.reason == Reason::CertificateExpired {
         "on the host, run: kubeadm certs renew all. A worker needs --token TOKEN, from this command on a control \
          plane: kubeadm token create"
     } else {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api::Reason;
 use api::types::core::v1::Node;
 use serde::Deserialize;
 
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::ObjectRef;
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::{Request, Snapshot};
 
@@ -80,8 +80,8 @@ impl Store {
             Err(status) => status,
         };
         let why = match status.reason {
-            Reason::Forbidden => format!("not allowed to get {PATH}"),
-            Reason::NotFound => {
+            api::Reason::Forbidden => format!("not allowed to get {PATH}"),
+            api::Reason::NotFound => {
                 "the API server uses an external etcd, or is too old to report them".to_owned()
             }
             _ => status.message,
@@ -104,7 +104,7 @@ impl Store {
                 "check the network between the control planes and their disks; on each, run: kubeadm members list",
             ),
         };
-        Finding::failing("NoQuorum", format!("(the store) has no quorum: {says}"))
+        Finding::failing(Reason::NoQuorum, format!("(the store) has no quorum: {says}"))
             .details(self.unreachable_members())
             .remedy(remedy)
             .inspect(kubectl!("", "get --raw", PATH))
@@ -154,7 +154,7 @@ impl Store {
             "(the store) has no fault tolerance: {reachable} of {voters} voters can be reached, and one more \
              failure stops the API"
         );
-        let finding = Finding::failing("NoFaultTolerance", says).details(self.unreachable_members());
+        let finding = Finding::failing(Reason::NoFaultTolerance, says).details(self.unreachable_members());
         Some(finding.remedy(remedy).about(reference()))
     }
 
@@ -168,7 +168,7 @@ impl Store {
             let (name, size) = (&quota.largest_namespace, quota.largest_namespace_used >> 20);
             format!("the largest namespace is {name}, with {size} of {} MiB", quota.used >> 20)
         });
-        let finding = Finding::failing("StoreQuotaExceeded", says).details(largest).remedy(
+        let finding = Finding::failing(Reason::StoreQuotaExceeded, says).details(largest).remedy(
             "delete objects, and writes resume by themselves; a ResourceQuota keeps a namespace from filling the \
              store again. For more room, give every API server more memory, or a larger --store-quota",
         );
@@ -188,7 +188,7 @@ impl Store {
             ),
         };
         let says = format!("has a store member that is unreachable at {}", member.address);
-        Some(Finding::failing("StoreMemberUnreachable", says).remedy(remedy).about(member.node()))
+        Some(Finding::failing(Reason::StoreMemberUnreachable, says).remedy(remedy).about(member.node()))
     }
 }
 
@@ -238,7 +238,7 @@ pub(crate) fn blocking_disks(snapshot: &Snapshot) -> Vec<Link> {
 }
 
 fn full_disk() -> Finding {
-    Finding::failing("StoreDiskFull", "has a full disk, so its store member refuses writes").remedy(
+    Finding::failing(Reason::StoreDiskFull, "has a full disk, so its store member refuses writes").remedy(
         "free space on that control plane, and writes resume by themselves; see: df -h /var/lib/corten. Old \
          backups and store.before-* directories are there too",
     )

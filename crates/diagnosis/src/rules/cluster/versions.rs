@@ -10,6 +10,7 @@ use super::store::{Member, Store};
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::{Request, Snapshot, describe_failure};
 
 /// The minor versions by which upstream's skew policy lets a kubelet lag.
@@ -69,7 +70,8 @@ fn finding(program: &str, order: Ordering, server: &str) -> Finding {
         )
     };
     let says = format!("runs {program}, which is {relation} than this API server's {server}");
-    let finding = Finding::failing("VersionSkew", says).remedy(remedy).inspect(kubectl!("", "get nodes"));
+    let finding =
+        Finding::failing(Reason::VersionSkew, says).remedy(remedy).inspect(kubectl!("", "get nodes"));
     // A common origin makes one problem of all Nodes with the same version.
     Finding { workload: Some(ObjectRef::new::<Node>("", "")), ..finding }
 }

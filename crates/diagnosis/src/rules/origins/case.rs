@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::command::Script;
 use crate::finding::Finding;
+use crate::reason::Reason;
 use crate::rules::configuration;
 use crate::rules::parse::mentions;
 use crate::rules::template::Template;
@@ -40,9 +41,13 @@ impl<'a> Case<'a> {
     }
 
     /// Whether the symptom has this reason, and is this container's.
-    pub(super) fn is(&self, reason: &str) -> bool {
-        self.symptom.reason == reason
-            && has_word(&self.symptom.says, &format!("container {}", self.spec.name))
+    pub(super) fn is(&self, reason: Reason) -> bool {
+        self.symptom.reason == reason && self.has_symptom()
+    }
+
+    /// Whether the symptom is this container's.
+    pub(super) fn has_symptom(&self) -> bool {
+        self.symptom.evidence.containers.contains(&self.spec.name)
     }
 
     /// The command and its arguments.
@@ -72,7 +77,7 @@ fn has_word(text: &str, word: &str) -> bool {
 /// Something in the specs that may explain a symptom. It never has the value of a Secret.
 #[derive(Default)]
 pub(super) struct Clue {
-    pub(super) reason: &'static str,
+    pub(super) reason: Reason,
     /// A whole clause, so that it can stand as a detail.
     pub(super) says: String,
     pub(super) remedy: String,
@@ -86,11 +91,11 @@ impl Clue {
         Self { says: says.into(), ..Self::default() }
     }
 
-    pub(super) fn cause(self, reason: &'static str, remedy: impl Into<String>) -> Self {
+    pub(super) fn cause(self, reason: Reason, remedy: impl Into<String>) -> Self {
         self.cause_if(true, reason, remedy)
     }
 
-    pub(super) fn cause_if(self, is_cause: bool, reason: &'static str, remedy: impl Into<String>) -> Self {
+    pub(super) fn cause_if(self, is_cause: bool, reason: Reason, remedy: impl Into<String>) -> Self {
         Self { is_cause, reason, remedy: remedy.into(), ..self }
     }
 

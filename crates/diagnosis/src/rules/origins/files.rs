@@ -7,6 +7,7 @@ use serde_json::json;
 use super::case::{Case, Clue, NOT_FOUND};
 use crate::command::kubectl;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::rules::MAX_LINKS;
 use crate::rules::configuration::MAX_REFERENCES;
 use crate::rules::parse::containers;
@@ -65,9 +66,12 @@ fn content(case: &Case<'_>, file: &File<'_>) -> Option<Clue> {
     let subject = format!("{path} (key {} of {})", file.key, file.map.reference());
     let edit = || Some(kubectl!(file.map.namespace(), "edit", file.map.reference()));
     let clue = |flaw: &str, is_cause: bool, remedy: &str| {
-        Clue::note(format!("{subject} {flaw}")).cause_if(is_cause, "FileMalformed", remedy).choice(edit())
+        Clue::note(format!("{subject} {flaw}"))
+            .cause_if(is_cause, Reason::FileMalformed, remedy)
+            .choice(edit())
     };
-    let has_exited = case.is("CrashLoopBackOff") || case.is("Error") || case.is("RunContainerError");
+    let has_exited =
+        case.is(Reason::CrashLoopBackOff) || case.is(Reason::Error) || case.is(Reason::RunContainerError);
     let is_fatal = (is_script && is_named) || (is_run && has_exited && case.symptom.links.is_empty());
     if file.content.contains("\r\n") && (is_named || is_run || case.errors.contains("\\r")) {
         let flaw = match is_script {
@@ -84,7 +88,7 @@ fn content(case: &Case<'_>, file: &File<'_>) -> Option<Clue> {
         let patch = json!({"volumes": [{"name": file.volume.name, "configMap": {"defaultMode": 0o755}}]});
         let clue = Clue::note(format!("{subject} has mode {:04o}, so it is not executable", file.mode));
         let remedy = "set the volume's defaultMode to 0755, or run the file with its interpreter";
-        return Some(clue.cause("FileNotExecutable", remedy).choice(case.template.patch(&patch)));
+        return Some(clue.cause(Reason::FileNotExecutable, remedy).choice(case.template.patch(&patch)));
     }
     let first = file.content.lines().next().unwrap_or_default();
     let Some(interpreter) = first.strip_prefix("#!") else {
@@ -123,7 +127,7 @@ fn placement(case: &Case<'_>, mount: &VolumeMount, volume: &Volume, files: &[Fil
         let is_cause = case.says_of(directory, &["is a directory", "eisdir"]);
         return Some(Clue::note(says).cause_if(
             is_cause,
-            "MountIsDirectory",
+            Reason::MountIsDirectory,
             "set subPath to the file's key",
         ));
     }
@@ -138,7 +142,7 @@ fn placement(case: &Case<'_>, mount: &VolumeMount, volume: &Volume, files: &[Fil
     let lacks = program.map(|program| format!(", and lacks {program}")).unwrap_or_default();
     let says = format!("volume {} hides the image's files in {directory}{lacks}", volume.name);
     let remedy = "mount the volume elsewhere or single files with subPath, or correct the path";
-    Some(Clue::note(says).cause_if(program.is_some(), "MountHidesFiles", remedy))
+    Some(Clue::note(says).cause_if(program.is_some(), Reason::MountHidesFiles, remedy))
 }
 
 /// An emptyDir that lacks a file, because the container that should write it writes elsewhere.
@@ -168,7 +172,7 @@ fn unshared(case: &Case<'_>, mount: &VolumeMount, volume: &Volume) -> Option<Clu
             case.spec.name, volume.name, other.name
         );
         let remedy = "mount the same volume in both containers, and write the file below its mountPath";
-        Some(Clue::note(says).cause_if(containers(case.pod).count() == 2, "VolumeNotShared", remedy))
+        Some(Clue::note(says).cause_if(containers(case.pod).count() == 2, Reason::VolumeNotShared, remedy))
     });
     clues.next()
 }

@@ -9,13 +9,12 @@ use super::case::{Case, Clue};
 use crate::command::Script;
 use crate::object_list::Entry;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::rules::known_errors::PORT_IN_USE;
 use crate::rules::parse::{claim_names, mentions};
 use crate::rules::template::Template;
 use crate::snapshot::SMALL_SCAN;
 
-/// Any change of the template would fail in this way, so the last one is not to blame.
-pub(super) const ROLLOUT_DEADLOCK: &str = "RolloutDeadlock";
 const LOCKS: &[&str] = &[
     " lock",
     "/lock",
@@ -29,8 +28,7 @@ const LOCKS: &[&str] = &[
 
 pub(super) fn clue(case: &Case<'_>) -> Option<Clue> {
     let (pod, snapshot, workload) = (case.pod, case.snapshot, &case.template.object);
-    let status = format!("{} {}", case.symptom.says, case.symptom.details.join(" "));
-    let is_exclusive = mentions(&status, &["multi-attach", "readwriteoncepod"]);
+    let is_exclusive = mentions(&case.symptom.evidence.message, &["multi-attach", "readwriteoncepod"]);
     // Replicas that share a volume may well log a lock conflict while they work.
     let is_down = items(at!(pod.status.container_statuses)).any(|own| !own.ready);
     let is_locked = is_down && case.mentions(LOCKS);
@@ -67,13 +65,15 @@ pub(super) fn clue(case: &Case<'_>) -> Option<Clue> {
         let patch = json!({"spec": {"strategy": {"type": "Recreate", "rollingUpdate": null}}});
         let remedy = "use the strategy Recreate, which stops the old Pod first, with a short outage";
         return Some(
-            Clue::note(says).cause(ROLLOUT_DEADLOCK, remedy).choice(Some(Script::patch(workload, &patch))),
+            Clue::note(says)
+                .cause(Reason::RolloutDeadlock, remedy)
+                .choice(Some(Script::patch(workload, &patch))),
         );
     }
     let says =
         format!("Pod {} of {owner} appears to hold {held}, which only one Pod can have", holder.name());
     let remedy = "run only one of them, or give each its own, as a StatefulSet does with claims";
-    Some(Clue::note(says).cause_if(owner == *workload || is_exclusive, "HeldByAnotherPod", remedy))
+    Some(Clue::note(says).cause_if(owner == *workload || is_exclusive, Reason::HeldByAnotherPod, remedy))
 }
 
 fn host_paths(pod: &Pod) -> Vec<&String> {

@@ -6,11 +6,10 @@ use serde_json::json;
 
 use super::case::{Case, Clue};
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::rules::configuration::MAX_REFERENCES;
 use crate::rules::log_lines::{CONNECTION_ERRORS, DNS_ERRORS};
-
-pub(super) const HOST_ALIAS: &str = "HostAliasOverride";
 
 pub(super) fn clues(case: &Case<'_>) -> Vec<Clue> {
     let mut clues = aliases(case);
@@ -42,7 +41,11 @@ fn aliases(case: &Case<'_>) -> Vec<Clue> {
         let patch = json!({"hostAliases": [{"ip": ip, "$patch": "delete"}]});
         (is_cause || hidden.is_some()).then(|| {
             Clue::note(format!("hostAliases maps {host} to {ip} in /etc/hosts{}", hidden.unwrap_or_default()))
-                .cause_if(is_cause, HOST_ALIAS, "remove the entry from hostAliases, or correct its address")
+                .cause_if(
+                    is_cause,
+                    Reason::HostAliasOverride,
+                    "remove the entry from hostAliases, or correct its address",
+                )
                 .choice(case.template.patch(&patch))
         })
     });
@@ -54,7 +57,7 @@ fn resolver(case: &Case<'_>) -> Option<Clue> {
     let mounts = case.mounts(case.spec);
     if let Some((_, volume)) = mounts.iter().find(|(mount, _)| mount.mount_path == "/etc/resolv.conf") {
         let says = format!("volume {} replaces /etc/resolv.conf, so dnsPolicy has no effect", volume.name);
-        return Some(Clue::note(says).cause("DNSConfig", "remove the mount, and use dnsConfig"));
+        return Some(Clue::note(says).cause(Reason::DNSConfig, "remove the mount, and use dnsConfig"));
     }
     let config = at!(pod.spec.dns_config)?;
     let ndots = items(at!(config.options)).find(|option| text(at!(option.name)) == "ndots");
@@ -71,5 +74,5 @@ fn resolver(case: &Case<'_>) -> Option<Clue> {
     let is_cause = (lacks_search || is_absolute) && case.symptom.links.is_empty();
     let remedy = "short names of Services need the cluster's search domains and an ndots above their number \
                   of dots: correct dnsConfig, or use the full name";
-    Some(Clue::note(says).cause_if(is_cause, "DNSConfig", remedy))
+    Some(Clue::note(says).cause_if(is_cause, Reason::DNSConfig, remedy))
 }

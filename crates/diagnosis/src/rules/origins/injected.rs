@@ -11,6 +11,7 @@ use serde_json::json;
 use super::case::{Case, Clue};
 use crate::object_list::controller_of;
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::rules::configuration::MAX_REFERENCES;
 use crate::rules::parse::mentions;
@@ -37,7 +38,7 @@ pub(super) fn clues(case: &Case<'_>) -> Vec<Clue> {
             ("dnsPolicy", at!(original.dns_policy) != at!(pod.spec.dns_policy)),
         ];
         changes.extend(fields.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()));
-    } else if original.is_some() && case.symptom.says.contains(&format!("container {}", spec.name)) {
+    } else if original.is_some() && case.has_symptom() {
         changes.push(format!("container {}", spec.name));
     }
     if !changes.is_empty() {
@@ -85,18 +86,18 @@ fn original<'a>(case: &Case<'a>) -> Option<&'a PodSpec> {
 fn resources(case: &Case<'_>, own: Option<&Container>) -> Vec<Clue> {
     let (pod, spec) = (case.pod, case.spec);
     let is_pending = text(at!(pod.spec.node_name)).is_empty();
-    let is_short = |phrase: &str| is_pending && mentions(&case.symptom.says, &[phrase]);
+    let is_short = |name: &str| is_pending && case.symptom.evidence.shortages.iter().any(|own| own == name);
     let (limits, requests) =
         (parse_list(at!(spec.resources.limits)), parse_list(at!(spec.resources.requests)));
     let (own_limits, own_requests) =
         (parse_list(at!(own.resources.limits)), parse_list(at!(own.resources.requests)));
-    let is_evicted = case.symptom.reason == "Evicted";
+    let is_evicted = case.symptom.reason == Reason::Evicted;
     let suspects = [
-        ("limit", "memory", case.is("OOMKilled")),
-        ("limit", "cpu", case.is("CPUThrottled")),
-        ("limit", "ephemeral-storage", is_evicted && mentions(&case.symptom.details.concat(), &["limit"])),
-        ("request", "memory", is_short("insufficient memory")),
-        ("request", "cpu", is_short("insufficient cpu")),
+        ("limit", "memory", case.is(Reason::OOMKilled)),
+        ("limit", "cpu", case.is(Reason::CPUThrottled)),
+        ("limit", "ephemeral-storage", is_evicted && mentions(&case.symptom.evidence.message, &["limit"])),
+        ("request", "memory", is_short("memory")),
+        ("request", "cpu", is_short("cpu")),
     ];
     let defaulted = text(lookup(at!(pod.metadata.annotations), "kubernetes.io/limit-ranger"));
     let clues = suspects.into_iter().filter(|(.., is_suspect)| *is_suspect).filter_map(|(kind, name, _)| {
@@ -126,7 +127,7 @@ fn resources(case: &Case<'_>, own: Option<&Container>) -> Vec<Clue> {
         let patch = json!({"resources": {format!("{kind}s"): {name: "<size>"}}});
         Some(
             Clue::note(says)
-                .cause_if(kind == "limit" || !is_default, "ResourcesInjected", remedy)
+                .cause_if(kind == "limit" || !is_default, Reason::ResourcesInjected, remedy)
                 .choice(case.patch(patch).filter(|_| is_default)),
         )
     });

@@ -21,6 +21,7 @@ use super::template::{PodContainer, Template};
 use crate::command::Effect;
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
+use crate::reason::Reason;
 use crate::snapshot::Snapshot;
 
 /// Limit of the logged errors that are compared with the spec.
@@ -60,17 +61,18 @@ pub(super) fn trace(snapshot: &Snapshot, pod: &Pod, template: &Template, mut fin
         target.details.extend(notes);
         return finding;
     };
-    if reason == hosts::HOST_ALIAS {
+    if reason == Reason::HostAliasOverride {
         // The connection never reaches the Service's Pods.
         target.links.retain(|link| matches!(link, Link::Found(object, _) if own.contains(object)));
     }
-    let evidence = target.details.iter().filter(|line| line.starts_with("log: "));
+    // Any change of the template would deadlock, so the last one is not to blame.
+    let blames_change = reason != Reason::RolloutDeadlock;
     let mut cause = Finding::failing(reason, format!("is misconfigured: {says}"))
-        .details(evidence.rev().take(1))
+        .quoting(target.evidence.log.last().cloned())
         .details(notes)
         .remedy(remedy)
         .choice(script);
-    if reason != holders::ROLLOUT_DEADLOCK {
+    if blames_change {
         cause = cause.choice(template.rollback(snapshot, pod));
         cause.suspects.clone_from(&target.suspects);
     }
@@ -108,7 +110,7 @@ fn errors(
         .find(|status| status.name == spec.name)?;
     let exit = at!(status.state.terminated).or(at!(status.last_state.terminated));
     let is_running = at!(status.state.running).is_some();
-    let is_named = symptom.says.contains(&format!("container {}", spec.name));
+    let is_named = symptom.evidence.containers.contains(&spec.name);
     if !is_running && exit.is_none() {
         let has_failed =
             matches!(text(at!(status.state.waiting.reason)), "RunContainerError" | "CreateContainerError");
@@ -118,7 +120,7 @@ fn errors(
         return None;
     }
     let container = PodContainer { pod, spec, status, template };
-    let log = match is_named && exit.is_some() && symptom.reason == "CrashLoopBackOff" {
+    let log = match is_named && exit.is_some() && symptom.reason == Reason::CrashLoopBackOff {
         true => Log::of_exit(snapshot, &container),
         false => Log::read(snapshot, &container),
     };

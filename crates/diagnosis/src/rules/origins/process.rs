@@ -5,6 +5,7 @@ use component_rules::typed::{at, is_empty, items, text};
 
 use super::case::{Case, Clue, NOT_FOUND};
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::rules::configuration;
 use crate::rules::parse::between;
 
@@ -33,9 +34,10 @@ fn shell(case: &Case<'_>) -> Option<Clue> {
     let is_cut =
         shell.ends_with("sh") && !script.starts_with('-') && !script.trim().contains([' ', '\n', '$']);
     let says = format!("{shell} -c runs only {script:?}, and does not pass it the items after it");
-    let is_cause = case.is("CrashLoopBackOff") || case.is("Error");
-    is_cut
-        .then(|| Clue::note(says).cause_if(is_cause, "CommandMalformed", "give the whole script as one item"))
+    let is_cause = case.is(Reason::CrashLoopBackOff) || case.is(Reason::Error);
+    is_cut.then(|| {
+        Clue::note(says).cause_if(is_cause, Reason::CommandMalformed, "give the whole script as one item")
+    })
 }
 
 fn arguments(case: &Case<'_>) -> Option<Clue> {
@@ -43,7 +45,7 @@ fn arguments(case: &Case<'_>) -> Option<Clue> {
     let has_command = !is_empty(at!(spec.command));
     if has_command && words.first().is_some_and(|first| first.starts_with('-')) {
         let clue = Clue::note("command starts with a flag, but replaces the image's entrypoint");
-        return Some(clue.cause("CommandMalformed", "move the flags from command to args"));
+        return Some(clue.cause(Reason::CommandMalformed, "move the flags from command to args"));
     }
     if words.iter().any(|word| word.ends_with("sh") || *word == "-c") {
         return None;
@@ -55,7 +57,11 @@ fn arguments(case: &Case<'_>) -> Option<Clue> {
             let says =
                 format!("{flag} and its value are one argument, because they are one item of the list");
             let is_cause = case.quotes(flag) || case.errors.contains(word.trim_start_matches('-'));
-            return Some(Clue::note(says).cause_if(is_cause, "CommandMalformed", "make them two items"));
+            return Some(Clue::note(says).cause_if(
+                is_cause,
+                Reason::CommandMalformed,
+                "make them two items",
+            ));
         }
         let Some((_, rest)) = word.split_once('$') else { continue };
         let is_name = |character: char| character.is_ascii_alphanumeric() || character == '_';
@@ -66,7 +72,7 @@ fn arguments(case: &Case<'_>) -> Option<Clue> {
         {
             let says = format!("the program gets {form} as it is: no shell runs the command");
             let remedy = format!("write $({name}) and define {name} in env, or run the command with sh -c");
-            return Some(Clue::note(says).cause("VariableNotExpanded", remedy));
+            return Some(Clue::note(says).cause(Reason::VariableNotExpanded, remedy));
         }
     }
     None
@@ -78,14 +84,15 @@ fn ulimit(case: &Case<'_>) -> Option<Clue> {
     limits.into_iter().find_map(|(setting, error)| {
         let value = between(&command, setting, " ")?.split([';', '\n', '&']).next()?.parse::<u64>().ok()?;
         let says = format!("the command of container {} sets {setting}{value}", case.spec.name);
-        case.mentions(&[error]).then(|| Clue::note(says).cause("UlimitTooLow", "raise or remove that limit"))
+        case.mentions(&[error])
+            .then(|| Clue::note(says).cause(Reason::UlimitTooLow, "raise or remove that limit"))
     })
 }
 
 fn heap(case: &Case<'_>) -> Option<Clue> {
     let spec = case.spec;
     let limit = *parse_list(at!(spec.resources.limits)).get("memory")?;
-    let is_killed = case.is("OOMKilled");
+    let is_killed = case.is(Reason::OOMKilled);
     if !is_killed && !case.mentions(&["outofmemory", "out of memory", "allocate memory", "heap"]) {
         return None;
     }
@@ -99,7 +106,7 @@ fn heap(case: &Case<'_>) -> Option<Clue> {
         })?;
         let says = format!("{origin} sets {flag}{size}, and the container's memory limit is {limit}");
         let remedy = "keep that size at about three quarters of the limit: lower it, or raise the limit";
-        Some(Clue::note(says).cause_if(is_killed && bytes >= limit.units(), "HeapAboveLimit", remedy))
+        Some(Clue::note(says).cause_if(is_killed && bytes >= limit.units(), Reason::HeapAboveLimit, remedy))
     })
 }
 
@@ -116,7 +123,7 @@ fn bytes(size: &str, unit: i64) -> Option<i64> {
 }
 
 fn memory_volume(case: &Case<'_>) -> Option<Clue> {
-    let mut mounts = case.mounts(case.spec).into_iter().filter(|_| case.is("OOMKilled"));
+    let mut mounts = case.mounts(case.spec).into_iter().filter(|_| case.is(Reason::OOMKilled));
     let (mount, volume) = mounts.find(|&(_, volume)| text(at!(volume.empty_dir.medium)) == "Memory")?;
     Some(Clue::note(format!(
         "files in {} count towards the memory limit: emptyDir {} has medium Memory",
@@ -134,11 +141,19 @@ fn directory(case: &Case<'_>) -> Option<Clue> {
     if let Some(path) = at!(path.value).filter(|path| !path.split(':').any(|part| part == "/bin")) {
         let says = format!("variable PATH replaces the image's with {path}; $PATH is not expanded in it");
         let is_cause = case.mentions(&["in $path", ": not found", "command not found"]);
-        return Some(Clue::note(says).cause_if(is_cause, "PathOverridden", "list all directories in PATH"));
+        return Some(Clue::note(says).cause_if(
+            is_cause,
+            Reason::PathOverridden,
+            "list all directories in PATH",
+        ));
     }
     let directory = at!(spec.working_dir)?;
     let is_relative = |word: &&str| word.starts_with("./") && case.errors.contains(*word);
     let is_cause = case.mentions(&["chdir"]) || case.words().iter().any(is_relative);
     let says = format!("workingDir is {directory} in place of the image's, and relative paths start there");
-    Some(Clue::note(says).cause_if(is_cause, "WorkingDirectory", "correct workingDir, or use absolute paths"))
+    Some(Clue::note(says).cause_if(
+        is_cause,
+        Reason::WorkingDirectory,
+        "correct workingDir, or use absolute paths",
+    ))
 }

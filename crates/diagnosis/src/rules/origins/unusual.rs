@@ -3,7 +3,7 @@
 use component_rules::typed::{at, is_true, items, text};
 
 use super::case::{Case, Clue};
-use crate::finding::NO_CAUSE;
+use crate::reason::Reason;
 use crate::report::abridged;
 use crate::rules::MAX_LINKS;
 
@@ -23,10 +23,10 @@ pub(super) fn clues(case: &Case<'_>) -> Vec<Clue> {
             SYSCTLS.iter().any(|(part, errors)| sysctl.name.contains(*part) && case.mentions(errors));
         let clue = Clue::note(format!("the Pod sets the sysctl {}={}", sysctl.name, sysctl.value));
         let remedy = "the program runs into this limit: widen it, or remove it from securityContext.sysctls";
-        clues.push(clue.cause_if(is_cause, "SysctlTooTight", remedy));
+        clues.push(clue.cause_if(is_cause, Reason::SysctlTooTight, remedy));
     }
     let settings = settings(case);
-    if case.symptom.remedy.as_deref() == Some(NO_CAUSE) && !settings.is_empty() {
+    if case.symptom.evidence.is_unexplained && !settings.is_empty() {
         clues.push(Clue::note(format!("settings that are not the default: {}", settings.join("; "))));
     }
     clues

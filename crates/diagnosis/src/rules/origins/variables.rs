@@ -7,6 +7,7 @@ use component_rules::typed::{at, items};
 
 use super::case::{Case, Clue, NOT_FOUND};
 use crate::object_ref::Kind as _;
+use crate::reason::Reason;
 use crate::rules::MAX_LINKS;
 use crate::rules::addresses::{Address, addresses};
 use crate::rules::configuration::{self, MAX_REFERENCES, Variable};
@@ -35,7 +36,7 @@ pub(super) fn clues(case: &Case<'_>) -> Vec<Clue> {
                 last.name, case.spec.name
             );
             let remedy = format!("remove the definition of {} that is not meant", last.name);
-            clues.push(Clue::note(says).cause_if(is_meant, "VariableOverridden", remedy));
+            clues.push(Clue::note(says).cause_if(is_meant, Reason::VariableOverridden, remedy));
         }
         clues.extend(mangled(case, last, is_meant));
         if is_meant && logged_address(case, last).is_some() {
@@ -105,13 +106,17 @@ fn mangled(case: &Case<'_>, variable: &Variable, is_meant: bool) -> Option<Clue>
     if (is_meant || is_secret(variable)) && is_encoded_text(value) {
         let says = format!("{subject} is still base64 when the program gets it, as if it was encoded twice");
         let remedy = "store the plain value: only a Secret's data is encoded, once, and stringData is not";
-        return Some(Clue::note(says).cause_if(is_meant, "ValueEncodedTwice", remedy));
+        return Some(Clue::note(says).cause_if(is_meant, Reason::ValueEncodedTwice, remedy));
     }
     if value.trim() != value && !value.trim().contains('\n') && !case.mentions(REJECTED_LOGIN) {
         let flaw = if value.ends_with(['\n', '\r']) { "ends with a newline" } else { "has spaces around it" };
         let remedy = "store the value without the extra characters, as with echo -n, and restart the Pods";
         let is_cause = case.mentions(MALFORMED);
-        return Some(Clue::note(format!("{subject} {flaw}")).cause_if(is_cause, "ValueMalformed", remedy));
+        return Some(Clue::note(format!("{subject} {flaw}")).cause_if(
+            is_cause,
+            Reason::ValueMalformed,
+            remedy,
+        ));
     }
     let name = between(value, "$(", ")").filter(|_| !is_secret(variable))?;
     let is_literal = case.errors.contains(&format!("$({name})"));
@@ -121,7 +126,7 @@ fn mangled(case: &Case<'_>, variable: &Variable, is_meant: bool) -> Option<Clue>
     };
     is_literal.then(|| {
         Clue::note(format!("{subject} keeps $({name}) as it is: {reason}")).cause(
-            "VariableNotExpanded",
+            Reason::VariableNotExpanded,
             format!("define {name} in env, and refer to it further down in env"),
         )
     })
