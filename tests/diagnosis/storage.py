@@ -60,6 +60,7 @@ FAULTS = [
         ],
         "pvc/data",
         "! k get pvc data",
+        command="delete pod",
     ),
     Fault("host-path", "FailedMount", "/absent", [mounting(hostPath={"path": "$PWD/absent", "type": "Directory"})]),
 ]

@@ -47,12 +47,20 @@ pub struct Command {
     pub effect: Effect,
 }
 
+/// A consequence of an advice that can take claims, volumes or Secrets with it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Impact {
+    Delete(ObjectRef),
+    /// The Pods of a workload or Node are deleted, and created again.
+    ReplacePods(ObjectRef),
+    ScaleDown(ObjectRef),
+}
+
 /// kubectl invocations, each with the shell text that precedes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
     steps: Vec<(String, String)>,
-    /// It deletes an object, and is therefore never an [`Effect::Fix`].
-    pub(crate) is_destructive: bool,
+    pub(crate) impacts: Vec<Impact>,
     /// It gives a workload more than it has, such as access or quota.
     pub(crate) is_grant: bool,
     /// It returns a workload to an earlier revision.
@@ -67,7 +75,7 @@ impl Script {
         let is_safe = is_printable(namespace) && !namespace.starts_with('-');
         Self {
             steps: vec![(String::new(), format!("{scope}{words}"))],
-            is_destructive: false,
+            impacts: Vec::new(),
             is_grant: false,
             is_rollback: false,
             is_safe,
@@ -84,6 +92,10 @@ impl Script {
         script
     }
 
+    pub(crate) fn delete(object: &ObjectRef) -> Self {
+        kubectl!(&object.namespace, "delete", object).deleting(object)
+    }
+
     /// A strategic merge patch.
     pub(crate) fn patch(object: &ObjectRef, patch: &Value) -> Self {
         kubectl!(&object.namespace, "patch", object, "-p", patch)
@@ -97,10 +109,10 @@ impl Script {
 
     /// Deletes an object and creates it again, patched: the way to change an immutable field.
     pub(crate) fn recreate(object: &ObjectRef, patch: &Value) -> Self {
-        let script = kubectl!(&object.namespace, "get -o json", object)
+        kubectl!(&object.namespace, "get -o json", object)
             .join(" | ", kubectl!("", "patch --local -f - -o json -p", patch))
-            .join(" | ", kubectl!(&object.namespace, "replace --force -f -"));
-        Self { is_destructive: true, ..script }
+            .join(" | ", kubectl!(&object.namespace, "replace --force -f -"))
+            .deleting(object)
     }
 
     pub(crate) fn arg(mut self, value: &dyn fmt::Display) -> Self {
@@ -126,8 +138,18 @@ impl Script {
         Self { is_rollback: true, ..self }
     }
 
-    pub(crate) fn deleting(self) -> Self {
-        Self { is_destructive: true, ..self }
+    pub(crate) fn deleting(self, object: &ObjectRef) -> Self {
+        self.with_impact(Impact::Delete(object.clone()))
+    }
+
+    pub(crate) fn with_impact(mut self, impact: Impact) -> Self {
+        self.impacts.push(impact);
+        self
+    }
+
+    /// Whether it deletes an object, and is therefore never an [`Effect::Fix`].
+    pub(crate) fn is_destructive(&self) -> bool {
+        self.impacts.iter().any(|impact| matches!(impact, Impact::Delete(_)))
     }
 
     pub(crate) fn then(self, next: Self) -> Self {
@@ -162,7 +184,7 @@ impl Script {
     fn join(mut self, operator: &'static str, mut next: Self) -> Self {
         next.steps[0].0.insert_str(0, operator);
         self.steps.append(&mut next.steps);
-        self.is_destructive |= next.is_destructive;
+        self.impacts.append(&mut next.impacts);
         self.is_grant |= next.is_grant;
         self.is_rollback |= next.is_rollback;
         self.is_safe &= next.is_safe;

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::command::{Effect, Script};
+use crate::command::{Effect, Impact, Script};
 use crate::evidence::Evidence;
 use crate::object_ref::ObjectRef;
 use crate::reason::Reason;
@@ -39,6 +39,8 @@ pub(crate) struct Finding {
     pub(crate) details: Vec<String>,
     pub(crate) evidence: Evidence,
     pub(crate) remedy: Option<String>,
+    /// Those of the remedy. Each script has its own.
+    pub(crate) impacts: Vec<Impact>,
     pub(crate) scripts: Vec<(Effect, Script)>,
     pub(crate) links: Vec<Link>,
     pub(crate) suspects: Vec<Suspect>,
@@ -116,6 +118,11 @@ impl Finding {
             .record(|evidence| evidence.is_unexplained = true)
     }
 
+    pub(crate) fn with_impacts(mut self, impacts: impl IntoIterator<Item = Impact>) -> Self {
+        self.impacts.extend(impacts);
+        self
+    }
+
     pub(crate) fn record(mut self, change: impl FnOnce(&mut Evidence)) -> Self {
         change(&mut self.evidence);
         self
@@ -150,7 +157,7 @@ impl Finding {
     pub(crate) fn script(mut self, effect: Effect, script: Option<Script>) -> Self {
         let script = script.filter(|script| script.is_safe && self.reason != Reason::InvalidName);
         self.scripts.extend(
-            script.map(|script| (if script.is_destructive { Effect::Choice } else { effect }, script)),
+            script.map(|script| (if script.is_destructive() { Effect::Choice } else { effect }, script)),
         );
         self
     }

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use api::types::core::v1::{Namespace, Node};
 use change_history::{ChangeList, ChangeQuery, Operation};
+use jiff::Timestamp;
 
 use crate::command::{Command, Effect, kubectl};
 use crate::finding::Suspect;
+use crate::object_ref::ObjectRef;
 use crate::reason::{Property, Reason};
 use crate::report::{Cause, Change, Report};
 use crate::snapshot::{Request, Snapshot};
@@ -87,6 +89,18 @@ pub(crate) fn recent_update(snapshot: &Snapshot, suspects: &[Suspect]) -> Option
 pub(crate) fn last_write(snapshot: &Snapshot, suspects: &[Suspect]) -> Option<u64> {
     let changes = suspects.iter().filter_map(|suspect| last_change(snapshot, suspect));
     changes.map(|found| found.change.revision).max()
+}
+
+/// Whether the history has an object, which `kubectl undo` needs.
+pub(crate) fn is_recorded(snapshot: &Snapshot, object: &ObjectRef) -> bool {
+    changes(snapshot, object).is_some_and(|list| !list.items.is_empty())
+}
+
+/// Whether the history shows that the suspect was last written before a time.
+pub(crate) fn is_older_than(snapshot: &Snapshot, suspect: &Suspect, time: Timestamp) -> bool {
+    last_change(snapshot, suspect)
+        .and_then(|found| api::time::parse(&found.change.time))
+        .is_some_and(|written| written <= time)
 }
 
 /// A line of detail for an update that is not the prime suspect.
@@ -171,15 +185,7 @@ fn explain_root(snapshot: &Snapshot, mut cause: Cause) -> Cause {
 /// The newest change to the suspected fields.
 fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<Found> {
     let object = &suspect.object;
-    let query = ChangeQuery {
-        namespace: object.namespace.clone(),
-        group: object.group().to_owned(),
-        resource: snapshot.resource_of(object).ok()?,
-        name: object.name.clone(),
-        limit: Some(20),
-        ..ChangeQuery::default()
-    };
-    let list: ChangeList = snapshot.document(Request::Document(query.to_path())).ok()?;
+    let list = changes(snapshot, object)?;
     list.items.iter().enumerate().find_map(|(index, change)| {
         // A kubelet or controller completes a graceful deletion; the user who began it is named.
         let mut lifetime =
@@ -217,4 +223,16 @@ fn last_change(snapshot: &Snapshot, suspect: &Suspect) -> Option<Found> {
             client: author.client.clone(),
         })
     })
+}
+
+fn changes(snapshot: &Snapshot, object: &ObjectRef) -> Option<ChangeList> {
+    let query = ChangeQuery {
+        namespace: object.namespace.clone(),
+        group: object.group().to_owned(),
+        resource: snapshot.resource_of(object).ok()?,
+        name: object.name.clone(),
+        limit: Some(20),
+        ..ChangeQuery::default()
+    };
+    snapshot.document(Request::Document(query.to_path())).ok()
 }

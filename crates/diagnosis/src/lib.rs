@@ -1,7 +1,7 @@
 //! Root-cause diagnosis, for `kubectl why` and the console.
 //!
 //! Layers, lowest first: `escape`, `object_ref`, `command`, `object_list`, `reason`, `evidence`, `finding`,
-//! `snapshot`, `report`, `ownership`, `history`, `rules`, `walk`, `problems`, `collector`.
+//! `snapshot`, `report`, `removals`, `ownership`, `history`, `rules`, `walk`, `problems`, `collector`.
 //!
 //! The rules are pure functions of a snapshot of API responses. A rule that reads something which
 //! is not in the snapshot leaves a request there; the collector fetches all such requests
@@ -35,6 +35,7 @@ mod object_ref;
 mod ownership;
 mod problems;
 mod reason;
+mod removals;
 mod report;
 mod rules;
 mod snapshot;

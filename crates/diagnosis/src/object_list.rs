@@ -6,7 +6,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 
 use api::Status;
-use api::metav1::OwnerReference;
+use api::metav1::{ObjectMeta, OwnerReference};
 use api::types::core::v1::{ContainerStateTerminated, ContainerStateWaiting};
 use bytes::Bytes;
 use component_rules::typed::{at, items, lookup, text};
@@ -90,6 +90,12 @@ struct StateSummary {
     terminated: Option<ContainerStateTerminated>,
 }
 
+/// An object of any kind.
+#[derive(Deserialize)]
+pub(crate) struct AnyObject {
+    pub(crate) metadata: ObjectMeta,
+}
+
 impl ObjectList {
     pub(crate) fn parse(json: &Bytes) -> serde_json::Result<Self> {
         let (mut cursor, mut entries) = (Cursor { json, offset: 0 }, Vec::new());
@@ -158,6 +164,11 @@ impl Entry {
             decoded.as_ref().map_err(String::as_str).and_then(|any| any.downcast_ref().ok_or("wrong kind"));
         object
             .map_err(|error| Status::bad_request(format!("cannot decode {}: {error}", self.reference::<K>())))
+    }
+
+    /// All of its metadata, also in a list that has nothing else.
+    pub(crate) fn object_meta(&self) -> Option<ObjectMeta> {
+        serde_json::from_slice::<AnyObject>(&self.json).ok().map(|any| any.metadata)
     }
 
     pub(crate) fn reference<K: api::Resource>(&self) -> ObjectRef {

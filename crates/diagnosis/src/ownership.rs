@@ -7,12 +7,12 @@ use api::types::batch::v1::{CronJob, Job};
 use api::types::core::v1::{ConfigMap, Namespace, Node, PersistentVolumeClaim, Pod, Secret, Service};
 use api::types::networking::v1::{Ingress, NetworkPolicy};
 use component_rules::typed::{at, lookup, text};
-use serde::Deserialize;
 
 use crate::command::{Command, Effect, kubectl};
-use crate::object_list::controller_of;
+use crate::object_list::{AnyObject, controller_of};
 use crate::object_ref::{ObjectRef, rest_path};
 use crate::reason::Property;
+use crate::removals;
 use crate::report::{Cause, Problem};
 use crate::snapshot::{Request, Snapshot};
 
@@ -33,11 +33,6 @@ enum Manager {
     },
     /// It reverts changes. The text says where to make them.
     Controller(String),
-}
-
-#[derive(Deserialize)]
-struct AnyObject {
-    metadata: ObjectMeta,
 }
 
 /// Whether the cause's object, workload or Namespace is annotated with its reason.
@@ -110,6 +105,7 @@ fn add_helm_commands(
         cause.commands.retain(|command| !cause.rollbacks.contains(command));
         if let Some(line) = kubectl!(namespace, "rollback", release).helm_line(flags) {
             cause.commands.insert(0, Command { line, effect: Effect::Choice });
+            cause.details.extend(removals::helm_cautions(snapshot, namespace, release));
         }
     }
     let history = kubectl!(namespace, "history", release).helm_line(flags);

@@ -22,7 +22,7 @@ use crate::object_ref::ObjectRef;
 use crate::reason::Reason;
 use crate::report::{Cause, Problem, Report};
 use crate::rules::control_plane::{CONTROLLER_MANAGER, SCHEDULER, leader};
-use crate::rules::{cluster, custom_resources, evidence};
+use crate::rules::{cluster, custom_resources, evidence, trash};
 use crate::snapshot::{Read, SMALL_SCAN, Snapshot};
 use crate::walk::Walk;
 
@@ -72,6 +72,7 @@ pub(crate) fn subjects(snapshot: &Snapshot, namespace: &str, extra: &[ObjectRef]
         links.push(Link::to::<Namespace>("", namespace));
     }
     links.extend(custom_resources::faults(snapshot, namespace));
+    links.extend(trash::faults(snapshot, namespace));
     links.extend(evidence::expired_jobs(snapshot, namespace));
     if snapshot.is_small(namespace) {
         let maps = snapshot.metadata_of("v1", "configmaps", namespace).unwrap_or_default().iter();

@@ -193,6 +193,8 @@ reasons! {
         VolumeInUse: "A PersistentVolume is Terminating, but still bound.",
         VolumeFailed: "A PersistentVolume could not be reclaimed.",
         VolumePathMissing: "A local volume's directory is missing on its Node.",
+        TrashDiskFull: "The disk of a local-path volume is nearly full, so the trash keeps a deleted volume for \
+            24 hours at most.",
         FailedMount [Standard]: "A Pod's volume cannot be mounted.",
         FailedUnmount: "A terminating Pod's volume cannot be unmounted.",
     }

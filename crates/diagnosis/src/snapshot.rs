@@ -105,6 +105,17 @@ impl Snapshot {
         }
     }
 
+    /// Makes a read that is no gap if the user may not make it.
+    pub(crate) fn if_permitted<T>(&self, read: impl FnOnce() -> Read<T>) -> Read<T> {
+        let known = self.gaps.take();
+        let result = read();
+        let added = self.gaps.replace(known);
+        if !result.as_ref().is_err_and(|status| status.reason == Reason::Forbidden) {
+            self.gaps.borrow_mut().extend(added);
+        }
+        result
+    }
+
     /// The settings of a cluster whose hosts kubeadm manages.
     pub(crate) fn kubeadm_config(&self) -> Option<&ConfigMap> {
         self.get::<ConfigMap>("kube-system", "kubeadm-config").ok().flatten()

@@ -3,10 +3,13 @@
 mod advice;
 mod general;
 mod origins;
+mod remedies;
+mod removals;
 mod root_causes;
 mod surroundings;
 mod tenant_text;
 mod textbook;
+mod trash;
 
 use api::json::Fields as _;
 use api::{Reason, Status};
@@ -29,7 +32,9 @@ struct Cluster {
     forbidden: &'static str,
     log: String,
     metrics: String,
-    /// The history. Only the changes of Pods and ConfigMaps are blamed.
+    /// The port that is open on the loopback address of every Pod. Without one, no port can be tested.
+    open_port: Option<u16>,
+    /// The history. Only the changes of Pods, ConfigMaps and claims are blamed.
     changes: Vec<Value>,
     requests: Mutex<Vec<String>>,
 }
@@ -59,7 +64,11 @@ impl Source for Cluster {
                 let maps = json!({
                     "name": "configmaps", "singularName": "", "kind": "ConfigMap", "namespaced": true, "verbs": [],
                 });
-                Ok(json!({"groupVersion": "v1", "resources": [pods, maps]}).to_string())
+                let claims = json!({
+                    "name": "persistentvolumeclaims", "singularName": "", "kind": "PersistentVolumeClaim",
+                    "namespaced": true, "verbs": [],
+                });
+                Ok(json!({"groupVersion": "v1", "resources": [pods, maps, claims]}).to_string())
             }
             ["version", ""] => Ok(json!({"gitVersion": "v1.36.0"}).to_string()),
             ["apis", ""] => {
@@ -84,6 +93,10 @@ impl Source for Cluster {
                 .ok_or_else(Status::no_such_resource),
         };
         Box::pin(async { body.map(Bytes::from) })
+    }
+
+    fn is_listening<'a>(&'a self, _: &'a ObjectRef, port: u16) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move { self.open_port.map(|open| open == port) })
     }
 }
 
@@ -116,7 +129,16 @@ impl Cluster {
     }
 
     async fn explain(&self, kind: &str, name: &str) -> Cause {
-        crate::explain(self, &ObjectRef::of_kind("v1", kind, "ns", name), NOW.parse().unwrap()).await.unwrap()
+        self.explain_in("v1", kind, name).await
+    }
+
+    async fn explain_in(&self, api_version: &str, kind: &str, name: &str) -> Cause {
+        let object = ObjectRef::of_kind(api_version, kind, "ns", name);
+        crate::explain(self, &object, NOW.parse().unwrap()).await.unwrap()
+    }
+
+    fn object(&mut self, name: &str) -> &mut Value {
+        &mut self.objects.iter_mut().find(|(_, own)| own["metadata"]["name"] == name).unwrap().1
     }
 }
 

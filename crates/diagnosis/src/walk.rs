@@ -1,15 +1,15 @@
 //! Follows the links between findings, and builds the tree of causes.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use crate::command::{Command, Effect, Script};
+use crate::command::{Command, Effect, Impact, Script};
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::ObjectRef;
 use crate::reason::Reason;
 use crate::report::Cause;
-use crate::rules;
 use crate::snapshot::Snapshot;
+use crate::{removals, rules};
 
 const MAX_DEPTH: usize = 10;
 
@@ -60,6 +60,8 @@ impl Walk {
             // The remedy belongs to the root cause.
             (finding.remedy, finding.scripts, finding.evidence.is_unexplained) = (None, Vec::new(), false);
         }
+        let origin = finding.workload.take().unwrap_or_else(|| object.clone());
+        name_removals(snapshot, &mut finding, &origin);
         let mut seen = HashSet::new();
         finding.details.retain(|line| seen.insert(line.clone()));
         finding.scripts.sort_by_key(|(effect, _)| *effect);
@@ -82,7 +84,7 @@ impl Walk {
             suspects: finding.suspects,
             typed_reason: finding.reason,
             evidence: finding.evidence,
-            origin: finding.workload.unwrap_or_else(|| object.clone()),
+            origin,
         }
     }
 
@@ -105,4 +107,25 @@ impl Walk {
         self.findings.insert(object.clone(), finding.clone());
         finding
     }
+}
+
+/// Names the claims, volumes and Secrets that a finding's advice would remove. Such advice is no `Fix`.
+fn name_removals(snapshot: &Snapshot, finding: &mut Finding, origin: &ObjectRef) {
+    let mut impacts: BTreeSet<Impact> =
+        finding.scripts.iter().flat_map(|(_, script)| script.impacts.clone()).collect();
+    if finding.remedy.is_some() {
+        impacts.extend(finding.impacts.drain(..));
+        // Whatever changes or restarts a workload replaces its Pods.
+        let is_workload =
+            matches!(origin.group(), "apps" | "batch") || origin.kind == "ReplicationController";
+        impacts.extend(
+            (is_workload && finding.health.is_problem()).then(|| Impact::ReplacePods(origin.clone())),
+        );
+    }
+    let cautions: Vec<String> =
+        impacts.iter().flat_map(|impact| removals::cautions(snapshot, impact)).collect();
+    if !cautions.is_empty() {
+        finding.scripts.iter_mut().for_each(|(effect, _)| *effect = Effect::Choice.max(*effect));
+    }
+    finding.details.extend(cautions);
 }

@@ -282,7 +282,7 @@ impl Webhook<'_> {
             let finding = self
                 .failure(&format!("{name} does not exist"))
                 .choice(self.ignore())
-                .choice(kubectl!("", "delete", self.configuration));
+                .choice(Script::delete(&self.configuration));
             return Some(finding.suspect(ObjectRef::new::<Service>(&target.namespace, &target.name), &[]));
         };
         let is_down = at!(service.spec.external_name).is_none()

@@ -5,7 +5,7 @@ use api::types::core::v1::Service;
 use component_rules::typed::{at, condition, text, text_or};
 
 use super::service;
-use crate::command::kubectl;
+use crate::command::Script;
 use crate::finding::Finding;
 use crate::object_ref::Kind as _;
 use crate::reason::Reason;
@@ -27,7 +27,7 @@ pub(super) fn explain(snapshot: &Snapshot, api: &APIService) -> Read<Finding> {
         ),
     )
     .remedy("repair its server, or delete the APIService if the add-on was removed")
-    .choice(kubectl!("", "delete", api.reference()))
+    .choice(Script::delete(&api.reference()))
     .because(backend.map(|backend| service::needed(snapshot, backend)))
     .once_overdue(reason == "ServiceNotFound" || snapshot.is_past_grace(&api.metadata)))
 }

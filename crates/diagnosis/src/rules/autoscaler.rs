@@ -7,7 +7,7 @@ use api::types::core::v1::{LimitRange, PodSpec};
 use component_rules::typed::{at, condition, items, lookup, number, text, text_or};
 use serde_json::{Value, json};
 
-use crate::command::{Script, kubectl};
+use crate::command::{Impact, Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
 use crate::reason::Reason;
@@ -70,6 +70,7 @@ pub(super) fn explain(snapshot: &Snapshot, autoscaler: &HorizontalPodAutoscaler)
             ),
         )
         .remedy("set the request, of which utilization is a percentage")
+        .with_impacts([Impact::ReplacePods(target.clone()), Impact::ScaleDown(target.clone())])
         .choice(kubectl!(
             namespace,
             "set resources",

@@ -317,7 +317,14 @@ fn last_hop(
         steps.details.push(format!("NetworkPolicy: egress and ingress are allowed to Pod {}", server.name()));
     }
     match (protocol == "TCP").then(|| ports::is_open(snapshot, server, port)).flatten() {
-        Some(true) => steps.details.push(format!("Port: {port}/TCP is open in Pod {}", server.name())),
+        Some(true) => {
+            let scope = if ports::is_probed(server, port) {
+                ""
+            } else {
+                " on the loopback address; the Pod's IP was not tested"
+            };
+            steps.details.push(format!("Port: {port}/TCP is open in Pod {}{scope}", server.name()));
+        }
         None => {
             steps.details.push(format!("Port: {port}/{protocol} of Pod {} was not tested", server.name()))
         }

@@ -192,14 +192,17 @@ pub(super) fn terminating(snapshot: &Snapshot, object: &ObjectRef, metadata: &Ob
         names => {
             Finding::failing(Reason::Finalizers, format!("is Terminating, blocked by finalizers: {names}"))
                 .remedy("check the controllers that own these finalizers; removing them skips their cleanup")
-                .choice(kubectl!(
-                    &object.namespace,
-                    "patch",
-                    object,
-                    "--type=merge",
-                    "-p",
-                    json!({"metadata": {"finalizers": null}})
-                ))
+                .choice(
+                    kubectl!(
+                        &object.namespace,
+                        "patch",
+                        object,
+                        "--type=merge",
+                        "-p",
+                        json!({"metadata": {"finalizers": null}})
+                    )
+                    .deleting(object),
+                )
         }
     };
     let is_overdue = snapshot.age(at!(metadata.deletion_timestamp)) > GRACE;

@@ -152,7 +152,10 @@ pub(super) fn cron_job(snapshot: &Snapshot, cron_job: &CronJob) -> Read<Finding>
         if is_forbidden {
             finding = finding
                 .details([format!("concurrencyPolicy is Forbid: no Job starts until {name} ends")])
-                .choice(kubectl!(cron_job.namespace(), "delete job", name));
+                .choice(
+                    kubectl!(cron_job.namespace(), "delete job", name)
+                        .deleting(&ObjectRef::new::<Job>(cron_job.namespace(), name)),
+                );
         }
     } else if latest.is_none() {
         let scheduled = at!(cron_job.status.last_schedule_time);

@@ -9,7 +9,7 @@ use super::configuration::PROGRAM_FIELDS;
 use super::hints::{self, Hint};
 use super::log_lines::{self, Level, Line};
 use super::template::PodContainer;
-use super::{access, configuration, dependencies, known_errors, servers, stale};
+use super::{access, configuration, dependencies, known_errors, log_shippers, servers, stale};
 use crate::command::kubectl;
 use crate::finding::{Finding, Link};
 use crate::history;
@@ -68,7 +68,10 @@ impl<'a> Log<'a> {
         // The limit of bytes cuts off the newest lines.
         let body = read(count).and_then(|body| if body.len() < limit { Ok(body) } else { read(count / 10) });
         let failure = body.as_ref().err().cloned();
-        let lines = log_lines::parse(&String::from_utf8_lossy(body.unwrap_or_default()));
+        let mut lines = log_lines::parse(&String::from_utf8_lossy(body.unwrap_or_default()));
+        if status.ready && !is_previous {
+            log_shippers::drop_relayed(snapshot, container, &mut lines);
+        }
         Self { container, lines, is_previous, failure }
     }
 

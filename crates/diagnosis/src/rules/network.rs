@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::MAX_LINKS;
 use super::parse::mentions;
-use crate::command::{Script, kubectl};
+use crate::command::{Impact, Script, kubectl};
 use crate::finding::Finding;
 use crate::object_ref::Kind as _;
 use crate::reason::Reason;
@@ -62,7 +62,10 @@ pub(super) fn stranded_pods(node: &Node) -> Option<Finding> {
         Finding::failing(Reason::PodNetworkChanged, "has Pods on its previous pod network")
             .details(text(at!(changed.message)).split("; recreate").next())
             .remedy("recreate the Node's Pods; those without a controller do not come back")
-            .choice(kubectl!("", "delete pods -A --field-selector", selector)),
+            .choice(
+                kubectl!("", "delete pods -A --field-selector", selector)
+                    .with_impact(Impact::ReplacePods(node.reference())),
+            ),
     )
 }
 

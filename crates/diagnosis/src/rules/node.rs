@@ -126,7 +126,7 @@ fn status_unknown(snapshot: &Snapshot, node: &Node, ready: Option<&NodeCondition
             "check that the host is up and reaches the API server, and run there: \
              systemctl restart kubelet. Delete the Node only if the host is gone for good",
         )
-        .choice(kubectl!("", "delete", node.reference()))
+        .choice(Script::delete(&node.reference()))
         .because(cluster::expired_on_host(snapshot, node))
         .once_overdue(ready.is_some() || snapshot.is_past_grace(&node.metadata))
 }

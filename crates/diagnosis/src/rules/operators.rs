@@ -7,7 +7,7 @@ use component_rules::typed::{at, items, number};
 
 use super::MAX_LINKS;
 use super::parse::mentions;
-use crate::command::kubectl;
+use crate::command::{Impact, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_ref::{Kind, ObjectRef};
 use crate::reason::Reason;
@@ -69,7 +69,9 @@ pub(super) fn stopped(snapshot: &Snapshot, object: &ObjectRef, metadata: &Object
             None => Finding::failing(Reason::DeploymentNotFound, "was deleted, and objects wait for it")
                 .remedy("restore it; removing its finalizers instead skips their cleanup"),
         };
-        let finding = finding.details([format!("it is taken for the controller of {object} by {basis}")]);
+        let finding = finding
+            .details([format!("it is taken for the controller of {object} by {basis}")])
+            .with_impacts(is_deleted.then(|| Impact::Delete(object.clone())));
         Some(finding.suspect(workload.clone(), &["replicas"]).about(workload))
     });
     links.take(MAX_LINKS).collect()

@@ -15,7 +15,7 @@ use super::{
     MAX_LINKS, crash, dependencies, generic, image, node, policy, probes, scheduling, spec_faults, startup,
     storage, usage,
 };
-use crate::command::{Effect, kubectl};
+use crate::command::{Effect, Script, kubectl};
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
 use crate::reason::Reason;
@@ -90,7 +90,7 @@ fn blocked_rollout(snapshot: &Snapshot, pod: &Pod, owner: &ObjectRef) -> Option<
         format!("has a newer template, but does not replace the unready Pod {}", pod.name()),
     )
     .remedy("delete the Pod; it is recreated from the new template")
-    .choice(kubectl!(pod.namespace(), "delete", pod.reference()));
+    .choice(Script::delete(&pod.reference()));
     (is_outdated && !is_held_back).then(|| finding.about(owner.clone()))
 }
 
@@ -318,12 +318,17 @@ fn readiness_gates(pod: &Pod, template: &Template) -> Option<Finding> {
     Some(template.blame(finding, &["readinessGates"]))
 }
 
+/// Whether a failed Pod is recent enough to say something about its workload.
+pub(super) fn has_just_ended(snapshot: &Snapshot, pod: &Pod) -> bool {
+    let ended =
+        items(at!(pod.status.conditions)).filter_map(|condition| at!(condition.last_transition_time)).max();
+    snapshot.age(ended.or(at!(pod.metadata.creation_timestamp))) <= RECENT
+}
+
 /// A Pod that the kubelet evicted or did not admit.
 fn rejected(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
     let (reason, message) = (text(at!(pod.status.reason)), text(at!(pod.status.message)));
-    let ended =
-        items(at!(pod.status.conditions)).filter_map(|condition| at!(condition.last_transition_time)).max();
-    let is_old = snapshot.age(ended.or(at!(pod.metadata.creation_timestamp))) > RECENT;
+    let is_old = !has_just_ended(snapshot, pod);
     let is_replaced = template.object.group() == "apps";
     if is_replaced && (is_old || reason == "Terminated") && !snapshot.is_focused() {
         return Finding::healthy("has been replaced");
@@ -360,5 +365,5 @@ fn rejected(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Finding {
             text(at!(pod.spec.node_name))
         ))
     };
-    finding.choice(kubectl!(pod.namespace(), "delete", pod.reference()))
+    finding.choice(Script::delete(&pod.reference()))
 }

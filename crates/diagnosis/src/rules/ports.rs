@@ -52,12 +52,7 @@ pub(super) fn serving_port(snapshot: &Snapshot, pod: &Pod, declared: &[i32]) -> 
 
 /// Whether a TCP port accepts connections; `None` if that cannot be tested.
 pub(super) fn is_open(snapshot: &Snapshot, pod: &Pod, port: i32) -> Option<bool> {
-    let probes = containers(pod).filter_map(|container| at!(container.readiness_probe));
-    let mut probed =
-        probes.filter_map(|probe| resolve(pod, at!(probe.http_get.port).or(at!(probe.tcp_socket.port))?));
-    if condition!(pod, "Ready").is_some_and(|ready| ready.status == "True")
-        && probed.any(|probed| probed == port)
-    {
+    if is_probed(pod, port) {
         return Some(true);
     }
     // The test connects to the loopback address, which misses a program that binds the Pod's IP or
@@ -67,6 +62,15 @@ pub(super) fn is_open(snapshot: &Snapshot, pod: &Pod, port: i32) -> Option<bool>
         || variables
             .any(|variable| text(at!(variable.value_from.field_ref.field_path)).starts_with("status."));
     snapshot.is_listening(pod, port).filter(|is_open| *is_open || !may_be_hidden)
+}
+
+/// Whether a readiness probe passes on a port, which proves that it is open on the Pod's IP.
+pub(super) fn is_probed(pod: &Pod, port: i32) -> bool {
+    let probes = containers(pod).filter_map(|container| at!(container.readiness_probe));
+    let mut probed =
+        probes.filter_map(|probe| resolve(pod, at!(probe.http_get.port).or(at!(probe.tcp_socket.port))?));
+    condition!(pod, "Ready").is_some_and(|ready| ready.status == "True")
+        && probed.any(|probed| probed == port)
 }
 
 /// Whether a port is open in a Pod that has one container, and declares no other port.
@@ -84,7 +88,7 @@ pub(super) fn mismatch(snapshot: &Snapshot, service: &Service, index: usize, pod
         container_ports(pod).partition(|&own| text_or(at!(own.protocol), "TCP") == protocol);
     let declared: Vec<i32> = same.iter().map(|own| own.container_port).collect();
     let is_declared = target.is_some_and(|target| declared.contains(&target));
-    if let Some(finding) = target.and_then(|target| loopback_only(pod, target)) {
+    if let Some(finding) = target.and_then(|target| loopback_only(snapshot, pod, target)) {
         return Some(finding);
     }
     let is_unsuspicious = target.is_some() && declared.is_empty() && other.is_empty();
@@ -212,20 +216,28 @@ fn advise_target(
     }
 }
 
-/// A single container whose command line binds the port to the loopback address.
-fn loopback_only(pod: &Pod, port: i32) -> Option<Finding> {
+/// A single container whose command line binds the port to the loopback address, and to no other.
+fn loopback_only(snapshot: &Snapshot, pod: &Pod, port: i32) -> Option<Finding> {
     let [container] = containers(pod).collect::<Vec<_>>()[..] else { return None };
     let line = format!("{} {}", joined(at!(container.command), " "), joined(at!(container.args), " "));
     let words: Vec<&str> = line.split([' ', '=', ';']).collect();
-    let address = words.windows(2).find_map(|pair| {
+    let is_wildcard = |word: &&str| matches!(*word, "0.0.0.0" | "::" | "*") || word.contains('$');
+    let host = words.windows(2).find_map(|pair| {
         let is_listen_flag = matches!(
             pair[0].trim_start_matches('-'),
             "p" | "b" | "bind" | "listen" | "addr" | "listen-address" | "bind-address"
         );
-        let host = pair[1].strip_suffix(&format!(":{port}"))?;
-        (is_listen_flag && matches!(host, "127.0.0.1" | "localhost")).then_some(pair[1])
+        let with_port = pair[1].strip_suffix(&format!(":{port}"));
+        let host = with_port.unwrap_or(pair[1]);
+        // A bare address may be that of another server, so this port must be open, and the Pod's only one.
+        let is_bound = is_listen_flag
+            && matches!(host, "127.0.0.1" | "localhost")
+            && !is_probed(pod, port)
+            && (with_port.is_some()
+                || (!words.iter().any(is_wildcard) && is_only_server(snapshot, pod, port)));
+        is_bound.then_some(host)
     })?;
-    let says = format!("cannot reach container {}, which listens on {address} only", container.name);
+    let says = format!("cannot reach container {}, which listens on {host}:{port} only", container.name);
     Some(
         Finding::failing(Reason::LoopbackOnly, says)
             .remedy(format!("make the program listen on 0.0.0.0:{port}")),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::log_lines::Line;
 use super::logs::Log;
-use super::parse::mentions;
+use super::parse::{between, mentions};
 use super::template::PodContainer;
 use super::{configuration, ports, usage};
 use crate::command::Effect;
@@ -256,12 +256,15 @@ fn advise(
         // The same probe has passed, so it is not at fault.
         finding.details(["this probe passed earlier"]).unexplained()
     } else if mentions(message, &["statuscode: 40"]) {
-        let advice = match mentions(message, &["statuscode: 404"]) {
-            true => "the program does not serve this path: probe one that it serves",
-            false => "probe a path that the program serves without authentication",
-        };
-        let path = other_path(snapshot, container, check).unwrap_or("<path>");
-        finding.remedy(advice).choice(patch(json!({"httpGet": {"path": path}})))
+        match path_advice(message) {
+            Some(advice) => {
+                let path = other_path(snapshot, container, check).unwrap_or("<path>");
+                finding.remedy(advice).choice(patch(json!({"httpGet": {"path": path}})))
+            }
+            None => {
+                finding.remedy("the program rejects the request: check the probe's scheme, port and headers")
+            }
+        }
     } else if mentions(message, &["timeout", "timed out", "deadline"]) {
         let timeout = number(at!(probe.timeout_seconds));
         finding
@@ -275,6 +278,15 @@ fn advise(
         slow_start(container, finding, check, log, is_declared)
     } else {
         finding.remedy("find out from the log why the check fails, or correct the probe")
+    }
+}
+
+/// The advice for an HTTP status that puts a failure down to the probe's path.
+fn path_advice(message: &str) -> Option<&'static str> {
+    match between(message, "statuscode: ", " ")?.get(..3)? {
+        "404" => Some("the program does not serve this path: probe one that it serves"),
+        "401" | "403" => Some("probe a path that the program serves without authentication"),
+        _ => None,
     }
 }
 

@@ -14,7 +14,7 @@ use super::node_filters::Obstacle;
 use super::parse::{claim_names, containers, mentions, near_miss, parse_selector};
 use super::template::Template;
 use super::{node_filters, storage};
-use crate::command::{Effect, Script, kubectl};
+use crate::command::{Effect, Impact, Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, rest_path};
@@ -103,7 +103,9 @@ pub(super) fn explain(snapshot: &Snapshot, pod: &Pod, template: &Template) -> Fi
                 return finding;
             }
             match shared_claim(snapshot, pod, &nodes) {
-                Some(advice) => finding.remedy(advice),
+                Some(advice) => {
+                    finding.remedy(advice).with_impacts([Impact::ScaleDown(template.object.clone())])
+                }
                 None => advise(snapshot, finding, pod, template, node, obstacles),
             }
         }
@@ -220,6 +222,9 @@ fn advise(
                 .choice(script.clone());
                 finding
                     .because([cordon.suspect(node.reference(), &["unschedulable"]).about(node.reference())])
+            }
+            Obstacle::AntiAffinity(_) | Obstacle::HostPort { .. } => {
+                finding.with_impacts([Impact::ScaleDown(template.object.clone())])
             }
             Obstacle::Taints(_) => finding.suspect(node.reference(), &["taints"]),
             _ => finding,

@@ -1,7 +1,6 @@
 //! Services: selector, endpoints, ports and load balancer.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::LabelSelector;
 use api::types::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -13,9 +12,10 @@ use serde_json::json;
 
 use super::control_plane::{CONTROLLER_MANAGER, leader};
 use super::missing::service_link;
-use super::parse::{closest, stable_labels};
+use super::parse::stable_labels;
+use super::selector::{mismatch, unfilled_role};
 use super::{MAX_LINKS, network, policy, ports, unstable_pods};
-use crate::command::{Effect, Script, kubectl};
+use crate::command::{Script, kubectl};
 use crate::finding::{Finding, Link};
 use crate::object_list::Entry;
 use crate::object_ref::{Kind as _, ObjectRef};
@@ -70,13 +70,16 @@ pub(super) fn explain(snapshot: &Snapshot, service: &Service) -> Read<Finding> {
     })
 }
 
-/// A link to a Service that has a client, for which a workload with 0 replicas is a fault.
+/// A link to a Service that has a client, for which 0 replicas or an unfilled role are a fault.
 pub(super) fn needed(snapshot: &Snapshot, service: &Service) -> Link {
     let selector = LabelSelector::from_map(entries(at!(service.spec.selector)));
     let is_down =
         !selector.is_everything() && ready_endpoints(snapshot, service).is_ok_and(|ready| ready.is_empty());
     match is_down.then(|| selected_workload(snapshot, service.namespace(), &selector)).flatten() {
         Some((workload, Some(0), _)) => scaled_to_zero(workload).about(service.reference()),
+        None if is_down && let Some(finding) = unfilled_role(snapshot, service, &selector) => {
+            finding.about(service.reference())
+        }
         _ => Link::Object(service.reference()),
     }
 }
@@ -185,7 +188,10 @@ fn without_endpoints(snapshot: &Snapshot, service: &Service) -> Read<Finding> {
     Ok(match pods.first() {
         Some(pod) => Finding::healthy("has no endpoints: its Pods have terminated")
             .because([Link::Object(pod.reference::<Pod>())]),
-        None => selector_mismatch(snapshot, service, &selector, all),
+        None => match unfilled_role(snapshot, service, &selector) {
+            Some(finding) => finding.once_overdue(snapshot.is_focused()),
+            None => mismatch(snapshot, service, &selector, all),
+        },
     })
 }
 
@@ -218,54 +224,6 @@ fn scaled_to_zero(workload: ObjectRef) -> Finding {
             .choice(kubectl!(&workload.namespace, "scale", workload, "--replicas=1"));
     Finding::progressing("has no endpoints: its workload has no Pods")
         .because([finding.suspect(workload.clone(), &["replicas"]).about(workload)])
-}
-
-fn selector_mismatch(
-    snapshot: &Snapshot,
-    service: &Service,
-    selector: &LabelSelector,
-    pods: &[Entry],
-) -> Finding {
-    let finding = Finding::failing(
-        Reason::SelectorMismatch,
-        format!("has no endpoints: no Pod matches the selector {selector}"),
-    )
-    .remedy("correct the selector, or start the Pods that it is meant for")
-    .inspect(kubectl!(service.namespace(), "get pods --show-labels"))
-    .suspect(service.reference(), &["selector"])
-    .suspect(ObjectRef::new::<Deployment>(service.namespace(), service.name()), &["labels"]);
-    let label_sets: BTreeSet<_> =
-        pods.iter().filter(|pod| pod.is_active()).map(|pod| stable_labels(&pod.metadata.labels)).collect();
-    let similarity = |labels: &BTreeMap<&String, &String>| {
-        let values: Vec<&str> = labels.values().map(|value| value.as_str()).collect();
-        let wanted =
-            entries(at!(service.spec.selector)).map(|(_, value)| value.as_str()).chain([service.name()]);
-        wanted.filter(|value| values.contains(value) || closest(value, &values).is_some()).count()
-    };
-    let mut ranked: Vec<_> = label_sets
-        .iter()
-        .map(|labels| (similarity(labels), labels))
-        .filter(|(score, _)| *score > 0)
-        .collect();
-    ranked.sort_by_key(|(score, _)| Reverse(*score));
-    let Some((_, labels)) = ranked.first() else {
-        return finding
-            .choice(kubectl!(service.namespace(), "set selector", service.reference(), "<key>=<value>"))
-            .once_overdue(snapshot.is_focused() || snapshot.is_past_grace(&service.metadata));
-    };
-    // Sending traffic to other Pods is safe only if they are named like the Service, and if the selector
-    // is misspelt. Otherwise it may ask for another version or role than theirs.
-    let values: Vec<&str> = labels.values().map(|value| value.as_str()).collect();
-    let is_misspelt = entries(at!(service.spec.selector)).all(|(_, value)| {
-        values.contains(&value.as_str())
-            || (!value.contains(|digit: char| digit.is_ascii_digit()) && closest(value, &values).is_some())
-    });
-    let is_certain = ranked.len() == 1 && is_misspelt && values.contains(&service.name());
-    let labels = LabelSelector::from_map(labels.iter().map(|(key, value)| (*key, *value)));
-    finding.details([format!("the most similar Pods have the labels {labels}")]).script(
-        if is_certain { Effect::Fix } else { Effect::Choice },
-        Some(kubectl!(service.namespace(), "set selector", service.reference(), labels)),
-    )
 }
 
 fn pending_load_balancer(snapshot: &Snapshot, service: &Service) -> Finding {

@@ -2,6 +2,7 @@
 
 use api::Quantity;
 use api::pod_resources::parse_list;
+use api::types::apps::v1::StatefulSet;
 use api::types::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use api::types::storage::v1::StorageClass;
 use component_rules::typed::{at, items, lookup, text};
@@ -10,8 +11,9 @@ use serde_json::{Value, json};
 use super::missing::{if_missing, link_if_missing};
 use super::parse::{claim_names, mentions, parse_selector, quoted};
 use super::{MAX_LINKS, generic};
-use crate::command::{Script, kubectl};
+use crate::command::{Impact, Script, kubectl};
 use crate::finding::{Finding, Link};
+use crate::history;
 use crate::object_list::{Entry, controller_of};
 use crate::object_ref::{Kind as _, ObjectRef};
 use crate::reason::Reason;
@@ -33,6 +35,7 @@ pub(super) fn claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<
             format!("is Lost: PersistentVolume {volume} is gone or bound to another claim"),
         )
         .remedy("restore the PersistentVolume, or recreate the claim")
+        .with_impacts([Impact::Delete(claim.reference())])
         .because(link_if_missing::<PersistentVolume>(snapshot, "", volume)),
         _ if volume.is_empty() => unbound(snapshot, claim)?,
         _ => static_binding(snapshot, claim)?
@@ -92,10 +95,15 @@ fn terminating_claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read
     let mut users = users(snapshot, claim)?;
     users.retain(|&pod| at!(pod.spec.node_name).is_some());
     if users.is_empty() {
-        return Ok(generic::terminating(snapshot, &claim.reference(), &claim.metadata));
+        let mut finding = generic::terminating(snapshot, &claim.reference(), &claim.metadata);
+        let others = std::mem::take(&mut finding.scripts);
+        finding = finding.choice(undo(snapshot, claim));
+        finding.scripts.extend(others);
+        return Ok(finding);
     }
-    let delete =
-        users.iter().fold(kubectl!(claim.namespace(), "delete pod"), |script, pod| script.arg(&pod.name()));
+    let delete = users.iter().fold(kubectl!(claim.namespace(), "delete pod"), |script, pod| {
+        script.arg(&pod.name()).deleting(&pod.reference())
+    });
     let script = match at!(claim.spec.volume_name).filter(|_| text(at!(claim.status.phase)) == "Bound") {
         Some(volume) => {
             let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
@@ -103,17 +111,32 @@ fn terminating_claim(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read
         }
         None => delete,
     };
+    let undo = undo(snapshot, claim);
+    let remedy = match undo {
+        Some(_) => {
+            "the deletion ends when these Pods stop. If it was a mistake, undo it, which rescues the claim with \
+             its data. The other command retains the volume, and lets the deletion end"
+        }
+        None => {
+            "the deletion cannot be cancelled, and ends when these Pods stop. To keep the data, first set the \
+             volume's reclaim policy to Retain; afterwards clear its claimRef, and recreate the claim with its \
+             volumeName"
+        }
+    };
     Ok(Finding::failing(
         Reason::ClaimInUse,
         format!("is Terminating, but Pods still use it: {}", abridged(users.iter().map(|pod| pod.name()))),
     )
-    .remedy(
-        "the deletion cannot be cancelled, and ends when these Pods stop. To keep the data, first set the \
-         volume's reclaim policy to Retain; afterwards clear its claimRef, and recreate the claim with its \
-         volumeName",
-    )
+    .remedy(remedy)
+    .choice(undo)
     .choice(script)
     .once_overdue(users.iter().any(|pod| pod.metadata.deletion_timestamp.is_none())))
+}
+
+/// Rescues a Terminating claim, or gives a recreated one its former volume.
+fn undo(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Option<Script> {
+    history::is_recorded(snapshot, &claim.reference())
+        .then(|| kubectl!(claim.namespace(), "undo", claim.reference()))
 }
 
 fn bound(claim: &PersistentVolumeClaim, volume: &str) -> Finding {
@@ -228,12 +251,16 @@ fn claim_template(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Option<
     let pod = users(snapshot, claim).ok()?.pop()?;
     let owner =
         controller_of(at!(pod.metadata.owner_references)).filter(|owner| owner.kind == "StatefulSet")?;
-    claim.name().ends_with(pod.name()).then(|| {
-        format!(
-            "it comes from volumeClaimTemplates of StatefulSet {}; to change those, recreate the set",
-            owner.name
-        )
-    })
+    let set = snapshot.get::<StatefulSet>(claim.namespace(), &owner.name).ok().flatten();
+    let keeps_claims = set.is_some()
+        && text(at!(set.spec.persistent_volume_claim_retention_policy.when_deleted)) != "Delete";
+    let caution =
+        if keeps_claims { "" } else { ", and delete it with --cascade=orphan, which keeps its claims" };
+    let origin = format!("it comes from volumeClaimTemplates of StatefulSet {}", owner.name);
+    claim
+        .name()
+        .ends_with(pod.name())
+        .then(|| format!("{origin}; to change those, recreate the set{caution}"))
 }
 
 /// The PersistentVolumes that a claim may have been meant for.
@@ -281,7 +308,7 @@ fn static_binding(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Read<Fi
                 finding.details([format!("PersistentVolume {} {mismatch}", volume.name())]).choice(script);
         }
     }
-    Ok(finding)
+    Ok(finding.choice(former.and_then(|_| undo(snapshot, claim))))
 }
 
 /// The first reason why a volume cannot serve a claim, and the command that removes it.
@@ -334,8 +361,12 @@ pub(super) fn volume(snapshot: &Snapshot, volume: &PersistentVolume) -> Read<Fin
         format!("{}/{}", text(at!(volume.spec.claim_ref.namespace)), text(at!(volume.spec.claim_ref.name)));
     Ok(match (text(at!(volume.status.phase)), volume.metadata.deletion_timestamp.is_some()) {
         ("Bound", true) => {
+            let holder = at!(volume.spec.claim_ref);
+            let holder =
+                ObjectRef::new::<PersistentVolumeClaim>(text(at!(holder.namespace)), text(at!(holder.name)));
             Finding::failing(Reason::VolumeInUse, format!("is Terminating, but still bound to claim {claim}"))
                 .remedy("save the data, then delete the claim")
+                .with_impacts([Impact::Delete(holder)])
         }
         (_, true) => generic::terminating(snapshot, &volume.reference(), &volume.metadata),
         ("Failed", _) => Finding::failing(
@@ -343,7 +374,7 @@ pub(super) fn volume(snapshot: &Snapshot, volume: &PersistentVolume) -> Read<Fin
             format!("could not be reclaimed: {}", text(at!(volume.status.message))),
         )
         .remedy("remove its storage by hand, then delete it")
-        .choice(kubectl!("", "delete", volume.reference())),
+        .choice(Script::delete(&volume.reference())),
         ("Released", _) => Finding::healthy(format!("is Released: claim {claim} was deleted"))
             .details(snapshot.warning(&volume.metadata, &[]))
             .remedy("clear claimRef to offer the volume and its data to other claims")

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::parse::between;
-use crate::command::{Script, kubectl};
+use crate::command::{Impact, Script, kubectl};
 use crate::finding::{Finding, Suspect};
 use crate::object_list::{Entry, controller_of};
 use crate::object_ref::{Kind, ObjectRef};
@@ -77,8 +77,9 @@ impl Template {
     /// Appends the deletion that makes a changed template take effect.
     pub(super) fn replacing_stale(&self, script: Script) -> Script {
         match &self.stale {
-            Some(stale) => script.then(kubectl!(&stale.namespace, "delete", stale).deleting()),
-            None => script,
+            Some(stale) => script.then(Script::delete(stale)),
+            None if self.object.is::<Pod>() => script,
+            None => script.with_impact(Impact::ReplacePods(self.object.clone())),
         }
     }
 
@@ -116,6 +117,7 @@ impl Template {
         .then(|| {
             kubectl!(&object.namespace, "rollout undo", object, "--to-revision" = revision(working))
                 .rolling_back()
+                .with_impact(Impact::ReplacePods(object.clone()))
         })
     }
 }

@@ -9,7 +9,7 @@ use super::control_plane::{CONTROLLER_MANAGER, leader};
 use super::node_filters::Obstacle;
 use super::parse::closest;
 use super::template::{Template, replica_sets};
-use super::{MAX_LINKS, admission, node_filters, spec_faults, unstable_pods};
+use super::{MAX_LINKS, admission, node_filters, pod, spec_faults, unstable_pods};
 use crate::command::kubectl;
 use crate::finding::{Finding, Health, Link};
 use crate::object_list::Entry;
@@ -184,6 +184,13 @@ pub(super) fn replicas<K: Kind>(
     );
     if links.is_empty() && snapshot.is_focused() {
         links.extend(active().take(MAX_LINKS).map(|pod| Link::Object(pod.reference::<Pod>())));
+    }
+    if ready >= desired && snapshot.is_focused() {
+        // A replacement is ready within seconds, so the counts hide evictions.
+        let evicted =
+            pods.iter().filter(|own| own.status.reason == "Evicted").flat_map(|own| own.decode::<Pod>());
+        let recent = evicted.filter(|own| pod::has_just_ended(snapshot, own)).take(MAX_LINKS);
+        links.extend(recent.map(|own| Link::Object(own.reference())));
     }
     let says = format!("has {ready} of {desired} Pods ready");
     Ok(if ready < desired { Finding::progressing(says) } else { Finding::healthy(says) }.because(links))

@@ -330,7 +330,7 @@ async fn advice_agrees_with_the_evidence() {
         (script, "exec /scripts/a.sh: no such file or directory", "carriage return"),
         (crashing(), "FTL not authorized on shop to execute command", "lacks a permission"),
     ] {
-        let objects = logging(log).with("configmaps", "files", json!({"data": {"a.sh": ""}}));
+        let objects = logging(log).with("configmaps", "files", json!({"data": {"a.sh": "#!/bin/sh\r\n"}}));
         assert_reports(objects.with("pods", "p", pod), expected).await;
     }
 }

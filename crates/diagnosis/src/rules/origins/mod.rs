@@ -18,7 +18,7 @@ use super::MAX_LINKS;
 use super::logs::Log;
 use super::parse::containers;
 use super::template::{PodContainer, Template};
-use crate::command::Effect;
+use crate::command::{Effect, Impact};
 use crate::finding::{Finding, Health, Link};
 use crate::object_ref::{Kind as _, ObjectRef};
 use crate::reason::Reason;
@@ -67,7 +67,9 @@ pub(super) fn trace(snapshot: &Snapshot, pod: &Pod, template: &Template, mut fin
     }
     // Any change of the template would deadlock, so the last one is not to blame.
     let blames_change = reason != Reason::RolloutDeadlock;
+    let scaling = (reason == Reason::HeldByAnotherPod).then(|| Impact::ScaleDown(template.object.clone()));
     let mut cause = Finding::failing(reason, format!("is misconfigured: {says}"))
+        .with_impacts(scaling)
         .quoting(target.evidence.log.last().cloned())
         .details(notes)
         .remedy(remedy)
