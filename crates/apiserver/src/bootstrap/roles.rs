@@ -33,6 +33,7 @@ pub(super) async fn ensure(api_service: &ApiService) -> anyhow::Result<()> {
     let retired = |object: &Value| {
         file[name_of(object)]["retired"].as_array().into_iter().flatten().map(rule).collect::<Vec<_>>()
     };
+    inherit_public_binding(api_service).await?;
     // Rules are taken away only after their replacements exist.
     let (shrinking, others): (Vec<Value>, Vec<Value>) =
         objects(&file).into_iter().partition(|object| !retired(object).is_empty());
@@ -41,6 +42,30 @@ pub(super) async fn ensure(api_service: &ApiService) -> anyhow::Result<()> {
         try_join_all(objects.iter().map(|object| ensure_one(api_service, object, retired(object)))).await?;
     }
     release_metrics_reader(api_service).await
+}
+
+/// As upstream, a missing binding of `system:public-info-viewer` starts as a copy of that of `system:discovery`.
+/// Where that one is maintained by hand, anonymous users thus get no access back.
+async fn inherit_public_binding(api_service: &ApiService) -> anyhow::Result<()> {
+    const NAME: &str = "system:public-info-viewer";
+    let bindings = api_service.registry().cache().resource(RBAC, "clusterrolebindings");
+    let Some(source) = bindings.get("", "system:discovery").filter(|_| bindings.get("", NAME).is_none())
+    else {
+        return Ok(());
+    };
+    let source = source.object().context("cannot read the ClusterRoleBinding system:discovery")?.into_value();
+    let metadata = &source["metadata"];
+    let copy = json!({
+        "apiVersion": format!("{RBAC}/v1"), "kind": "ClusterRoleBinding", "subjects": source["subjects"],
+        "metadata": {"name": NAME, "labels": metadata["labels"], "annotations": metadata["annotations"]},
+        "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": NAME},
+    });
+    match create(api_service, RBAC, "clusterrolebindings", "", &copy).await {
+        Err(status) if status.reason != Reason::AlreadyExists => {
+            Err(status).context("cannot create the binding")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Release 0.1.0 used the name of metrics-server's ClusterRole, which kept its chart from installing.
