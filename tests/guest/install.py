@@ -90,7 +90,7 @@ def volume_cleanup(cluster):
     assert cluster.first.run(find)
     cluster.kubectl("delete pvc scratch")
     wait("the PersistentVolume is deleted", lambda: len(cluster.get("pv")["items"]) == 1, seconds=120)
-    cluster.kubectl("delete configmap -n kube-system -l corten.dev/trash")
+    cluster.kubectl("trash empty --all --all-namespaces --yes")
     assert not cluster.first.run("find /var/lib/corten/local-path -name scratch-file")
 
 

@@ -1,6 +1,6 @@
 //! Who is granted the data of a deleted claim.
 
-use component_rules::volume_trash::{RESTORE_FROM, RESTORE_GRANT, refusal};
+use component_rules::volume_trash::{FINALIZER, LABEL, RESTORE_FROM, RESTORE_GRANT, refusal};
 use serde_json::{Value, json};
 use testkit::{ControlPlane, Rest};
 
@@ -43,4 +43,28 @@ async fn a_tenant_is_granted_only_the_data_of_its_own_namespace() {
     let stored = tenant.post(CLAIMS, &claim("earlier", json!({RESTORE_GRANT: "x"}))).await.unwrap();
     assert_eq!(stored.code, 201);
     assert!(stored.json()["metadata"]["annotations"][RESTORE_GRANT].is_null(), "only the server grants");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reserved_name_gets_no_empty_claim() {
+    let plane = ControlPlane::start().await.unwrap();
+    let (admin, maps) = (plane.rest().unwrap(), "/api/v1/namespaces/kube-system/configmaps");
+    let reservation = json!({"metadata": {"name": "corten-undo-default"}, "data": {"data": "{}"}});
+    assert_eq!(admin.post(maps, &reservation).await.unwrap().code, 201);
+    let refused = admin.post(CLAIMS, &claim("data", json!({}))).await.unwrap().json();
+    assert!(refused["message"].as_str().unwrap().contains("kubectl undo pvc/data -n default"), "{refused}");
+    assert_eq!(admin.post(CLAIMS, &claim("other", json!({}))).await.unwrap().code, 201);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_config_maps_erases_no_trash() {
+    let plane = ControlPlane::start().await.unwrap();
+    let (admin, maps) = (plane.rest().unwrap(), "/api/v1/namespaces/kube-system/configmaps");
+    let metadata = json!({"name": "trash-pvc-1", "labels": {LABEL: "true"}, "finalizers": [FINALIZER]});
+    assert_eq!(admin.post(maps, &json!({"metadata": metadata})).await.unwrap().code, 201);
+    let entry = format!("{maps}/trash-pvc-1");
+    for path in [entry.clone(), format!("{maps}?labelSelector={LABEL}")] {
+        assert_eq!(admin.delete(&path).await.unwrap().code, 403, "{path}");
+    }
+    assert!(admin.get(&entry).await.unwrap().json()["metadata"]["deletionTimestamp"].is_null());
 }

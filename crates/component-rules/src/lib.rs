@@ -2,9 +2,10 @@
 //! has to pass the kubelet's admission. Upstream keeps them in `k8s.io/component-helpers`.
 //!
 //! Layers, lowest first: `apparmor`, `backup_status`, `node_affinity`, `qos`, `sysctls`, `taints`, `typed`,
-//! `volume_trash`.
+//! `local_path`, `undo_keys`, `volume_trash`.
 //!
-//! They also share their reading of the backups' status, and the formats of the volume trash.
+//! They also share their reading of the backups' status, the names of local-path volumes, the formats of the volume
+//! trash, and the keys that `kubectl undo` writes.
 //!
 //! Everything here is a pure function of API types.
 //!
@@ -18,11 +19,13 @@
 
 pub mod apparmor;
 pub mod backup_status;
+pub mod local_path;
 pub mod node_affinity;
 pub mod qos;
 pub mod sysctls;
 pub mod taints;
 pub mod typed;
+pub mod undo_keys;
 pub mod volume_trash;
 
 // Defined one crate lower, because `api::quota` is a released path.

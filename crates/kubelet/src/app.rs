@@ -252,7 +252,7 @@ async fn sweep(volumes: VolumeManager) {
     }
 }
 
-/// Erases deleted volumes before their disk reaches a threshold of eviction or image garbage collection.
+/// Erases old deleted volumes before their disk reaches a threshold of eviction or image garbage collection.
 fn keep_trash(
     flags: &Flags,
     eviction: &eviction::Settings,

@@ -1,4 +1,5 @@
-//! Grants a new claim the data of a deleted one, or refuses to create it.
+//! Grants a new claim the data of a deleted one, or refuses to create it. It also keeps an empty claim from
+//! taking a name that `kubectl undo` has reserved.
 //!
 //! Only this plugin writes the grant, so nothing turns it off. The controller manager acts on the grant.
 
@@ -6,6 +7,7 @@ use std::sync::Arc;
 
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume};
 use api::{Object, Status};
+use component_rules::undo_keys::{RESERVATION_NAMESPACE, reservation_name};
 use component_rules::volume_trash::{
     self, FormerClaim, NAMESPACE, REFUSAL, RESTORE_FROM, RESTORE_GRANT, Source, entry_name,
 };
@@ -37,7 +39,9 @@ impl VolumeRestore {
     /// The UID of the PersistentVolume that a new claim may have; `None` if it asks for none.
     async fn grant(&self, request: &Request<'_>) -> Result<Option<String>, Status> {
         let Some(claim) = &request.object else { return Ok(None) };
-        let Some(uid) = claim.annotation(RESTORE_FROM) else { return Ok(None) };
+        let Some(uid) = claim.annotation(RESTORE_FROM) else {
+            return self.check_reservation(request, claim.name()).map(|()| None);
+        };
         let refuse = |why: &str| request.forbidden(&format!("{REFUSAL}{why}"));
         let name = claim.text(&["spec", "volumeName"]);
         if name.is_empty() {
@@ -62,6 +66,19 @@ impl VolumeRestore {
             }
         }
         Ok(located.volume.metadata.uid)
+    }
+
+    fn check_reservation(&self, request: &Request<'_>, claim: &str) -> Result<(), Status> {
+        let (namespace, name) = (request.namespace, reservation_name(request.namespace));
+        let map: Option<ConfigMap> = self.read("configmaps", RESERVATION_NAMESPACE, &name)?;
+        if !map.and_then(|map| map.data).is_some_and(|claims| claims.contains_key(claim)) {
+            return Ok(());
+        }
+        Err(request.forbidden(&format!(
+            "kubectl undo is restoring this claim. If it was interrupted, run it again, or: kubectl undo \
+             pvc/{claim} -n {namespace}. To allow an empty claim instead, run: kubectl delete configmap {name} \
+             -n {RESERVATION_NAMESPACE}"
+        )))
     }
 
     fn read<K: DeserializeOwned>(

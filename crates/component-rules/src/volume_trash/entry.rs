@@ -6,6 +6,8 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::local_path;
+
 /// The namespace of the entries.
 pub const NAMESPACE: &str = "kube-system";
 /// The label of every entry.
@@ -58,6 +60,9 @@ pub struct Entry {
     pub state: State,
     /// Counts the changes of `state`, so that each has its own helper Pod.
     pub step: u64,
+    /// The space that the files take, if the node has said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
 }
 
 impl Entry {
@@ -73,6 +78,7 @@ impl Entry {
             expires_at,
             state: State::Moving,
             step: 0,
+            bytes: None,
         }
     }
 
@@ -166,6 +172,8 @@ impl Entry {
             claim: format!("{}/{}", claim.namespace.unwrap_or_default(), claim.name.unwrap_or_default()),
             deleted_at: self.deleted_at,
             expires_at: self.expires_at,
+            is_expendable: local_path::is_scratch(&self.volume),
+            bytes: None,
         }
     }
 }
@@ -198,6 +206,12 @@ pub struct Task {
     pub deleted_at: Timestamp,
     /// When the data is erased at the latest.
     pub expires_at: Timestamp,
+    /// The volume was scratch space, or is about to be erased. It has no minimum age.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_expendable: bool,
+    /// The space that the files take. The kubelet adds it to its record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
 }
 
 impl Task {
@@ -228,7 +242,7 @@ impl Task {
 }
 
 fn is_directory_of(directory: &str, volume: &str) -> bool {
-    volume.starts_with("pvc-")
+    volume.starts_with(local_path::PREFIX)
         && !directory.contains('/')
         && directory.strip_prefix(volume).is_some_and(|rest| rest.starts_with('_'))
 }

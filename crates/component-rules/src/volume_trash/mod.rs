@@ -12,11 +12,13 @@
 //! assert_eq!(claim["metadata"]["annotations"][RESTORE_FROM], "1");
 //! ```
 
+mod capacity;
 mod entry;
 mod restore;
 #[cfg(test)]
 mod tests;
 
+pub use capacity::{MINIMUM_AGE, MINIMUM_AGE_FEATURE, SHORT, can_keep, is_short};
 pub use entry::{
     CLAIM_NAMESPACE_LABEL, ERASED, Entry, FEATURE, FINALIZER, LABEL, NAMESPACE, Operation, State, TASK, Task,
     entry_name,

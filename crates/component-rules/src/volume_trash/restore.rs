@@ -4,6 +4,7 @@ use api::types::core::v1::{ConfigMap, PersistentVolume};
 use serde_json::Value;
 
 use super::entry::Entry;
+use crate::local_path;
 
 /// The annotation of a new claim that names the UID of the deleted one.
 pub const RESTORE_FROM: &str = "corten.dev/restore-from";
@@ -14,7 +15,6 @@ pub const RESTORE_FAILED: &str = "corten.dev/RestoreFailed";
 /// Precedes the cause in the API server's refusal.
 pub const REFUSAL: &str = "cannot restore the claim's data: ";
 
-const PROVISIONER: &str = "corten.dev/local-path";
 /// What controllers wrote about the deleted claim's binding.
 const BINDING_ANNOTATIONS: [&str; 7] = [
     "pv.kubernetes.io/bind-completed",
@@ -164,9 +164,7 @@ pub fn locate(
     if !is_available && (!is_named || (uid != claim.uid && !is_reserved)) {
         return Err(format!("the volume {name} no longer belongs to the deleted claim"));
     }
-    let provisioner =
-        metadata.annotations.as_ref().and_then(|all| all.get("pv.kubernetes.io/provisioned-by"));
-    let is_local_path = provisioner.is_some_and(|provisioner| provisioner == PROVISIONER);
+    let is_local_path = local_path::is_provisioned(&located.volume);
     let source = match spec.persistent_volume_reclaim_policy.as_deref().unwrap_or("Retain") {
         _ if volume.is_none() => Source::Trash,
         "Delete" if is_local_path && !is_reserved => Source::Releasing,

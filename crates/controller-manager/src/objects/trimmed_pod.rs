@@ -130,6 +130,8 @@ pub struct ContainerStateTerminated {
 /// An annotation that exists only in the cache: the JSON list of those container statuses whose
 /// resources differ from the spec. Few Pods have any. The API server rejects this key.
 pub(crate) const RESIZE_STATUS: &str = "resize status";
+/// An annotation that exists only in the cache: the `status.message` of a helper Pod of the volume trash.
+pub(crate) const TRASH_RESULT: &str = "trash result";
 
 /// A Pod as it is decoded, before the resources in its status are dropped.
 #[derive(Default, Deserialize)]
@@ -147,6 +149,7 @@ struct WireStatus {
     container_statuses: Option<Vec<WireContainerStatus>>,
     extended_resource_claim_status: Option<PodExtendedResourceClaimStatus>,
     init_container_statuses: Option<Vec<WireContainerStatus>>,
+    message: Option<String>,
     phase: Option<String>,
     #[serde(rename = "podIP")]
     pod_ip: Option<String>,
@@ -189,6 +192,12 @@ impl From<WirePod> for Pod {
                 let json = serde_json::json!(resized).to_string();
                 metadata.annotations.get_or_insert_default().insert(RESIZE_STATUS.to_owned(), json);
             }
+        }
+        if let Some(message) = status.as_ref().and_then(|status| status.message.as_ref())
+            && let Some(annotations) = &mut metadata.annotations
+            && annotations.contains_key(component_rules::volume_trash::TASK)
+        {
+            annotations.insert(TRASH_RESULT.to_owned(), message.clone());
         }
         Self { metadata, spec, status: status.map(PodStatus::from) }
     }

@@ -140,8 +140,9 @@ fn undo(snapshot: &Snapshot, claim: &PersistentVolumeClaim) -> Option<Script> {
 }
 
 fn bound(claim: &PersistentVolumeClaim, volume: &str) -> Finding {
-    let conditions = items(at!(claim.status.conditions))
-        .filter(|condition| condition.status == "True" && condition.type_ != "corten.dev/DirectoryCreated");
+    let conditions = items(at!(claim.status.conditions)).filter(|condition| {
+        condition.status == "True" && condition.type_ != component_rules::local_path::DIRECTORY_CREATED
+    });
     let finding = match conditions.clone().find(|condition| condition.type_.ends_with("Error")) {
         Some(error) => Finding::failing(
             Reason::reported(&error.type_),

@@ -4,18 +4,16 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use component_rules::local_path::{PROVISIONED_BY, PROVISIONER};
 use component_rules::node_affinity::NodeTerms;
 use component_rules::typed::{at, lookup, text};
+use component_rules::volume_trash::SHORT as TRASH_SHORT;
 
 use crate::finding::{Finding, Link};
 use crate::object_ref::Kind as _;
 use crate::reason::Reason;
 use crate::report::abridged;
 use crate::snapshot::Snapshot;
-
-/// The kubelet's JSON array of the directories of local-path volumes whose disk is nearly full.
-const TRASH_SHORT: &str = "corten.dev/trash-short";
-const PROVISIONER: &str = "corten.dev/local-path";
 
 /// One fault for each Node that has a bound volume of the namespace on such a disk. It is not in the Node's
 /// rule, because it explains nothing about its Pods.
@@ -63,7 +61,7 @@ fn fault(snapshot: &Snapshot, node: &Node, namespace: &str) -> Option<Link> {
 
 /// The directory that holds a bound local-path volume of this Node.
 fn local_directory<'a>(volume: &'a PersistentVolume, node: &Node) -> Option<&'a Path> {
-    let provisioner = text(lookup(at!(volume.metadata.annotations), "pv.kubernetes.io/provisioned-by"));
+    let provisioner = text(lookup(at!(volume.metadata.annotations), PROVISIONED_BY));
     let is_local = provisioner == PROVISIONER
         && text(at!(volume.status.phase)) == "Bound"
         && NodeTerms::new(at!(volume.spec.node_affinity.required)?).matches(node);

@@ -72,6 +72,7 @@ pub fn status(node: &Node, inputs: &Inputs) -> Value {
             // The local-path provisioner makes `local` volumes only for kubelets that create their directories.
             "CortenLocalVolumes",
             component_rules::volume_trash::FEATURE,
+            component_rules::volume_trash::MINIMUM_AGE_FEATURE,
             "InPlacePodLevelResourcesVerticalScaling",
             "InPlacePodVerticalScalingInitContainers",
             "RestartAllContainersOnContainerExits",

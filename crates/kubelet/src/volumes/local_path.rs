@@ -11,42 +11,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::types::core::v1::{ContainerStatus, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::types::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use client::verbs::{Patch, target};
+use component_rules::local_path::{
+    CHECK_DIRECTORY, DELETE_DIRECTORY, DIRECTORY_CREATED, PREFIX, TRASH_DIRECTORY,
+};
 use component_rules::volume_trash::{TASK, Task};
 use container_runtime::pod;
 use serde_json::json;
 use wire::objects::Target;
 
 use super::claims::Claimed;
-use super::trash::{self, Trash};
+use super::trash::Trash;
 use super::{blocking, fs_group, host_path};
 use crate::cluster::{Cluster, api_time};
 
-const PROVISIONER: &str = "corten.dev/local-path";
-/// The condition of a claim whose directory must never be created again.
-const DIRECTORY_CREATED: &str = "corten.dev/DirectoryCreated";
-/// The annotation of a cleanup Pod: the directory to delete in the Pod's hostPath volume.
-const DELETE_DIRECTORY: &str = "corten.dev/delete-local-path";
-/// The annotation of a Pod that fails if this directory is known to be absent from its hostPath volume.
-const CHECK_DIRECTORY: &str = "corten.dev/check-local-path";
-/// How the directories of volumes are named.
-const PREFIX: &str = "pvc-";
 /// How long a Pod that has run before waits for the API server to store the condition.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Whether the local-path provisioner made a PersistentVolume.
-pub(super) fn is_provisioned(volume: &PersistentVolume) -> bool {
-    let annotations = volume.metadata.annotations.as_ref();
-    annotations.and_then(|all| all.get("pv.kubernetes.io/provisioned-by")).is_some_and(|by| by == PROVISIONER)
-}
-
-/// The directory of a PersistentVolume that the provisioner made, either as `local` or as `hostPath`.
-pub(super) fn directory(volume: &PersistentVolume) -> Option<PathBuf> {
-    let spec = volume.spec.as_ref().filter(|_| is_provisioned(volume))?;
-    let local = spec.local.as_ref().map(|source| &source.path);
-    local.or_else(|| Some(&spec.host_path.as_ref()?.path)).map(PathBuf::from)
-}
 
 /// Creates the directory at the volume's first use, and otherwise requires that it exists.
 pub(super) async fn ensure_directory(
@@ -189,7 +170,7 @@ fn close_parent(parent: &Path) -> io::Result<bool> {
     }
     let mut names = fs::read_dir(parent)?.flatten().map(|entry| entry.file_name());
     let is_dedicated = names.all(|name| {
-        name == "lost+found" || name == trash::DIRECTORY || name.to_string_lossy().starts_with(PREFIX)
+        name == "lost+found" || name == TRASH_DIRECTORY || name.to_string_lossy().starts_with(PREFIX)
     });
     if is_dedicated {
         fs::set_permissions(parent, Permissions::from_mode(0o700))?;
@@ -198,8 +179,8 @@ fn close_parent(parent: &Path) -> io::Result<bool> {
 }
 
 /// Does the work of one of the provisioner's helper Pods, which then needs no image. Returns `None` for
-/// any other Pod, and the Pod's message if the work failed.
-pub(crate) async fn run_helper(pod: &Pod, trash: &Arc<Trash>) -> Option<Result<(), String>> {
+/// any other Pod, and otherwise the Pod's message: why the work failed, or the bytes that went into the trash.
+pub(crate) async fn run_helper(pod: &Pod, trash: &Arc<Trash>) -> Option<Result<Option<u64>, String>> {
     if let (Some(task), Some(root)) = (pod::annotation(pod, TASK), helper_root(pod)) {
         return Some(match Task::read(task) {
             Ok(task) => trash.perform(root.to_owned(), task).await,
@@ -213,7 +194,7 @@ pub(crate) async fn run_helper(pod: &Pod, trash: &Arc<Trash>) -> Option<Result<(
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Err(format!("stat {}: {error}", directory.display()))
             }
-            _ => Ok(()),
+            _ => Ok(None),
         });
     }
     let directory = helper_target(pod, DELETE_DIRECTORY)?;
@@ -221,7 +202,7 @@ pub(crate) async fn run_helper(pod: &Pod, trash: &Arc<Trash>) -> Option<Result<(
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(format!("delete {}: {error}", directory.display()))
         }
-        _ => Ok(()),
+        _ => Ok(None),
     })
 }
 
@@ -287,14 +268,14 @@ mod tests {
         let trash = Trash::new(root.path(), Arc::new(crate::cluster::standalone::Standalone));
         assert!(matches!(run_helper(&pod, &trash).await, Some(Err(_))));
         std::os::unix::fs::symlink("volumes", &parent).expect("it did not exist");
-        assert_eq!(run_helper(&pod, &trash).await, Some(Ok(())), "the parent cannot be read");
+        assert_eq!(run_helper(&pod, &trash).await, Some(Ok(None)), "the parent cannot be read");
         fs::remove_file(&parent).expect("unlink");
         fs::create_dir(&parent).expect("mkdir");
         std::os::unix::fs::symlink("unmounted", &directory).expect("link");
-        assert_eq!(run_helper(&pod, &trash).await, Some(Ok(())), "the volume was moved to another disk");
+        assert_eq!(run_helper(&pod, &trash).await, Some(Ok(None)), "the volume was moved to another disk");
         fs::remove_file(&directory).expect("unlink");
         fs::create_dir(&directory).expect("mkdir");
-        assert_eq!(run_helper(&pod, &trash).await, Some(Ok(())));
+        assert_eq!(run_helper(&pod, &trash).await, Some(Ok(None)));
         assert!(directory.exists());
     }
 

@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use api::Quantity;
 use api::types::core::v1::{Container, Pod, Volume};
+use component_rules::local_path::is_provisioned;
 use container_runtime::keyed_locks::KeyedLocks;
 use container_runtime::oci::Device;
 use container_runtime::pod;
@@ -300,7 +301,7 @@ impl VolumeManager {
                     .map_err(|source| VolumeError::Io { volume: claimed.name(), source })?;
             }
             // As upstream, hostPath volumes have no statistics. Local-path ones report like `local` volumes.
-            let has_stats = claimed.spec().host_path.is_none() || local_path::is_provisioned(&claimed.volume);
+            let has_stats = claimed.spec().host_path.is_none() || is_provisioned(&claimed.volume);
             if has_stats && !claimed.is_block() {
                 self.note(&uid, InUse { volume: volume.name.clone(), claim: name, path: ready.path.clone() });
             }
@@ -320,7 +321,7 @@ impl VolumeManager {
         let uid = pod::id(pod).uid;
         let lock = self.projecting.take(&format!("{uid}/{name}")).await;
         let directory = self.directory(&uid, kind, name);
-        let renewal = self.pod_directory(&uid).join("tokens").join(name);
+        let renewal = projected::renewal_file(&self.pod_directory(&uid).join("tokens"), pod, name);
         let node = self.allocations.node();
         let projector = projected::Projector {
             pod,

@@ -46,7 +46,7 @@ impl VolumeManager {
             self.csi.expand(pod, claimed, &wanted, &path).await?;
             return Ok(Ready::persistent(path, wanted.is_read_only));
         }
-        if let Some(directory) = local_path::directory(&claimed.volume) {
+        if let Some(directory) = component_rules::local_path::directory(&claimed.volume).map(Path::to_owned) {
             return self.provisioned(pod, volume, claimed, directory).await.map_err(io);
         }
         if let Some(source) = &spec.host_path {
@@ -214,7 +214,7 @@ async fn stat(path: &Path) -> io::Result<std::fs::Metadata> {
 }
 
 async fn keeps_modes(pod: &Pod, claimed: &Claimed, path: &Path) -> io::Result<bool> {
-    if !local_path::is_provisioned(&claimed.volume) {
+    if !component_rules::local_path::is_provisioned(&claimed.volume) {
         return Ok(false);
     }
     let (owned, pod) = (path.to_owned(), pod.clone());

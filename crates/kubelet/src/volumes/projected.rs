@@ -273,6 +273,15 @@ pub(super) fn schedule_renewal(renewal: &Path, time: Timestamp) -> std::io::Resu
     std::fs::write(renewal, time.to_string())
 }
 
+/// The file in `directory` that says when a volume's tokens are renewed. The tokens of a ServiceAccount that was
+/// deleted and restored are void, so `kubectl undo` changes an annotation, and with it the file.
+pub(super) fn renewal_file(directory: &Path, pod: &Pod, volume: &str) -> std::path::PathBuf {
+    let account = container_runtime::pod::annotation(pod, component_rules::undo_keys::RENEW_TOKENS);
+    let is_uid =
+        |uid: &&str| uid.len() <= 36 && uid.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    directory.join(account.filter(is_uid).map_or_else(|| volume.to_owned(), |uid| format!("{volume}.{uid}")))
+}
+
 /// Whether tokens are old, or there are none.
 fn needs_renewal(renewal: &Path, now: Timestamp) -> bool {
     std::fs::read_to_string(renewal)

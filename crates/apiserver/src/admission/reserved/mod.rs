@@ -5,6 +5,7 @@
 
 mod pod_ip_ranges;
 mod table;
+mod trash_entries;
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::storage::watch_cache::WatchCache;
 
 const NAMESPACE: &str = "kube-system";
 const FINALIZERS: [&str; 2] = ["metadata", "finalizers"];
-/// What decides a reserved object's meaning and its life, besides its finalizers and Corten's labels.
+/// The fields that decide a reserved object's meaning and its life, besides its finalizers and Corten's labels.
 const CONTENT: [&[&str]; 6] = [
     &["data"],
     &["binaryData"],
@@ -135,6 +136,7 @@ impl Plugin for ReservedNames {
             self.check_keys(request).await?;
             if request.namespace == NAMESPACE {
                 self.check_object(request).await?;
+                trash_entries::protect(request)?;
             }
             pod_ip_ranges::restrict(request, &self.cache)
         })

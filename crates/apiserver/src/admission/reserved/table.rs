@@ -1,7 +1,7 @@
 //! Who may write each of Corten's own keys and objects. `docs/security.md` shows this table, and a test of the
 //! repository fails for a `corten.dev/` key that is missing in either.
 
-/// What a writer needs besides the permission to write the object.
+/// The permission that a writer needs besides that to write the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Writer {
     /// Nothing: the key affects only what its writer controls anyway.
@@ -37,6 +37,7 @@ pub(super) const KEYS: &[(&str, &str, Writer)] = &[
     ("pods", "corten.dev/trash-task", VOLUME_DELETER),
     ("pods", "corten.dev/volume", VOLUME_DELETER),
     ("pods", "corten.dev/empties-after", ClusterWide("patch", "persistentvolumes")),
+    ("pods", "corten.dev/renew-tokens", Editor),
     ("pods", "corten.dev/surplus", Editor),
     ("nodes", "corten.dev/certificates-expire", KUBELET),
     ("nodes", "corten.dev/pod-ip-ranges", KUBELET),
@@ -44,6 +45,7 @@ pub(super) const KEYS: &[(&str, &str, Writer)] = &[
     ("nodes", "corten.dev/rotation", KUBELET),
     ("nodes", "corten.dev/separate-identities", KUBELET),
     ("nodes", "corten.dev/trash-erased", KUBELET),
+    ("nodes", "corten.dev/trash-short", KUBELET),
     ("nodes", "corten.dev/wireguard-public-key", KUBELET),
     ("nodes", "corten.dev/volume-task", Administrator),
     ("services", "corten.dev/on-control-planes", Administrator),
@@ -54,7 +56,11 @@ pub(super) const KEYS: &[(&str, &str, Writer)] = &[
     ("persistentvolumeclaims", "corten.dev/restore-from", Editor),
     // `VolumeRestore` replaces whatever a user writes.
     ("persistentvolumeclaims", "corten.dev/restore-grant", Editor),
+    ("persistentvolumeclaims", "corten.dev/swapped-out", Editor),
     ("persistentvolumes", "corten.dev/original-reclaim-policy", Editor),
+    ("persistentvolumes", "corten.dev/retained-by-undo", Editor),
+    ("persistentvolumes", "corten.dev/scratch", Editor),
+    ("persistentvolumes", "corten.dev/trash-when-released", Editor),
     // It counts only on a trash entry.
     ("configmaps", "corten.dev/claim-namespace", Editor),
     ("*", "corten.dev/addon", Editor),
@@ -83,6 +89,7 @@ pub(super) const OBJECTS: &[Reserved] = &[
     reserved("configmaps", "corten-backup", None),
     reserved("configmaps", "corten-move-*", Some("corten.dev/volume-move")),
     reserved("configmaps", "corten-restore", None),
+    reserved("configmaps", "corten-undo-*", Some("corten.dev/claim-reservation")),
     reserved("configmaps", "kubeadm-config", None),
     reserved("configmaps", "kubeadm-migration", None),
     reserved("configmaps", "kubeadm-rotation", None),

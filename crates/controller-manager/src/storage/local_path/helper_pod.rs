@@ -2,6 +2,7 @@
 
 use api::metav1::OwnerReference;
 use api::types::core::v1::{self, ConfigMap, Container, HostPathVolumeSource, PersistentVolume, Volume};
+use component_rules::local_path::{CHECK_DIRECTORY, DELETE_DIRECTORY};
 use component_rules::volume_trash::{Entry, Operation, TASK};
 
 use super::provision::HOST;
@@ -24,10 +25,10 @@ pub(super) struct HelperPod {
 
 /// Deletes the directory.
 pub(super) const CLEAN: HelperPod =
-    HelperPod { name: "clean", annotation: "corten.dev/delete-local-path", command: &["rm", "-rf", "--"] };
+    HelperPod { name: "clean", annotation: DELETE_DIRECTORY, command: &["rm", "-rf", "--"] };
 /// Succeeds if the directory exists.
 pub(super) const CHECK: HelperPod =
-    HelperPod { name: "check", annotation: "corten.dev/check-local-path", command: &["test", "-e"] };
+    HelperPod { name: "check", annotation: CHECK_DIRECTORY, command: &["test", "-e"] };
 
 impl HelperPod {
     pub(super) fn name(&self, volume: &PersistentVolume) -> String {
@@ -76,7 +77,10 @@ pub(super) fn for_trash(
     let owner = OwnerReference { block_owner_deletion: None, ..owners::controller_reference(map) };
     pod.metadata.owner_references = Some(vec![owner]);
     pod.metadata.labels = Some([(VOLUME.to_owned(), entry.name().to_owned())].into());
-    pod.metadata.annotations = Some([(TASK.to_owned(), entry.task(operation).encode())].into());
+    let mut task = entry.task(operation);
+    // A disk may be too full to move a volume that is to be erased anyway.
+    task.is_expendable |= map.metadata.deletion_timestamp.is_some();
+    pod.metadata.annotations = Some([(TASK.to_owned(), task.encode())].into());
     // The scheduler would keep it off a Node that has as many Pods as it may.
     pod.spec.get_or_insert_default().node_name = Some(entry.node.clone());
     Some(pod)

@@ -10,6 +10,7 @@ use api::ObjectKey;
 use api::metav1::Time;
 use api::types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use client::{Change, Informer};
+use component_rules::local_path::DIRECTORY_CREATED;
 use reconcile::{Action, Controller, Plan, Reconciler, SyncContext};
 use serde_json::json;
 
@@ -19,8 +20,6 @@ use crate::context::Context;
 use crate::objects::trimmed_pod::Pod;
 use crate::objects::{owners, pods};
 use crate::storage::cleanup_pods::{NAMESPACE, require_unchanged};
-
-const DIRECTORY_CREATED: &str = "corten.dev/DirectoryCreated";
 
 struct Checker {
     claims: Arc<Informer<PersistentVolumeClaim>>,

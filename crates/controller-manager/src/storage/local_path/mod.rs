@@ -2,6 +2,7 @@
 //! which the kubelet creates at the first mount and a cleanup Pod deletes or moves into the trash.
 
 mod cleanup;
+mod entry_deletion;
 mod helper_pod;
 pub(crate) mod host_path_check;
 mod provision;
@@ -16,6 +17,7 @@ use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim};
 use api::types::storage::v1::StorageClass;
 use client::{Change, Informer};
+use component_rules::local_path::{self, PROVISIONED_BY};
 use component_rules::volume_trash::{self, Entry};
 use reconcile::{Controller, Plan, Reconciler, SyncContext};
 
@@ -26,10 +28,8 @@ use crate::objects::trimmed_pod::Pod;
 use crate::storage::cleanup_pods::NAMESPACE;
 
 /// The provisioner's name in storage classes.
-pub const PROVISIONER: &str = "corten.dev/local-path";
-/// Says of a volume who made it, and is to delete it.
-const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// Bounds the objects that one namespace can make the trash keep.
+pub const PROVISIONER: &str = local_path::PROVISIONER;
+/// Bounds the objects that one namespace can make the trash keep past their minimum age.
 const MAX_TRASH_ENTRIES: usize = 1000;
 
 /// The caches of the loop that makes volumes.
@@ -119,8 +119,8 @@ enum Disposal {
     Delete,
     /// It is deleted, because its kubelet is too old to have a trash.
     DeleteWithoutTrash,
-    /// It gets a trash entry, for which `displaced` makes way.
-    Trash { node: String, retention: Duration, displaced: Option<Arc<ConfigMap>> },
+    /// It gets a trash entry, for which one of `crowd` may make way.
+    Trash { node: Arc<Node>, retention: Duration, crowd: Vec<Arc<ConfigMap>> },
     /// This entry has taken it over.
     Trashed(Arc<ConfigMap>),
     /// The entry of an earlier volume of this name has yet to go.
@@ -179,7 +179,7 @@ pub fn start_cleaning(context: &Context) -> Controller {
 
 impl Cleaner {
     /// `is_used`: whether its claim could have written to it.
-    fn disposal(&self, volume: &PersistentVolume, node: Option<&Node>, is_used: bool) -> Disposal {
+    fn disposal(&self, volume: &PersistentVolume, node: Option<&Arc<Node>>, is_used: bool) -> Disposal {
         if let Some(map) = self.entries.get(NAMESPACE, &volume_trash::entry_name(owners::name(volume))) {
             let is_own =
                 Entry::read(&map).is_ok_and(|entry| entry.volume.metadata.uid == volume.metadata.uid);
@@ -194,13 +194,8 @@ impl Cleaner {
         let namespace = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()?.namespace.as_deref());
         let mut others = self.entries.indexed(CLAIM_NAMESPACE, namespace.unwrap_or_default());
         others.retain(|map| map.metadata.deletion_timestamp.is_none());
-        let oldest =
-            others.iter().min_by_key(|map| map.metadata.creation_timestamp.as_ref().map(|time| time.0));
-        Disposal::Trash {
-            node: owners::name(node).to_owned(),
-            retention: self.trash_retention,
-            displaced: oldest.filter(|_| others.len() >= MAX_TRASH_ENTRIES).cloned(),
-        }
+        let crowd = if others.len() >= MAX_TRASH_ENTRIES { others } else { Vec::new() };
+        Disposal::Trash { node: Arc::clone(node), retention: self.trash_retention, crowd }
     }
 
     fn is_claim_bound_elsewhere(&self, volume: &PersistentVolume) -> bool {
@@ -221,13 +216,13 @@ impl Reconciler for Cleaner {
             self.volumes.get_key(key).filter(|volume| volume.metadata.deletion_timestamp.is_none())?;
         let pod = self.pods.get(NAMESPACE, &helper_pod::CLEAN.name(&volume));
         let pod = pod.filter(|pod| helper_pod::volume_of(pod).as_ref() == Some(&key.name));
-        if pod.is_none() && !cleanup::is_due(&volume) {
+        if pod.is_none() && !cleanup::is_due(&volume) && !cleanup::is_offered(&volume) {
             return None;
         }
         let is_claim_bound_elsewhere = self.is_claim_bound_elsewhere(&volume);
         let host = helper_pod::host(&volume);
         let node = self.nodes.list().into_iter().find(|node| Some(provision::host_name(node)) == host);
-        let disposal = self.disposal(&volume, node.as_deref(), !is_claim_bound_elsewhere);
+        let disposal = self.disposal(&volume, node.as_ref(), !is_claim_bound_elsewhere);
         let (has_node, image) = (node.is_some(), self.image.clone());
         Some(Released { volume, pod, has_node, is_claim_bound_elsewhere, disposal, image })
     }

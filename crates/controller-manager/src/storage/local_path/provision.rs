@@ -7,6 +7,7 @@ use api::types::core::v1::{
 };
 use client::events::reference;
 use client::verbs::target;
+use component_rules::local_path::{PREFIX, SCRATCH};
 use reconcile::{Action, Plan, Precondition, ResultEvents};
 use serde_json::json;
 
@@ -65,7 +66,7 @@ pub(super) fn declares(node: &Node, name: &str) -> bool {
 
 /// The name of the volume for a claim.
 pub(super) fn volume_name(claim: &PersistentVolumeClaim) -> String {
-    format!("pvc-{}", owners::uid(claim))
+    format!("{PREFIX}{}", owners::uid(claim))
 }
 
 /// Why a claim cannot be had.
@@ -118,6 +119,14 @@ fn reschedule(claim: &PersistentVolumeClaim, node: &str) -> Plan {
     ])
 }
 
+/// Whether a claim is that of a generic ephemeral volume.
+fn is_ephemeral(claim: &PersistentVolumeClaim) -> bool {
+    claim.metadata.owner_references.iter().flatten().any(|owner| {
+        (owner.api_version.as_str(), owner.kind.as_str(), owner.controller) == ("v1", "Pod", Some(true))
+            && owners::name(claim).starts_with(&format!("{}-", owner.name))
+    })
+}
+
 fn volume(wanted: &PendingClaim, node: &Node, name: String) -> PersistentVolume {
     let (claim, class) = (&*wanted.claim, &*wanted.class);
     let spec = claim.spec.clone().unwrap_or_default();
@@ -137,10 +146,12 @@ fn volume(wanted: &PendingClaim, node: &Node, name: String) -> PersistentVolume 
         values: Some(vec![host_name(node).to_owned()]),
     };
     let term = NodeSelectorTerm { match_expressions: Some(vec![here]), ..NodeSelectorTerm::default() };
+    let scratch = is_ephemeral(claim).then(|| (SCRATCH.to_owned(), "true".to_owned()));
+    let annotations = scratch.into_iter().chain([(PROVISIONED_BY.to_owned(), PROVISIONER.to_owned())]);
     PersistentVolume {
         metadata: ObjectMeta {
             name: Some(name),
-            annotations: Some([(PROVISIONED_BY.to_owned(), PROVISIONER.to_owned())].into()),
+            annotations: Some(annotations.collect()),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeSpec {

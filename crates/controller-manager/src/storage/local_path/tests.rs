@@ -190,15 +190,19 @@ fn a_volume_goes_only_once_the_trash_has_its_entry() {
         disposed(json!({}), None, true, disposal).actions.iter().map(Action::verb).collect::<Vec<_>>()
     };
     let retention = std::time::Duration::from_secs(60);
-    let trash = |displaced| Disposal::Trash { node: "n1".to_owned(), retention, displaced };
-    let entry = created(&disposed(json!({}), None, true, trash(None)));
+    let host = Arc::new(crate::testing::node("n1", json!({})));
+    let trash = |crowd| Disposal::Trash { node: Arc::clone(&host), retention, crowd };
+    let entry = created(&disposed(json!({}), None, true, trash(Vec::new())));
     assert_eq!(entry["metadata"]["name"], "trash-pvc-u1");
     assert_eq!(
         verbs(Disposal::Trashed(Arc::new(object(entry.clone())))),
         ["require", "require", "require", "delete"]
     );
+    assert_eq!(verbs(trash(vec![Arc::new(object(entry))])), ["require", "require", "create"], "it is young");
+    let scratch = json!({"metadata": {"annotations": {"corten.dev/scratch": "true"}}});
+    let scratch = created(&disposed(scratch, None, true, trash(Vec::new())));
     assert_eq!(
-        verbs(trash(Some(Arc::new(object(entry))))),
+        verbs(trash(vec![Arc::new(object(scratch))])),
         ["require", "require", "create", "delete", "event"]
     );
     assert_eq!(verbs(Disposal::DeleteWithoutTrash), ["require", "require", "create", "event"]);
@@ -341,4 +345,29 @@ fn a_claim_whose_volume_is_deleted_before_it_is_bound_gets_another() {
     }
     .endure();
     assert_eq!(end.names("persistentvolumes").len(), 1);
+}
+
+#[test]
+fn a_volume_that_undo_swapped_out_goes_only_to_a_trash_that_can_keep_it() {
+    use component_rules::undo_keys::TRASH_WHEN_RELEASED;
+    use component_rules::volume_trash::MINIMUM_AGE_FEATURE;
+    let pressure = json!([{"type": "DiskPressure", "status": "True"}]);
+    for (claim, status, is_trashed) in [
+        ("u1", Some(json!({"declaredFeatures": [MINIMUM_AGE_FEATURE]})), true),
+        ("u2", Some(json!({"declaredFeatures": [MINIMUM_AGE_FEATURE]})), false),
+        ("u1", Some(json!({"declaredFeatures": [MINIMUM_AGE_FEATURE], "conditions": pressure})), false),
+        ("u1", Some(json!({})), false),
+        ("u1", None, false),
+    ] {
+        let disposal = status.clone().map_or(Disposal::Delete, |status| Disposal::Trash {
+            node: Arc::new(crate::testing::node("n1", json!({"status": status}))),
+            retention: std::time::Duration::from_secs(60),
+            crowd: Vec::new(),
+        });
+        let spec = json!({"persistentVolumeReclaimPolicy": "Retain"});
+        let offered = json!({"metadata": {"annotations": {TRASH_WHEN_RELEASED: claim}}, "spec": spec});
+        let plan = disposed(offered, None, true, disposal);
+        assert!(plan.actions.iter().all(|action| ["patch", "event"].contains(&action.verb())), "{plan:?}");
+        assert_eq!(format!("{plan:?}").contains("\"Delete\""), is_trashed, "{claim} {status:?}");
+    }
 }

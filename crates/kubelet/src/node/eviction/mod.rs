@@ -166,7 +166,7 @@ impl EvictionManager {
         !futures::future::join_all(over).await.is_empty()
     }
 
-    /// Does something about a shortage: images first, then one pod. Returns whether it evicted one.
+    /// Does something about a shortage: images first, then the volume trash, then one pod. Returns whether it evicted one.
     async fn relieve(&self, threshold: &Threshold) -> bool {
         let signal = threshold.signal;
         let message = format!("Attempting to reclaim {}", signal.resource());
@@ -189,6 +189,10 @@ impl EvictionManager {
             tracing::warn!(signal = signal.name(), "the node is under pressure, but no Pod can be evicted");
             return false;
         };
+        let trash = self.figures.pods().tools().volumes.trash();
+        if is_disk && trash.relieve(&self.settings.disks[usize::from(is_of_images)], *threshold).await {
+            return false;
+        }
         self.figures.pods().tools().metrics.evicted(signal.name());
         let own = pod::spec(pod).termination_grace_period_seconds.unwrap_or(i64::MAX);
         let longest = self.settings.longest_grace.min(own);

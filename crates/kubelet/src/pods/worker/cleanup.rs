@@ -63,7 +63,7 @@ impl PodContext {
         }
         let (phase, message) = match local_path::run_helper(pod, self.tools.volumes.trash()).await {
             None => return false,
-            Some(Ok(())) => ("Succeeded", None),
+            Some(Ok(bytes)) => ("Succeeded", bytes.map(|bytes| bytes.to_string())),
             Some(Err(message)) => ("Failed", Some(message)),
         };
         let status =

@@ -1,21 +1,23 @@
-//! The node's part of the volume trash: it moves directories for helper Pods, and erases the oldest
-//! before their disk runs short. That needs no API server, because each [`slot`] has its own record.
+//! The node's part of the volume trash: it moves directories for helper Pods, and erases some when their disk
+//! runs short. That needs no API server, because each [`slot`] has its own record.
 
+mod disk_trash;
 mod reserve;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod victims;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fs, io};
 
-use component_rules::volume_trash::{ERASED, Operation, Task};
-use jiff::Timestamp;
+use component_rules::local_path::TRASH_DIRECTORY;
+use component_rules::volume_trash::{ERASED, Operation, SHORT, Task};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -25,20 +27,19 @@ use tokio::time::Instant;
 use super::blocking;
 use crate::cluster::{Cluster, EventMessage};
 use crate::host::disk::file_system;
+use crate::host::thresholds::Threshold;
+use disk_trash::{DiskTrash, Erasure, Sighting, Sightings};
 pub(crate) use reserve::Reserve;
-pub(crate) use slot::DIRECTORY;
 use slot::Slot;
+use victims::Need;
 
 /// The list of roots, in the kubelet's directory.
 const ROOTS_FILE: &str = "volume-trash.json";
 const VERSION: u64 = 1;
-/// How often free space is checked, and how long a check waits for a disk.
+/// How often free space is checked while the trash has data, and how long a check waits for a disk.
 const CHECK_PERIOD: Duration = Duration::from_secs(2);
 /// How often records are read while there is room.
 const SCAN_PERIOD: Duration = Duration::from_secs(60);
-/// The controller manager erases an entry when it expires, or six hours later if it doubts the clock. The kubelet
-/// does so once it has seen the entry expired for this much running time, which no jump of the clock shortens.
-const EXPIRY_GRACE: Duration = Duration::from_hours(7);
 /// Bounds the Node's annotation. The controller manager's erasures make room for the rest.
 const MAX_REPORTED: usize = 100;
 
@@ -58,23 +59,42 @@ struct RootsFile {
     roots: BTreeSet<PathBuf>,
 }
 
+/// The state of one disk's trash.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct DiskReport {
+    /// The deletions whose data is gone, oldest first.
+    erased: Vec<String>,
+    /// The directories of volumes, if the disk is near eviction.
+    short: Vec<PathBuf>,
+    has_data: bool,
+}
+
+/// What a sweep does besides making room near a threshold.
+#[derive(Clone, Copy)]
+enum Sweep {
+    Check,
+    /// Reads the records, and expires.
+    Scan,
+    /// Gives up any volume on this device, until the threshold is no longer met.
+    Relieve(u64, Threshold),
+}
+
 /// The trash of every directory of volumes on this node.
 pub(crate) struct Trash {
     kubelet_root: PathBuf,
     cluster: Arc<dyn Cluster>,
     settings: OnceLock<Settings>,
-    /// The directories of volumes that have a trash.
+    /// The directories of volumes.
     roots: Mutex<BTreeSet<PathBuf>>,
-    root_added: Notify,
+    /// A root was added, or a helper Pod has changed a slot.
+    changed: Notify,
     is_saved: AtomicBool,
-    /// Whether a helper Pod has changed a slot since the last scan.
-    is_changed: AtomicBool,
     /// The devices on which files are being erased to make room.
     freeing: Mutex<BTreeSet<u64>>,
-    /// Since when each deletion has been seen expired, by device.
-    expired: Mutex<BTreeMap<u64, BTreeMap<String, Instant>>>,
-    /// The deletions whose data is gone, by device, oldest first.
-    erased: watch::Sender<BTreeMap<u64, Vec<String>>>,
+    /// The number of volumes that were given up to make room.
+    evictions: AtomicU64,
+    sightings: Mutex<BTreeMap<u64, Sightings>>,
+    reports: watch::Sender<BTreeMap<u64, DiskReport>>,
 }
 
 impl Trash {
@@ -93,12 +113,12 @@ impl Trash {
             cluster,
             settings: OnceLock::new(),
             roots: Mutex::new(roots),
-            root_added: Notify::new(),
+            changed: Notify::new(),
             is_saved: AtomicBool::new(true),
-            is_changed: AtomicBool::new(false),
             freeing: Mutex::default(),
-            expired: Mutex::default(),
-            erased: watch::Sender::default(),
+            evictions: AtomicU64::new(0),
+            sightings: Mutex::default(),
+            reports: watch::Sender::default(),
         })
     }
 
@@ -107,19 +127,22 @@ impl Trash {
         let node = self.settings.get_or_init(|| settings).node.clone();
         let check = async {
             if self.roots.lock().is_empty() {
-                self.root_added.notified().await;
+                self.changed.notified().await;
             }
-            let mut ticks = tokio::time::interval(CHECK_PERIOD);
-            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            let mut next_scan: Option<Instant> = None;
+            let mut next_scan = Instant::now();
             loop {
-                let now = ticks.tick().await;
-                let scans =
-                    self.is_changed.swap(false, Ordering::Relaxed) || next_scan.is_none_or(|at| at <= now);
+                let scans = next_scan <= Instant::now();
                 if scans {
-                    next_scan = Some(now + SCAN_PERIOD);
+                    next_scan = Instant::now() + SCAN_PERIOD;
                 }
-                self.sweep(scans).await;
+                self.sweep(if scans { Sweep::Scan } else { Sweep::Check }).await;
+                let has_data = self.reports.borrow().values().any(|report| report.has_data);
+                let next = if has_data { Instant::now() + CHECK_PERIOD } else { next_scan };
+                if tokio::time::timeout_at(next, self.changed.notified()).await.is_ok() {
+                    next_scan = Instant::now();
+                    // Helper Pods come in bursts.
+                    tokio::time::sleep(CHECK_PERIOD / 4).await;
+                }
             }
         };
         tokio::join!(check, self.report(&node));
@@ -127,7 +150,7 @@ impl Trash {
 
     /// Makes room where a disk is short. Returns whether that still goes on, on the disk of Pods or images.
     pub(crate) async fn make_room(self: &Arc<Self>) -> bool {
-        self.sweep(false).await;
+        self.sweep(Sweep::Check).await;
         let (Some(settings), freeing) = (self.settings.get(), self.freeing.lock().clone()) else {
             return false;
         };
@@ -137,33 +160,38 @@ impl Trash {
                 .any(|path| device(path).is_ok_and(|one| freeing.contains(&one)))
     }
 
-    /// Does a helper Pod's work in a directory of volumes.
-    pub(super) async fn perform(self: &Arc<Self>, root: PathBuf, task: Task) -> Result<(), String> {
+    /// Erases volumes of any age on the disk of `path`, in place of evicting a Pod. Returns whether it did.
+    pub(crate) async fn relieve(self: &Arc<Self>, path: &Path, threshold: Threshold) -> bool {
+        let (Ok(disk), before) = (device(path), self.evictions.load(Ordering::Relaxed)) else { return false };
+        self.sweep(Sweep::Relieve(disk, threshold)).await;
+        self.evictions.load(Ordering::Relaxed) != before || self.freeing.lock().contains(&disk)
+    }
+
+    /// Does a helper Pod's work in a directory of volumes. Returns the size of a volume that it moved in.
+    pub(super) async fn perform(self: &Arc<Self>, root: PathBuf, task: Task) -> Result<Option<u64>, String> {
         let (trash, what) =
             (Arc::clone(self), format!("{:?} of volume {} failed", task.operation, task.volume));
         let outcome = blocking::run(move || {
             trash.remember(&root);
             let (slot, directory) = (Slot::new(&root, &task.volume), root.join(&task.directory));
             match task.operation {
-                Operation::Trash => trash.put(&slot, &directory, &task),
-                Operation::Restore => slot.take(&directory),
-                Operation::Erase => slot.remove(),
+                Operation::Trash => trash.put(&root, &slot, &directory, task).map(Some),
+                Operation::Restore => slot.take(&directory).map(|()| None),
+                Operation::Erase => slot.remove().map(|()| None),
             }
         })
         .await;
-        self.is_changed.store(true, Ordering::Relaxed);
+        self.changed.notify_one();
         let outcome = outcome.map_err(|error| format!("{what}: {error}"));
         outcome.inspect_err(|message| self.warn("TrashFailed", message.clone()))
     }
 
     /// Takes a volume that a Pod needs out of the trash, where it is if the cluster was restored from an
-    /// earlier backup. Also finds the trash that `kubeadm reset` has left beside it.
+    /// earlier backup. From then on its disk is watched, with any trash that `kubeadm reset` has left there.
     pub(super) async fn recover(self: &Arc<Self>, volume: String, directory: &Path) -> io::Result<()> {
         let (trash, path) = (Arc::clone(self), directory.to_owned());
         blocking::with_timeout(directory, move || {
-            let Some(root) = path.parent().filter(|root| root.join(DIRECTORY).exists()) else {
-                return Ok(());
-            };
+            let Some(root) = path.parent() else { return Ok(()) };
             trash.remember(root);
             let slot = Slot::new(root, &volume);
             if slot.has_data() && !slot::exists(&path)? { slot.take(&path) } else { Ok(()) }
@@ -171,21 +199,28 @@ impl Trash {
         .await
     }
 
-    fn put(&self, slot: &Slot, directory: &Path, task: &Task) -> io::Result<()> {
-        match slot.put(directory, task) {
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                // Older entries have made way already.
+    /// On a disk that has no room for the record, the volume stays where it is, and the move is retried.
+    fn put(&self, root: &Path, slot: &Slot, directory: &Path, mut task: Task) -> io::Result<u64> {
+        let bytes = slot.measure(directory)?;
+        task.bytes = Some(bytes);
+        if let Ok(disk) = device(root) {
+            let mut sightings = self.sightings.lock();
+            sightings.entry(disk).or_default().insert(task.deletion_id(), Sighting::fresh(Instant::now()));
+        }
+        match slot.put(directory, &task) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && task.is_expendable => {
                 slot::unless_absent(fs::remove_dir_all(directory))?;
-                self.warn_evicted(task);
-                slot.put(directory, task)
+                self.announce(&task, Erasure::Evicted);
+                slot.put(directory, &task)
             }
             outcome => outcome,
         }
+        .map(|()| bytes)
     }
 
     fn remember(&self, root: &Path) {
         if self.roots.lock().insert(root.to_owned()) {
-            self.root_added.notify_one();
+            self.changed.notify_one();
             self.save_roots();
         }
     }
@@ -204,11 +239,10 @@ impl Trash {
     }
 
     /// Sweeps each disk on a thread of its own, which goes on if it takes longer than this waits.
-    async fn sweep(self: &Arc<Self>, scans: bool) {
+    async fn sweep(self: &Arc<Self>, kind: Sweep) {
         let roots = self.roots.lock().clone();
         let probes = roots.into_iter().map(|root| async move {
-            let path = root.join(DIRECTORY);
-            let key = path.clone();
+            let (path, key) = (root.clone(), root.join(TRASH_DIRECTORY));
             let probe = blocking::with_timeout(&key, move || device(&path));
             Some((tokio::time::timeout(CHECK_PERIOD, probe).await.ok()?.ok()?, root))
         });
@@ -221,7 +255,7 @@ impl Trash {
             async move {
                 let key = PathBuf::from(format!("the trash of device {disk}"));
                 let sweep = blocking::with_timeout(&key, move || {
-                    trash.sweep_disk(disk, &roots, scans);
+                    trash.sweep_disk(disk, &roots, kind);
                     Ok(())
                 });
                 // The next check waits for this one, or repeats it.
@@ -231,96 +265,72 @@ impl Trash {
         futures::future::join_all(sweeps).await;
     }
 
-    fn sweep_disk(&self, disk: u64, roots: &[PathBuf], scans: bool) {
+    fn sweep_disk(&self, disk: u64, roots: &[PathBuf], kind: Sweep) {
         let (Some(settings), Some(root)) = (self.settings.get(), roots.first()) else { return };
         let has_images = device(&settings.images).is_ok_and(|images| images == disk);
         let is_short = || settings.reserve.is_short(&file_system(root), has_images);
-        if scans || is_short() {
-            self.scan(disk, roots, container_runtime::time::now(), &is_short);
+        let mut report = self.reports.borrow().get(&disk).cloned().unwrap_or_default();
+        if !matches!(kind, Sweep::Check) || report.has_data && is_short() {
+            let (slots, now) = (DiskTrash::list(roots), (container_runtime::time::now(), Instant::now()));
+            let trash = DiskTrash::new(slots, self.sightings.lock().entry(disk).or_default(), now);
+            let announce = |task: &Task, why: Erasure| {
+                if why == Erasure::Evicted {
+                    self.freeing.lock().insert(disk);
+                }
+                self.announce(task, why);
+            };
+            trash.expire(&announce);
+            match kind {
+                Sweep::Relieve(pressed, threshold) if pressed == disk => {
+                    let is_met = || reserve::is_met(&threshold, &file_system(root));
+                    trash.make_room(Need::Eviction, &is_met, &announce);
+                }
+                _ => trash.make_room(Need::Reserve, &is_short, &announce),
+            }
+            self.freeing.lock().remove(&disk);
+            (report.erased, report.has_data) = (trash.erased(), trash.has_data());
         }
-        if scans && !self.is_saved.load(Ordering::Relaxed) {
+        let is_near = settings.reserve.is_near_eviction(&file_system(root), has_images);
+        report.short = if is_near { roots.to_vec() } else { Vec::new() };
+        self.reports.send_if_modified(|all| all.insert(disk, report.clone()).as_ref() != Some(&report));
+        if matches!(kind, Sweep::Scan) && !self.is_saved.load(Ordering::Relaxed) {
             self.save_roots();
         }
     }
 
-    /// Erases what is overdue on one disk, and then the oldest data while `is_short`.
-    fn scan(&self, disk: u64, roots: &[PathBuf], now: Timestamp, is_short: &dyn Fn() -> bool) {
-        let mut slots: Vec<(Slot, Task)> = roots.iter().flat_map(|root| Slot::list(root)).collect();
-        slots.sort_by_key(|(_, task)| task.deleted_at);
-        let log = |task: &Task, outcome: io::Result<()>| {
-            if let Err(error) = outcome {
-                tracing::warn!(volume = %task.volume, %error, "cannot erase a volume in the trash");
+    /// Keeps the Node's annotations current. They are repeated, because the Node may be registered anew.
+    async fn report(&self, node: &str) {
+        let mut reports = self.reports.subscribe();
+        let mut reported = None;
+        loop {
+            let is_due = tokio::time::timeout(SCAN_PERIOD, reports.changed()).await.is_err();
+            let all: Vec<DiskReport> = reports.borrow_and_update().values().cloned().collect();
+            // The newest, because an old one may have no entry that anybody would erase.
+            let erased = all.iter().flat_map(|report| report.erased.iter().rev().take(MAX_REPORTED));
+            let erased = erased.cloned().collect::<Vec<_>>().join(",");
+            let short: Vec<_> =
+                all.iter().flat_map(|report| &report.short).map(|root| root.to_string_lossy()).collect();
+            let is_empty = erased.is_empty() && short.is_empty();
+            let patch = json!({"metadata": {"annotations": {
+                ERASED: (!erased.is_empty()).then_some(erased),
+                SHORT: (!short.is_empty()).then(|| json!(short).to_string()),
+            }}});
+            let is_known = reported.as_ref() == Some(&patch) && (is_empty || !is_due);
+            if !all.is_empty() && !is_known {
+                reported = self.cluster.patch_node(node, &patch).await.ok().map(|()| patch);
+            }
+        }
+    }
+
+    fn announce(&self, Task { volume, claim, .. }: &Task, why: Erasure) {
+        let (reason, cause) = match why {
+            Erasure::Expired => ("TrashExpired", "because it has expired"),
+            Erasure::Evicted => {
+                self.evictions.fetch_add(1, Ordering::Relaxed);
+                ("TrashEvicted", "to free disk space")
             }
         };
-        let overdue = self.overdue(disk, slots.iter().map(|(_, task)| task), now);
-        for (slot, task) in &slots {
-            // Erasing the slots before this one takes long enough for a newer deletion to replace it.
-            let is_expired = overdue.contains(&task.deletion_id()) && slot.task().as_ref() == Some(task);
-            // `free` resumes what a restart has interrupted.
-            log(task, if is_expired { slot.remove() } else { slot.free() });
-        }
-        for (slot, task) in slots.iter().filter(|(slot, _)| slot.has_data()) {
-            if !is_short() {
-                break;
-            }
-            self.freeing.lock().insert(disk);
-            let evicted = slot.give_up().and_then(|is_given_up| {
-                if is_given_up {
-                    self.warn_evicted(task);
-                }
-                slot.free()
-            });
-            log(task, evicted);
-        }
-        self.freeing.lock().remove(&disk);
-        let erased = slots.into_iter().filter(|(slot, _)| slot.is_erased());
-        let erased: Vec<String> = erased.map(|(_, task)| task.deletion_id()).collect();
-        self.erased.send_modify(|all| {
-            all.insert(disk, erased);
-        });
-    }
-
-    /// The deletions that have been expired for [`EXPIRY_GRACE`].
-    fn overdue<'a>(
-        &self,
-        disk: u64,
-        tasks: impl Iterator<Item = &'a Task>,
-        now: Timestamp,
-    ) -> BTreeSet<String> {
-        let mut expired = self.expired.lock();
-        let seen = expired.entry(disk).or_default();
-        let ids = tasks.filter(|task| task.expires_at < now).map(Task::deletion_id);
-        *seen = ids.map(|id| (id.clone(), seen.get(&id).copied().unwrap_or_else(Instant::now))).collect();
-        seen.iter().filter(|(_, since)| since.elapsed() >= EXPIRY_GRACE).map(|(id, _)| id.clone()).collect()
-    }
-
-    /// Keeps the Node's annotation current. It is repeated, because the Node may be registered anew.
-    async fn report(&self, node: &str) {
-        let mut erased = self.erased.subscribe();
-        let mut reported: Option<String> = None;
-        loop {
-            let is_due = tokio::time::timeout(SCAN_PERIOD, erased.changed()).await.is_err();
-            let (has_trash, names) = {
-                let all = erased.borrow_and_update();
-                // The newest, because an old one may have no entry that anybody would erase.
-                let names = all.values().flat_map(|names| names.iter().rev().take(MAX_REPORTED));
-                (!all.is_empty(), names.cloned().collect::<Vec<_>>().join(","))
-            };
-            let is_known = reported.as_ref() == Some(&names) && (names.is_empty() || !is_due);
-            if has_trash && !is_known {
-                let value = Some(&names).filter(|names| !names.is_empty());
-                let patch = json!({"metadata": {"annotations": {ERASED: value}}});
-                reported = self.cluster.patch_node(node, &patch).await.ok().map(|()| names);
-            }
-        }
-    }
-
-    fn warn_evicted(&self, task: &Task) {
-        let Task { volume, claim, .. } = task;
-        self.warn(
-            "TrashEvicted",
-            format!("Erased volume {volume} of the deleted claim {claim} to free disk space"),
-        );
+        self.warn(reason, format!("Erased volume {volume} of the deleted claim {claim} {cause}"));
     }
 
     fn warn(&self, reason: &str, message: String) {

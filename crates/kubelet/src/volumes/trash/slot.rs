@@ -13,10 +13,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use component_rules::local_path::TRASH_DIRECTORY;
 use component_rules::volume_trash::Task;
 
-/// The name of the trash in a directory of volumes.
-pub(crate) const DIRECTORY: &str = ".trash";
+use crate::host::disk;
 
 pub(super) struct Slot {
     path: PathBuf,
@@ -24,7 +24,7 @@ pub(super) struct Slot {
 
 impl Slot {
     pub(super) fn new(root: &Path, volume: &str) -> Self {
-        Self { path: root.join(DIRECTORY).join(volume) }
+        Self { path: root.join(TRASH_DIRECTORY).join(volume) }
     }
 
     /// The slots of a root. One without a readable record, such as a newer release's, is left alone.
@@ -33,7 +33,7 @@ impl Slot {
             let slot = Self { path: entry.path() };
             slot.task().map(|task| (slot, task))
         };
-        fs::read_dir(root.join(DIRECTORY)).into_iter().flatten().flatten().filter_map(read).collect()
+        fs::read_dir(root.join(TRASH_DIRECTORY)).into_iter().flatten().flatten().filter_map(read).collect()
     }
 
     /// Reads the record.
@@ -48,6 +48,11 @@ impl Slot {
 
     pub(super) fn is_erased(&self) -> bool {
         fs::symlink_metadata(self.erased()).is_ok()
+    }
+
+    /// The space that a volume takes, whether it is still in `directory` or here.
+    pub(super) fn measure(&self, directory: &Path) -> io::Result<u64> {
+        Ok(disk::measure(&if exists(directory)? { directory.to_owned() } else { self.data() }).bytes)
     }
 
     /// Moves a directory in. If there is none, now or from an earlier try, the slot counts as erased.
@@ -135,7 +140,7 @@ impl Slot {
         self.path.join("record.json")
     }
 
-    fn data(&self) -> PathBuf {
+    pub(super) fn data(&self) -> PathBuf {
         self.path.join("data")
     }
 

@@ -1,7 +1,9 @@
 //! The trash on a temporary directory.
 
+use jiff::Timestamp;
 use serde_json::Value;
 
+use super::victims::{self, Kept};
 use super::*;
 use crate::cluster::standalone::Standalone;
 use crate::host::disk::FileSystem;
@@ -10,7 +12,7 @@ use crate::host::thresholds::{Amounts, Periods, thresholds};
 fn task(volume: &str, operation: &str, second: i64) -> Task {
     let time = |second: i64| Value::from(Timestamp::from_second(second).unwrap().to_string());
     let task = json!({"version": 1, "operation": operation, "volume": volume, "directory": format!("{volume}_ns_c"),
-        "claim": "ns/c", "deletedAt": time(second), "expiresAt": time(second + 100)});
+        "claim": "ns/c", "deletedAt": time(second), "expiresAt": time(second + 7 * 86_400)});
     Task::read(&task.to_string()).unwrap()
 }
 
@@ -49,7 +51,7 @@ async fn data_comes_back_until_it_is_erased_and_every_step_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn the_oldest_of_a_disk_give_way_also_after_a_restart() {
+async fn no_clock_and_no_restart_makes_a_young_volume_give_way() {
     let directory = tempfile::tempdir().unwrap();
     let roots = ["a", "b"].map(|name| directory.path().join(name));
     let before = Trash::new(directory.path(), Arc::new(Standalone));
@@ -58,18 +60,55 @@ async fn the_oldest_of_a_disk_give_way_also_after_a_restart() {
     }
     let trash = Trash::new(directory.path(), Arc::new(Standalone));
     assert_eq!(*trash.roots.lock(), BTreeSet::from(roots.clone()));
-    let kept = || roots.iter().flat_map(|root| Slot::list(root)).filter(|(slot, _)| slot.has_data()).count();
-    trash.scan(0, &roots, Timestamp::UNIX_EPOCH, &|| kept() > 1);
-    assert_eq!(trash.erased.borrow()[&0], ["pvc-2@1970-01-01T00:00:01Z", "pvc-3@1970-01-01T00:00:02Z"]);
+    let kept = || DiskTrash::list(&roots).iter().filter(|(slot, _)| slot.has_data()).count();
+    let (start, future) = (Instant::now(), Timestamp::from_second(20 * 86_400).unwrap());
+    let (mut sightings, announced) = (Sightings::new(), Mutex::new(Vec::new()));
+    let announce = |task: &Task, why: Erasure| announced.lock().push((task.volume.clone(), why));
+    let mut sweep = |hours: u64, need: Need, wanted: usize| {
+        let now = (future, start + Duration::from_hours(hours));
+        let disk = DiskTrash::new(DiskTrash::list(&roots), &mut sightings, now);
+        disk.expire(&announce);
+        disk.make_room(need, &|| kept() > wanted, &announce);
+        (kept(), disk.erased().len())
+    };
+    assert_eq!(sweep(0, Need::Reserve, 0), (3, 0), "the wall clock proves no age");
+    assert_eq!(sweep(0, Need::Eviction, 2), (2, 1));
     assert!(trash.perform(roots[1].clone(), task("pvc-2", "Restore", 0)).await.is_err());
-    let future = Timestamp::from_second(20 * 86_400).unwrap();
-    trash.scan(0, &roots, future, &|| false);
-    assert_eq!(kept(), 1, "a jump of the clock erases nothing");
-    for since in trash.expired.lock().values_mut().flat_map(|seen| seen.values_mut()) {
-        *since -= super::EXPIRY_GRACE;
+    assert_eq!(sweep(24, Need::Reserve, 1), (1, 2));
+    assert_eq!(sweep(7 * 24, Need::Reserve, 1), (1, 2), "nor an expiry");
+    assert_eq!(sweep(8 * 24, Need::Reserve, 1), (0, 3), "it expires without a controller, and is reported");
+    assert_eq!(sweep(16 * 24, Need::Reserve, 1), (0, 0));
+    let expected = [("pvc-2", Erasure::Evicted), ("pvc-3", Erasure::Evicted), ("pvc-1", Erasure::Expired)];
+    assert_eq!(*announced.lock(), expected.map(|(volume, why)| (volume.to_owned(), why)));
+}
+
+#[test]
+fn scratch_space_goes_first_and_then_the_largest_namespace() {
+    // Each volume is its namespace, size and age in hours. Upper case is scratch space.
+    for (volumes, need, expected) in [
+        (vec![('a', 95, 0)], Need::Reserve, vec![]),
+        (vec![('a', 95, 0)], Need::Eviction, vec![0]),
+        (vec![('a', 1, 100), ('B', 19, 1), ('B', 19, 0)], Need::Reserve, vec![1, 2, 0]),
+        (vec![('a', 1, 100), ('b', 90, 0)], Need::Reserve, vec![]),
+        (vec![('a', 1, 100), ('b', 90, 0)], Need::Eviction, vec![1, 0]),
+        (vec![('a', 5, 100), ('b', 9, 30), ('b', 9, 50), ('b', 1, 0)], Need::Reserve, vec![2, 1, 0]),
+    ] {
+        let describe = |&(namespace, _, hours): &(char, u64, i64)| {
+            let mut task = task("pvc-1", "Trash", 1_000_000 - hours * 3600);
+            (task.claim, task.is_expendable) = (format!("{namespace}/c"), namespace.is_uppercase());
+            task
+        };
+        let tasks: Vec<Task> = volumes.iter().map(describe).collect();
+        let (mut left, mut order): (Vec<usize>, Vec<usize>) = ((0..tasks.len()).collect(), Vec::new());
+        let kept = |index: &usize| {
+            let (_, bytes, hours) = volumes[*index];
+            Kept { task: &tasks[*index], bytes, age: Duration::from_hours(hours.unsigned_abs()) }
+        };
+        while let Some(next) = victims::next(&left.iter().map(kept).collect::<Vec<_>>(), need) {
+            order.push(left.remove(next));
+        }
+        assert_eq!(order, expected, "{volumes:?} {need:?}");
     }
-    trash.scan(0, &roots, future, &|| false);
-    assert_eq!(kept(), 0, "it expires without a controller");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! One loop makes every decision about an entry and stores it before the node acts, so a restore and an
 //! expiry cannot both win. The entries are created in `cleanup.rs`.
 
-mod late_expiry;
+mod expiry;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use api::ObjectKey;
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim};
 use client::{Change, Informer};
-use component_rules::volume_trash::{ERASED, Entry, FEATURE, NAMESPACE, RESTORE_GRANT, State, entry_name};
+use component_rules::volume_trash::{ERASED, Entry, FEATURE, NAMESPACE, RESTORE_GRANT, entry_name};
 use reconcile::{Action, Controller, Plan, Reconciler, SyncContext};
 
 use super::{helper_pod, provision};
@@ -28,7 +28,7 @@ struct TrashKeeper {
     pods: Arc<Informer<Pod>>,
     nodes: Arc<Informer<Node>>,
     image: String,
-    late: late_expiry::LateExpiries,
+    expiries: expiry::Expiries,
 }
 
 pub(crate) fn start(context: &Context) -> Controller {
@@ -42,7 +42,7 @@ pub(crate) fn start(context: &Context) -> Controller {
         pods: Arc::clone(&pods),
         nodes: Arc::clone(&nodes),
         image: context.flags.local_path_helper_image.clone(),
-        late: late_expiry::LateExpiries::default(),
+        expiries: expiry::Expiries::default(),
     };
     let by_node = Arc::clone(&entries);
     Controller::new(reconciler, 1)
@@ -102,7 +102,7 @@ impl Reconciler for TrashKeeper {
 
     fn observe(&self, key: &ObjectKey) -> Option<Self::Observed> {
         let Some(map) = self.entries.get_key(key) else {
-            self.late.forget(&key.name);
+            self.expiries.forget(&key.name);
             return None;
         };
         let entry = match Entry::read(&map) {
@@ -128,12 +128,11 @@ impl Reconciler for TrashKeeper {
 
     fn plan(&self, observed: &Self::Observed, sync_context: &SyncContext) -> Plan {
         match observed {
-            Ok(observed @ plan::Observed { map, entry, .. })
-                if entry.state == State::Kept && map.metadata.deletion_timestamp.is_none() =>
-            {
-                plan::plan(observed, self.late.time_for(&entry_name(entry.name()), entry, sync_context.now))
+            Ok(observed @ plan::Observed { map, entry, node, .. }) => {
+                let clocks = (sync_context.now, tokio::time::Instant::now());
+                let judged = self.expiries.time_for((map, entry), node.as_deref(), clocks);
+                plan::plan(observed, sync_context.now, judged)
             }
-            Ok(observed) => plan::plan(observed, sync_context.now),
             Err(event) => Plan::of(vec![event.clone()]),
         }
     }

@@ -20,10 +20,10 @@ use jiff::Timestamp;
 use reconcile::{Action, Plan, Precondition};
 use serde_json::json;
 
-use crate::objects::trimmed_pod::Pod;
+use crate::objects::trimmed_pod::{Pod, TRASH_RESULT};
 use crate::objects::{owners, pods};
 use crate::storage::cleanup_pods::{PAUSE, require_unchanged};
-use crate::storage::local_path::{cleanup, helper_pod, provision};
+use crate::storage::local_path::{cleanup, entry_deletion, helper_pod, provision};
 
 /// How long after the expiry a restore that was asked for still takes precedence.
 const RESTORE_GRACE: Duration = Duration::from_secs(600);
@@ -51,7 +51,8 @@ pub(super) fn pod_name(map: &ConfigMap, entry: &Entry) -> String {
     format!("{verb}-{}-{}", owners::uid(map), entry.step)
 }
 
-pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
+/// `judged` is the time that counts for the expiry.
+pub(super) fn plan(observed: &Observed, now: Timestamp, judged: Timestamp) -> Plan {
     let Observed { map, entry, .. } = observed;
     if let Some(volume) =
         observed.volume.as_deref().filter(|one| one.metadata.uid == entry.volume.metadata.uid)
@@ -63,40 +64,58 @@ pub(super) fn plan(observed: &Observed, now: Timestamp) -> Plan {
         return Plan::of([vec![require_unchanged(volume)], observed.remove()].concat());
     }
     let Some(node) = observed.node.as_deref().filter(|node| provision::declares(node, FEATURE)) else {
-        return observed.without_kubelet(now);
+        return observed.without_kubelet(judged);
     };
     match entry.state {
         // A later PersistentVolume may be mounted already.
         State::Moving if observed.volume.is_some() && observed.pod.is_none() => {
             Plan::of(observed.enter(State::Restoring))
         }
+        // On a full disk the directory stays in its place, from where it can be restored, and where it expires.
+        State::Moving if observed.has_failed() && observed.claim.is_some() => {
+            Plan::of(observed.enter(State::Restoring))
+        }
+        State::Moving if observed.has_failed() && entry.expires_at <= judged => observed.expire(judged),
         State::Moving => observed.run(Operation::Trash, now, || {
             let text = format!("Volume {} is in the trash until {:.0}", entry.name(), entry.expires_at);
             [observed.enter(State::Kept), vec![Action::normal(entry.claim(), "VolumeTrashed", text)]].concat()
         }),
         State::Kept if map.metadata.deletion_timestamp.is_some() => {
-            observed.run(Operation::Erase, now, || observed.remove())
+            observed.run(Operation::Erase, now, || {
+                let text = format!("Erased volume {} from Node {}", entry.name(), entry.node);
+                [observed.remove(), vec![Action::normal(reference(&**map), "TrashErased", text)]].concat()
+            })
         }
         State::Kept if entry.is_erased(node) => {
             let text = format!("Node {} no longer has the data of volume {}", entry.node, entry.name());
-            Plan::of(vec![Action::delete(&**map), Action::warning(entry.claim(), "TrashEvicted", text)])
+            Plan::of(vec![entry_deletion::erase(map), Action::warning(entry.claim(), "TrashEvicted", text)])
         }
-        State::Kept if observed.is_wanted(now) => Plan::of(observed.enter(State::Restoring)),
-        State::Kept => observed.expire(now),
+        State::Kept if observed.is_wanted(now, judged) => Plan::of(observed.enter(State::Restoring)),
+        State::Kept => observed.expire(judged),
         State::Restoring => observed.run(Operation::Restore, now, || observed.hand_over()),
     }
 }
 
 impl Observed {
-    fn is_wanted(&self, now: Timestamp) -> bool {
+    /// A restore that keeps failing does not keep an expired entry for ever.
+    fn is_wanted(&self, now: Timestamp, judged: Timestamp) -> bool {
         let overdue = Duration::try_from(now.duration_since(self.entry.expires_at)).unwrap_or_default();
-        (self.claim.is_some() || self.volume.is_some()) && overdue < RESTORE_GRACE
+        (self.claim.is_some() || self.volume.is_some())
+            && (overdue < RESTORE_GRACE || judged < self.entry.expires_at)
+    }
+
+    /// Whether the helper Pod of an entry that nobody is erasing has failed.
+    fn has_failed(&self) -> bool {
+        self.map.metadata.deletion_timestamp.is_none()
+            && self.pod.as_deref().is_some_and(|pod| pods::phase(pod) == "Failed")
     }
 
     fn expire(&self, now: Timestamp) -> Plan {
         let left = Duration::try_from(self.entry.expires_at.duration_since(now)).unwrap_or_default();
         if left.is_zero() {
-            return Plan::of(vec![require_unchanged(&*self.map), Action::delete(&*self.map)]);
+            let text = format!("Volume {} has expired, and is being erased", self.entry.name());
+            let event = Action::normal(reference(&*self.map), "TrashExpired", text);
+            return Plan::of(vec![entry_deletion::erase(&self.map), event]);
         }
         let mut plan = Plan::default();
         plan.wake(left);
@@ -182,6 +201,8 @@ impl Observed {
     fn enter(&self, state: State) -> Vec<Action> {
         let mut next = self.entry.clone();
         (next.state, next.step) = (state, next.step.saturating_add(1));
+        let result = self.pod.as_ref().and_then(|pod| pod.metadata.annotations.as_ref()?.get(TRASH_RESULT));
+        next.bytes = result.and_then(|bytes| bytes.parse().ok()).or(next.bytes);
         let patch = Action::patch_unchanged(&*self.map, json!({"data": next.to_config_map().data}));
         [patch].into_iter().chain(self.pod.as_deref().map(Action::delete)).collect()
     }

@@ -84,15 +84,17 @@ fn an_entry_is_restored_or_erased_but_never_both() {
         (Moving, "Succeeded", "Kept, delete pods, VolumeTrashed"),
         (Moving, "Failed", "VolumeFailedDelete, delete pods"),
         (Kept, "", ""),
-        (Kept, "expired", "delete configmaps"),
+        (Moving, "Failed claimed", "Restoring, delete pods"),
+        (Moving, "Failed expired", "delete configmaps, TrashExpired"),
+        (Kept, "expired", "delete configmaps, TrashExpired"),
         (Kept, "expired claimed", "Restoring"),
         (Kept, "erased claimed", "delete configmaps, TrashEvicted"),
         (Kept, "erased-earlier", ""),
         (Kept, "erased-earlier claimed", "Restoring"),
         (Kept, "deleted claimed", "run Erase"),
-        (Kept, "deleted Succeeded", "release"),
+        (Kept, "deleted Succeeded", "release, TrashErased"),
         (Kept, "claimed no-node", ""),
-        (Kept, "expired no-node", "delete configmaps"),
+        (Kept, "expired no-node", "delete configmaps, TrashExpired"),
         (Kept, "deleted no-node", "release, TrashNotErased"),
         (Kept, "deleted downgraded", ""),
         (Restoring, "claimed expired deleted", "run Restore"),
@@ -102,9 +104,9 @@ fn an_entry_is_restored_or_erased_but_never_both() {
         (Restoring, "Succeeded", "Moving, delete pods"),
         (Restoring, "claimed Failed", "Kept, delete pods, VolumeRestoreFailed"),
     ] {
-        let plan = plan(&observed(state, facts), now());
+        let plan = plan(&observed(state, facts), now(), now());
         let actions: Vec<String> = plan.actions.iter().filter_map(describe).collect();
         assert_eq!(actions.join(", "), expected, "{state:?} {facts}");
     }
-    assert_eq!(plan(&observed(Kept, ""), now()).wake_after, Some(Duration::from_secs(60)));
+    assert_eq!(plan(&observed(Kept, ""), now(), now()).wake_after, Some(Duration::from_secs(60)));
 }
