@@ -12,7 +12,6 @@ use serde_json::json;
 
 /// The name of the default StorageClass, as in k3s.
 pub const STORAGE_CLASS: &str = "local-path";
-pub(crate) const LOCAL_PATH_PROVISIONER: &str = "corten.dev/local-path";
 const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const NAME: &str = "kube-dns";
 /// Tells the API servers to keep the endpoints of a service: all control planes that live.
@@ -101,7 +100,7 @@ pub async fn install_default_storage_class(client: &Client) -> anyhow::Result<()
     let has_default = annotations.any(|all| all.get(IS_DEFAULT_CLASS).is_some_and(|value| value == "true"));
     let class: StorageClass = api::json::from_value(&json!({
         "metadata": {"name": STORAGE_CLASS, "annotations": {IS_DEFAULT_CLASS: (!has_default).to_string()}},
-        "provisioner": LOCAL_PATH_PROVISIONER,
+        "provisioner": component_rules::local_path::PROVISIONER,
         "reclaimPolicy": "Delete",
         "volumeBindingMode": "WaitForFirstConsumer",
     }))?;
@@ -111,7 +110,7 @@ pub async fn install_default_storage_class(client: &Client) -> anyhow::Result<()
 /// Deletes the StorageClass of local volumes. Its PersistentVolumes stay.
 pub(crate) async fn remove_default_storage_class(client: &Client) -> anyhow::Result<()> {
     let class = client.find::<StorageClass>("", STORAGE_CLASS).await?;
-    if class.is_some_and(|class| class.provisioner == LOCAL_PATH_PROVISIONER) {
+    if class.is_some_and(|class| class.provisioner == component_rules::local_path::PROVISIONER) {
         client.delete::<StorageClass>("", STORAGE_CLASS, &DeleteOptions::default()).await?;
     }
     Ok(())

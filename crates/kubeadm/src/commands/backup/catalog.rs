@@ -146,6 +146,11 @@ impl<'a> Reader<'a> {
         Self { host, destination, passphrases }
     }
 
+    /// The passphrase that is tried first.
+    pub(super) fn passphrase(&self) -> Option<&Passphrase> {
+        self.passphrases.first()
+    }
+
     /// Reads a whole backup, and checks it against the store's checksum.
     pub(super) async fn verify(&self, name: &str) -> anyhow::Result<Record> {
         let file = self.open(name).await?;

@@ -85,6 +85,17 @@ pub(crate) async fn verify(host: &Host, options: &InspectOptions, say: &dyn Fn(&
         let describe = |count| {
             format!("volumes/ opens with the passphrase; snapshots: {count}, whose data was not read")
         };
+        for backup in &catalog.backups {
+            let found = snapshots.as_ref().ok().map(|snapshots| volumes::count_snapshots(snapshots, backup));
+            if let Some((found, saved)) =
+                found.zip(backup.record.snapshots).filter(|(found, saved)| found < saved)
+            {
+                report(
+                    &backup.name,
+                    Err(anyhow!("its run saved {saved} volumes, but only {found} have their snapshot")),
+                );
+            }
+        }
         report("volumes/", snapshots.map(|snapshots| snapshots.len()).map(describe));
     }
     ensure!(failures == 0, "{location} failed its verification; failures: {failures}");

@@ -25,7 +25,7 @@ struct Change {
     created: Option<u64>,
 }
 
-/// What a restore does to an object of the running store.
+/// The effect of a restore on an object of the running store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     /// The backup lacks it.

@@ -1,4 +1,4 @@
-//! What a restore will do, shown before it asks: the backup, what the running cluster loses, and the snapshots.
+//! The plan of a restore, shown before it asks: the backup, what the running cluster loses, and the snapshots.
 //!
 //! A broken cluster must stay restorable, so a part that cannot be found out is named, and stops nothing.
 

@@ -22,6 +22,9 @@ pub(super) struct Record {
     /// Whether its run saved every volume; unset if it was to save none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) has_volumes: Option<bool>,
+    /// How many volumes have a snapshot of its run. Unset while the run is incomplete, and in earlier records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) snapshots: Option<usize>,
     /// Higher than that of every record that the destination had when the run began.
     pub(super) sequence: Option<u64>,
     /// The cluster's stores, in the order in which they first wrote to the destination.

@@ -7,7 +7,7 @@ use super::catalog::{self, Catalog, Reader, Unidentified};
 use super::console::Console;
 use super::identity::StoreId;
 use super::record::{Backup, is_timestamped};
-use super::retention;
+use super::{retention, volumes};
 
 /// Writes the record of a backup that was just verified, and adds it to `catalog`. A run with `--keep` also
 /// writes the records that the backups of earlier releases and of interrupted runs lack.
@@ -21,9 +21,7 @@ pub(super) async fn register(
     catalog.backups.retain(|backup| backup.name != new.name);
     catalog.unidentified.retain(|file| file.name != new.name);
     if new.record.is_rotated {
-        for backup in catalog.identify(reader, lacks_record).await {
-            catalog::write_record(destination, backup).await?;
-        }
+        adopt(reader, catalog, console).await?;
     }
     // The order of stores is final, so it waits until the other backups have been read.
     if new.record.is_rotated || catalog.doubtful().next().is_none() {
@@ -39,13 +37,39 @@ pub(super) async fn register(
     Ok(new)
 }
 
+/// Writes the missing records. Only the repository tells which of those backups have volumes, so they stay out
+/// of the rotation while that cannot be read.
+async fn adopt(reader: &Reader<'_>, catalog: &mut Catalog, console: &Console<'_>) -> anyhow::Result<()> {
+    let known = catalog.backups.len();
+    if catalog.identify(reader, lacks_record).await.is_empty() {
+        return Ok(());
+    }
+    let found = &mut catalog.backups[known..];
+    match volumes::read_snapshots(reader.host, reader.destination, reader.passphrase()).await {
+        Ok(snapshots) => {
+            for backup in found {
+                backup.record.snapshots = snapshots.as_ref().map(|all| volumes::count_snapshots(all, backup));
+                catalog::write_record(reader.destination, backup).await?;
+            }
+        }
+        Err(error) => {
+            found.iter_mut().for_each(|backup| backup.record.is_rotated = false);
+            (console.warn)(&format!(
+                "backups without a record are kept, since volumes/ cannot be read: {error:#}"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Records that the run of `new` has saved every volume.
 pub(super) async fn complete(
     reader: &Reader<'_>,
     catalog: &mut Catalog,
     new: &mut Backup,
+    snapshots: usize,
 ) -> anyhow::Result<()> {
-    new.record.has_volumes = Some(true);
+    (new.record.has_volumes, new.record.snapshots) = (Some(true), Some(snapshots));
     catalog::write_record(reader.destination, new).await?;
     catalog.backups.retain(|backup| backup.name != new.name);
     catalog.backups.push(new.clone());
@@ -206,12 +230,13 @@ mod tests {
                 is_rotated: true,
                 has_pki: true,
                 has_volumes: Some(false),
+                snapshots: None,
                 sequence: Some(number.into()),
                 stores: Vec::new(),
             };
             let mut new = register(&reader, &mut catalog, Backup { name, record }, &console).await.unwrap();
             if run != 'f' {
-                complete(&reader, &mut catalog, &mut new).await.unwrap();
+                complete(&reader, &mut catalog, &mut new, 1).await.unwrap();
             }
             rotate(&reader, catalog, &new, 2, &console).await.unwrap();
             if run == 'd' {

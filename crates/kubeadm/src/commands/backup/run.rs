@@ -279,16 +279,16 @@ impl Runner<'_> {
             bail!("the store is saved, but no volume: the previous run has not finished with them");
         }
         let backup = &new.clone();
-        let rotate = async move |has_volumes: bool| {
-            if has_volumes {
-                rotation::complete(&reader, &mut catalog, &mut new).await?;
+        let rotate = async move |saved: Option<usize>| {
+            if let Some(snapshots) = saved {
+                rotation::complete(&reader, &mut catalog, &mut new, snapshots).await?;
             }
             match options.keep {
                 Some(keep) => rotation::rotate(&reader, catalog, &new, keep, self.console).await,
                 None => Ok(Vec::new()),
             }
         };
-        let Some(keys) = keys else { return rotate(false).await.map(drop) };
+        let Some(keys) = keys else { return rotate(None).await.map(drop) };
         let run = volumes::VolumeRun { host: self.host, destination, keys, backup, keep: options.keep };
         volumes::save(&run, rotate, skipped, self.console).await
     }

@@ -47,6 +47,7 @@ pub(super) fn read(mut file: &File, passphrase: Option<&Passphrase>) -> anyhow::
         is_rotated: manifest.is_rotated == Some(true),
         has_pki: manifest.control_plane.is_some(),
         has_volumes: None,
+        snapshots: None,
         sequence: None,
         stores: Vec::new(),
     }))

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use super::identity::{ClusterId, StoreId};
 use super::record::{Backup, Record};
 
-/// What a run does with the rotated backups of its cluster, up to its own.
+/// The fate of the rotated backups of a run's cluster, up to the run's own.
 #[derive(Default)]
 pub(super) struct Verdict<'a> {
     /// The backups to delete, oldest first.
@@ -40,6 +40,8 @@ pub(super) fn judge<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -> Ver
     let irreplaceable = [
         newest(1, |record| record.has_pki),
         newest(1, |record| record.has_volumes == Some(true)),
+        // A record that was lost and written again knows of snapshots, but not whether they are all.
+        newest(1, |record| record.snapshots.is_some_and(|count| count > 0)),
         newest(1, |record| record.has_pki && record.has_volumes == Some(true)),
     ]
     .concat();

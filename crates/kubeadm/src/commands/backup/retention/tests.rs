@@ -144,6 +144,7 @@ impl World {
             is_rotated,
             has_pki: self.random.random_bool(0.8),
             has_volumes: None,
+            snapshots: None,
             sequence: None,
             stores: Vec::new(),
         };
@@ -317,6 +318,7 @@ fn backup(&(name, store, revision, sequence, stores): &Row) -> Backup {
         is_rotated: true,
         has_pki: true,
         has_volumes: None,
+        snapshots: None,
         sequence,
         stores,
     };
@@ -375,4 +377,14 @@ fn a_run_that_was_interrupted_before_its_record_displaces_no_complete_backup() {
         backups.push(Backup { name, record: Record { has_volumes, ..record } });
     }
     assert_eq!(judge(&backups, &backups[3], 2).superseded, [&backups[0]]);
+}
+
+#[test]
+fn the_last_backup_with_snapshots_stays_although_its_record_was_lost() {
+    let mut backups = Vec::new();
+    for (revision, (name, snapshots)) in (1..).zip([("volumes", Some(2)), ("none", Some(0)), ("new", None)]) {
+        let Backup { name, record } = backup(&(name, 1, revision, None, &[1]));
+        backups.push(Backup { name, record: Record { snapshots, ..record } });
+    }
+    assert_eq!(judge(&backups, &backups[2], 1).superseded, [&backups[1]]);
 }

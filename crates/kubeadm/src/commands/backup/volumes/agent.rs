@@ -10,6 +10,7 @@ use api::openapi::ByteString;
 use api::types::core::v1::{Node, Secret};
 use api::{Reason, Status};
 use client::{Client, Informer, Patch, Scope};
+use component_rules::local_path;
 use daemon::{Clock as _, SystemClock};
 use serde_json::json;
 use tokio::process::Command;
@@ -167,11 +168,12 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Outcome> {
 fn take_from_trash(path: &str) -> anyhow::Result<()> {
     let directory = Path::new(path);
     let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let Some((volume, _)) = name.split_once('_').filter(|_| name.starts_with("pvc-") && is_missing(path))
+    let Some((volume, _)) =
+        name.split_once('_').filter(|_| name.starts_with(local_path::PREFIX) && is_missing(path))
     else {
         return Ok(());
     };
-    match fs::rename(directory.with_file_name(".trash").join(volume).join("data"), directory) {
+    match fs::rename(local_path::trashed_data(&directory.with_file_name(""), volume), directory) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         moved => moved
             .and_then(|()| files::sync_parent(directory))
@@ -181,7 +183,7 @@ fn take_from_trash(path: &str) -> anyhow::Result<()> {
 
 fn list_volumes(root: &str) -> std::io::Result<Vec<String>> {
     let mut entries = fs::read_dir(root)?.collect::<std::io::Result<Vec<_>>>()?;
-    entries.retain(|entry| entry.file_name().to_string_lossy().starts_with("pvc-"));
+    entries.retain(|entry| entry.file_name().to_string_lossy().starts_with(local_path::PREFIX));
     Ok(entries.iter().map(|entry| entry.path().display().to_string()).collect())
 }
 

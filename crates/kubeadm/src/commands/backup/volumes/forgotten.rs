@@ -14,20 +14,18 @@ use api::Reason;
 use api::metav1::ObjectMeta;
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim};
 use client::{Client, ListOptions};
-use component_rules::volume_trash::{self, Entry, FEATURE, RESTORE_FROM};
+use component_rules::local_path;
+use component_rules::volume_trash::{self, Entry, RESTORE_FROM};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::inventory;
-use crate::cluster::addons::LOCAL_PATH_PROVISIONER;
 use crate::cluster::backup::{decode, encode};
 use crate::cluster::extra_args::KEEP_VOLUMES;
 use crate::commands::backup::identity::StoreId;
 use crate::host::Host;
 use crate::host::installation::Installation;
 use crate::os::files;
-
-const PROVISIONER: (&str, &str) = ("pv.kubernetes.io/provisioned-by", LOCAL_PATH_PROVISIONER);
 
 /// A PersistentVolume that the running cluster has and the backup lacks.
 #[derive(Deserialize, Serialize)]
@@ -45,7 +43,7 @@ struct Notes {
     volumes: Vec<Forgotten>,
 }
 
-/// What the restored cluster knows of a forgotten volume.
+/// The restored cluster's objects that concern a forgotten volume.
 struct Observed<'a> {
     volumes: &'a [PersistentVolume],
     /// The UID of the claim with the name that the volume is bound to.
@@ -94,8 +92,8 @@ impl Forgotten {
     pub(in crate::commands::backup) fn describe(&self) -> String {
         let fate = match &self.trash_node {
             Some(node) => format!(
-                "goes to the trash of {node}, which erases it at once if its disk is nearly full. To keep it, \
-                 first set its persistentVolumeReclaimPolicy to Retain"
+                "goes to the trash of {node}, where it expires. To keep it, first set its \
+                 persistentVolumeReclaimPolicy to Retain"
             ),
             None => "stays as a Released PersistentVolume".to_owned(),
         };
@@ -177,8 +175,7 @@ impl Forgotten {
             Disposal::Trash { node } => {
                 client.create(&Entry::new(&self.volume, node, now, expiry).to_config_map()).await?;
                 Some(format!(
-                    "[volumes] {label} goes to the trash of {node}, until {expiry:.0} or until its disk is nearly \
-                 full. {way_back}"
+                    "[volumes] {label} goes to the trash of {node}, until {expiry:.0} at most. {way_back}"
                 ))
             }
             Disposal::Retain => {
@@ -254,18 +251,18 @@ fn directory(volume: &PersistentVolume) -> Option<&Path> {
     inventory::directory(volume.spec.as_ref()?).ok().map(Path::new)
 }
 
-/// The trash expires, so it takes only Corten's own volumes, and none that is to be retained.
+/// The trash expires, so it takes only Corten's own volumes, and none that is to be retained. On a disk
+/// that is nearly full it takes none.
 fn trash_node(volume: &PersistentVolume, nodes: &[Node]) -> Option<String> {
     let spec = volume
         .spec
         .as_ref()
         .filter(|spec| spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete"))?;
-    volume.metadata.annotations.as_ref()?.get(PROVISIONER.0).filter(|name| *name == PROVISIONER.1)?;
+    local_path::directory(volume)?;
     Entry::new(volume, "", Timestamp::MIN, Timestamp::MIN).directory()?;
     let hostname = inventory::only_node(spec)?;
     let node = nodes.iter().find(|node| inventory::hostname(node) == Some(hostname))?;
-    node.status.as_ref()?.declared_features.as_ref()?.iter().find(|feature| *feature == FEATURE)?;
-    node.metadata.name.clone()
+    node.metadata.name.clone().filter(|_| volume_trash::can_keep(node, volume))
 }
 
 /// Zero if the trash is off.
@@ -291,6 +288,8 @@ fn read_notes(host: &Host) -> anyhow::Result<Notes> {
 
 #[cfg(test)]
 mod tests {
+    use component_rules::local_path::{PROVISIONED_BY, PROVISIONER};
+    use component_rules::volume_trash::{MINIMUM_AGE_FEATURE as FEATURE, SHORT};
     use serde_json::json;
 
     use super::*;
@@ -300,7 +299,7 @@ mod tests {
             json!({"matchExpressions": [{"key": inventory::HOSTNAME, "operator": "In", "values": ["one"]}]});
         let object = json!({
             "apiVersion": "v1", "kind": "PersistentVolume",
-            "metadata": {"name": name, "annotations": {PROVISIONER.0: provisioner}},
+            "metadata": {"name": name, "annotations": {PROVISIONED_BY: provisioner}},
             "spec": {
                 "claimRef": {"namespace": "shop", "name": "db", "uid": "1"},
                 "local": {"path": path},
@@ -312,20 +311,22 @@ mod tests {
     }
 
     fn forgotten(name: &str) -> Forgotten {
-        let volume = volume(name, "/srv/pvc-1_shop_db", PROVISIONER.1, "Delete");
+        let volume = volume(name, "/srv/pvc-1_shop_db", PROVISIONER, "Delete");
         Forgotten { store: StoreId(1), volume, trash_node: Some("one".to_owned()) }
     }
 
     #[test]
     fn only_a_volume_that_its_claims_deletion_would_trash_may_go_there() {
         for (case, path, provisioner, policy, feature, is_trashed) in [
-            ("Corten's own", "/srv/pvc-1_shop_db", PROVISIONER.1, "Delete", FEATURE, true),
-            ("retained", "/srv/pvc-1_shop_db", PROVISIONER.1, "Retain", FEATURE, false),
+            ("Corten's own", "/srv/pvc-1_shop_db", PROVISIONER, "Delete", FEATURE, true),
+            ("retained", "/srv/pvc-1_shop_db", PROVISIONER, "Retain", FEATURE, false),
             ("of k3s", "/srv/pvc-1_shop_db", "rancher.io/local-path", "Delete", FEATURE, false),
-            ("another directory", "/srv/data", PROVISIONER.1, "Delete", FEATURE, false),
-            ("an old kubelet", "/srv/pvc-1_shop_db", PROVISIONER.1, "Delete", "Other", false),
+            ("another directory", "/srv/data", PROVISIONER, "Delete", FEATURE, false),
+            ("a full disk", "/full/pvc-1_shop_db", PROVISIONER, "Delete", FEATURE, false),
+            ("an old kubelet", "/srv/pvc-1_shop_db", PROVISIONER, "Delete", "Other", false),
         ] {
-            let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "one"},
+            let node = json!({"apiVersion": "v1", "kind": "Node",
+                "metadata": {"name": "one", "annotations": {SHORT: r#"["/full"]"#}},
                 "status": {"declaredFeatures": [feature]}});
             let nodes = [api::json::from_value(&node).unwrap()];
             assert_eq!(

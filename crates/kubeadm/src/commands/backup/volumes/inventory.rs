@@ -79,6 +79,25 @@ impl Volume {
             && only_node(spec).is_none_or(|node| *node == self.node)
     }
 
+    /// The name of another PersistentVolume whose directory may be this one's, in it or around it.
+    pub(super) async fn sharer(&self, client: &Client) -> anyhow::Result<Option<String>> {
+        let listed = client.list::<PersistentVolume>(&ListOptions::default()).await;
+        Ok(self.sharer_among(&listed.context("cannot list the PersistentVolumes")?.items))
+    }
+
+    fn sharer_among(&self, volumes: &[PersistentVolume]) -> Option<String> {
+        let (own, others): (Vec<_>, Vec<_>) =
+            volumes.iter().partition(|volume| volume.metadata.name.as_ref() == Some(&self.name));
+        let host = own.first().and_then(|volume| only_node(volume.spec.as_ref()?));
+        let overlaps = |spec: &PersistentVolumeSpec| {
+            let path = spec.local.as_ref().map(|source| &source.path);
+            let path = path.or(spec.host_path.as_ref().map(|source| &source.path)).map(Path::new);
+            path.is_some_and(|path| path.starts_with(&self.path) || Path::new(&self.path).starts_with(path))
+                && only_node(spec).zip(host).is_none_or(|(other, host)| other == host)
+        };
+        others.into_iter().find(|other| other.spec.as_ref().is_some_and(overlaps))?.metadata.name.clone()
+    }
+
     /// Whether nothing shows that the missing directory ever existed.
     pub(super) fn is_unused(&self, snapshots: &[Snapshot]) -> bool {
         self.is_created_on_mount
@@ -396,5 +415,27 @@ mod tests {
         assert!(volume.is_unused(&[]) && !volume.is_unused(&saved));
         assert!(!Volume::fixture(State::Missing).is_unused(&[]));
         assert!(!Volume { state: State::NodeDeleted, ..volume }.is_unused(&[]));
+    }
+
+    #[test]
+    fn a_directory_is_shared_only_on_its_own_node() {
+        let object = |name: &str, path: &str, host: &str| -> PersistentVolume {
+            let term = serde_json::json!({"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": [host]}]});
+            let spec = serde_json::json!({"local": {"path": path}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+            serde_json::from_value(serde_json::json!({"metadata": {"name": name}, "spec": spec})).unwrap()
+        };
+        for (path, host, is_shared) in [
+            ("/disk/", "old", true),
+            ("/disk/a", "old", true),
+            ("/disk", "new", false),
+            ("/disk2", "old", false),
+        ] {
+            let volumes = [object("disk", "/disk", "old"), object("other", path, host)];
+            assert_eq!(
+                Volume::fixture(State::Present).sharer_among(&volumes).is_some(),
+                is_shared,
+                "{path} {host}"
+            );
+        }
     }
 }

@@ -24,6 +24,6 @@ pub(super) use restic::check_restic;
 pub use restore::VolumeOptions;
 pub(super) use restore::{list_strays, restore};
 pub(super) use save::{VolumeRun, save};
-pub(super) use selection::{RestorePoint, Selector};
+pub(super) use selection::{RestorePoint, Selector, count_snapshots};
 #[cfg(test)]
 pub(super) use {expiry::Expiry, restic::Snapshot};

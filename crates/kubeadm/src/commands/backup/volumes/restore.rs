@@ -218,15 +218,19 @@ impl Restorer<'_> {
     /// Under its own name, the old copy would count as the volume after a rollback or a move back.
     async fn set_aside(&self, volume: &Volume) {
         let Volume { node, path, .. } = volume;
-        (self.say)(&match task::run(self.client, node, Action::SetAside { path: path.clone() }, Wait::LONG)
-            .await
-        {
+        let renaming = async {
+            if let Some(other) = volume.sharer(self.client).await? {
+                bail!("the volume {other} also uses {path} on {node}, so it was not renamed");
+            }
+            task::run(self.client, node, Action::SetAside { path: path.clone() }, Wait::LONG).await
+        };
+        (self.say)(&match renaming.await {
             Ok(outcome) => {
                 format!("[volumes] {node} keeps the old copy as {}", outcome.found.concat().escape_debug())
             }
             // A mount point cannot be renamed.
             Err(error) => {
-                format!("\t[WARNING Volumes]: {error:#}; rename or empty that copy, which is out of date")
+                format!("\t[WARNING Volumes]: {error:#}. That copy of {} is out of date", volume.label())
             }
         });
     }

@@ -68,12 +68,12 @@ struct Problem {
 /// Volumes that are saved between one run of a Pod's hooks, or without any.
 type Group<'a> = (Option<Pod>, Vec<&'a Volume>);
 
-/// Saves the volumes, then has `rotate` delete old backups, whose snapshots expire. `rotate` hears whether
-/// every volume was saved. Unless the repository opens, nothing is deleted: only older backups may hold its
+/// Saves the volumes, then has `rotate` delete old backups, whose snapshots expire. `rotate` gets the number
+/// of volumes if all were saved. Unless the repository opens, nothing is deleted: only older backups may hold its
 /// password. `skipped` gets the warnings about volumes that backups leave out.
 pub(in crate::commands::backup) async fn save(
     run: &VolumeRun<'_>,
-    rotate: impl AsyncFnOnce(bool) -> anyhow::Result<Vec<String>>,
+    rotate: impl AsyncFnOnce(Option<usize>) -> anyhow::Result<Vec<String>>,
     skipped: &mut Vec<String>,
     console: &Console<'_>,
 ) -> anyhow::Result<()> {
@@ -101,7 +101,7 @@ pub(in crate::commands::backup) async fn save(
             |name: &String| saver.earlier.iter().any(|snapshot| snapshot.tag("volume") == Some(name));
         let is_complete = problems.iter().all(|problem| problem.volume.is_none())
             && !inventory.nested.iter().any(was_saved);
-        let removed = rotate(is_complete).await;
+        let removed = rotate(is_complete.then_some(volumes.len())).await;
         let maintaining =
             saver.expire_and_check(&inventory.names, &problems, removed.as_deref().unwrap_or_default());
         // It gets time of its own, or a slow hook would keep incomplete snapshots from expiring.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::restic::Snapshot;
 use crate::cluster::backup::{NAMESPACE, RESTORE_CONFIG_MAP, decode, encode, metadata, replace};
 use crate::commands::backup::identity::{ClusterId, StoreId};
+use crate::commands::backup::record::Backup;
 
 const KEY: &str = "restore";
 
@@ -54,6 +55,17 @@ impl RestorePoint {
         is_named
             && (snapshot.tag("store").is_none() || revision_in(snapshot, self.store) == Some(self.revision))
     }
+}
+
+/// How many volumes have a snapshot of a backup's own run.
+pub(in crate::commands::backup) fn count_snapshots(snapshots: &[Snapshot], backup: &Backup) -> usize {
+    let point = RestorePoint {
+        name: backup.name.clone(),
+        store: backup.record.store,
+        revision: backup.record.revision,
+    };
+    let own = snapshots.iter().filter(|snapshot| point.owns(snapshot));
+    own.filter_map(|snapshot| snapshot.tag("volume")).collect::<std::collections::BTreeSet<_>>().len()
 }
 
 /// The revision of a snapshot's run, if `store` took it.
@@ -128,6 +140,9 @@ impl<'a> Selector<'a> {
         let mut text = describe(chosen);
         if self.restored.is_some_and(|point| !point.owns(chosen)) && !self.is_of_running_store(chosen) {
             text += ", taken for another backup";
+            if self.store.is_none() {
+                text += ", and used only if the volume still belongs to that claim";
+            }
         }
         if chosen.tag("empty").is_some() {
             text += ", which is empty";

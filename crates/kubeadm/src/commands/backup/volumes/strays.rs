@@ -12,7 +12,6 @@ use futures::{StreamExt as _, stream};
 
 use super::inventory::{self, NODES_ASKED_AT_ONCE};
 use super::task::{self, Action, Wait};
-use crate::cluster::addons::LOCAL_PATH_PROVISIONER;
 use crate::host::node;
 
 const DEFAULT_ROOT: &str = "/var/lib/corten/local-path";
@@ -28,7 +27,7 @@ pub(super) async fn list(client: &Client, say: &dyn Fn(&str)) -> anyhow::Result<
         .filter_map(|spec| Some((inventory::directory(spec).ok()?, inventory::only_node(spec))))
         .collect();
     let roots = known.iter().filter_map(|(path, _)| Some(path.rsplit_once("/pvc-")?.0)).chain([DEFAULT_ROOT]);
-    let own = classes.iter().filter(|class| class.provisioner == LOCAL_PATH_PROVISIONER);
+    let own = classes.iter().filter(|class| class.provisioner == component_rules::local_path::PROVISIONER);
     let roots = roots
         .chain(own.filter_map(|class| Some(class.parameters.as_ref()?.get("path")?.trim_end_matches('/'))));
     let roots: Vec<String> = BTreeSet::from_iter(roots).into_iter().map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! What must hold before a rotation starts or resumes: room on the disks, and an announcement that hosts follow.
+//! The preconditions for starting or resuming a rotation: room on the disks, and an announcement that hosts follow.
 
 use anyhow::{Context as _, ensure};
 use api::types::core::v1::Node;
