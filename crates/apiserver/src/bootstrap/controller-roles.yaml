@@ -84,8 +84,8 @@ local-path-provisioner:
   rules:
     - {verbs: [create, delete], groups: [""], resources: [persistentvolumes, pods]}
     - {verbs: [create, delete, get, patch], groups: [""], resources: [configmaps]}
-    - {verbs: [get], groups: [""], resources: [nodes, persistentvolumes]}
-    - {verbs: [get, patch], groups: [""], resources: [persistentvolumeclaims]}
+    - {verbs: [get], groups: [""], resources: [nodes]}
+    - {verbs: [get, patch], groups: [""], resources: [persistentvolumeclaims, persistentvolumes]}
     - {verbs: [patch], groups: [""], resources: [persistentvolumeclaims/status]}
     - {verbs: [update], groups: [""], resources: [persistentvolumes/finalizers]}
 namespace-controller:
