@@ -1,118 +1,238 @@
-//! Adds what was deleted as a consequence: the contents of a Namespace or a CRD, and what the garbage
-//! collector deleted with an owner. Also adds the deleted claims and volumes that hold a workload's data.
+//! Adds what was deleted as a consequence: the contents of a Namespace or a CRD, and all that [`incident`] ties to
+//! a deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::Reason;
-use api::json::Fields as _;
-use change_history::{Change, ChangeQuery};
-use serde_json::Value;
+use change_history::{Change, ChangeQuery, StateQuery};
 
 use crate::cluster::{Cluster, Error};
-use crate::history::{History, in_namespace, since};
-use crate::kinds;
+use crate::history::{History, Listing, in_namespace, is_unavailable, since};
 use crate::request::ObjectName;
 use crate::timeline::{self, Goal, Intent, Timelines, time_of};
+use crate::{incident, kinds};
 
-const GARBAGE_COLLECTOR: &str = "system:serviceaccount:kube-system:generic-garbage-collector";
-/// A Secret without a copy counts as a dependent if it was collected this soon after an owner's deletion.
-const COLLECTION_SECONDS: i64 = 60;
+pub(crate) type Goals = BTreeMap<ObjectName, Goal>;
 
-type Goals = BTreeMap<ObjectName, Goal>;
+/// The deletions that have been read so far.
+#[derive(Default)]
+struct Deletions {
+    timelines: Timelines,
+    /// The namespaces that were read, and from which revision on. The empty name is the cluster.
+    namespaces: BTreeMap<String, u64>,
+    /// The deletions under a finalizer, whose period was read in the whole cluster.
+    periods: BTreeSet<u64>,
+    containers: BTreeSet<ObjectName>,
+}
 
 /// The goals and their consequences, each object once.
 pub(crate) async fn expand<C: Cluster>(
     history: &mut History<'_, C>,
     selected: Vec<Goal>,
-) -> Result<Vec<Goal>, Error> {
-    let mut goals = Goals::new();
+) -> Result<Goals, Error> {
+    let (mut goals, mut deletions) = (Goals::new(), Deletions::default());
     selected.into_iter().for_each(|goal| add(&mut goals, goal));
-    let containers: Vec<Goal> =
-        goals.values().filter(|goal| goal.is_deletion() && goal.object.has_contents()).cloned().collect();
-    for container in &containers {
-        match contents(history, container).await {
-            Ok(members) => members.into_iter().for_each(|goal| add(&mut goals, goal)),
-            Err(error) if is_unavailable(&error) => {
-                history.gaps.insert(format!("the objects of {} cannot be read: {error}", container.object));
-            }
-            Err(error) => return Err(error),
+    add_pruned(history, &mut goals).await?;
+    loop {
+        let known = goals.values().filter(|goal| goal.is_deletion()).count();
+        deletions.add_contents(history, &mut goals).await?;
+        deletions.read_namespaces(history, &goals).await?;
+        deletions.read_periods(history, &goals).await?;
+        add_consequences(&mut goals, &deletions.timelines);
+        if goals.values().filter(|goal| goal.is_deletion()).count() == known {
+            break;
         }
     }
-    let deleted = goals.values().filter(|goal| goal.is_deletion());
-    let namespaces: BTreeSet<String> = deleted.map(|goal| goal.object.namespace.clone()).collect();
-    for namespace in namespaces {
-        let is_whole =
-            containers.iter().any(|goal| goal.object.is_core("Namespace") && goal.object.name == namespace);
-        if !is_whole {
-            add_dependents(history, &mut goals, &namespace).await?;
-        }
+    // A volume is kept for its last claim, whose deletion may have been read only after the claim became a goal.
+    for goal in goals.values_mut().filter(|goal| goal.is_deletion()) {
+        deletions
+            .timelines
+            .get(&goal.object)
+            .into_iter()
+            .for_each(|changes| timeline::follow_volume(goal, changes));
     }
-    add_claims(history, &mut goals).await?;
-    add_volumes(history, &mut goals).await?;
-    Ok(goals.into_values().collect())
-}
-
-async fn add_claims<C: Cluster>(history: &mut History<'_, C>, goals: &mut Goals) -> Result<(), Error> {
-    let mut workloads: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for goal in goals.values().filter(|goal| kinds::is_workload(&goal.object) && goal.past.is_some()) {
-        let is_omitted = kinds::is_derived(&goal.object, &goal.change, goal.former())
-            || kinds::has_finished(&goal.object, goal.former());
-        if goal.is_named || !is_omitted {
-            workloads.entry(goal.object.namespace.clone()).or_default().push(goal.former().clone());
-        }
-    }
-    for (namespace, states) in workloads {
-        let scope = ChangeQuery { resource: "persistentvolumeclaims".to_owned(), ..in_namespace(&namespace) };
-        let is_mounted =
-            |change: &Change| states.iter().any(|state| kinds::mounts_claim(state, &change.name));
-        let listing = match history.list(since(None, scope, false), is_mounted).await {
-            Err(error) if is_unavailable(&error) => continue,
-            listing => listing?,
-        };
-        for changes in listing.timelines.values() {
-            let goal = if_gone(changes).filter(|goal| goal.former()["spec"].has("volumeName"));
-            goal.into_iter().for_each(|goal| add(goals, goal));
-        }
-    }
-    Ok(())
-}
-
-async fn add_volumes<C: Cluster>(history: &mut History<'_, C>, goals: &mut Goals) -> Result<(), Error> {
-    let claims = goals.values().filter(|goal| goal.object.is_claim() && goal.is_deletion());
-    let names = claims.filter_map(|goal| goal.former()["spec"]["volumeName"].as_str());
-    let volumes: Vec<_> = names.map(|name| ObjectName::new("v1", "PersistentVolume", "", name)).collect();
-    for volume in volumes {
-        let listing = match history.object(&volume, |_| true).await {
-            Err(error) if is_unavailable(&error) => continue,
-            listing => listing?,
-        };
-        let goal = if_gone(listing.timeline()).filter(|goal| goal.past.is_some());
-        let goal = goal.filter(|goal| !kinds::is_derived(&goal.object, &goal.change, goal.former()));
-        goal.into_iter().for_each(|goal| add(goals, goal));
-    }
-    Ok(())
-}
-
-/// Undoes an object's last deletion, if it does not exist now.
-fn if_gone(changes: &[Change]) -> Option<Goal> {
-    let is_gone = changes.last().is_some_and(timeline::is_removal);
-    timeline::deletions(changes).last().filter(|_| is_gone).map(Goal::recreate)
-}
-
-/// The user may not read that history, or the server has none.
-fn is_unavailable(error: &Error) -> bool {
-    [Reason::Forbidden, Reason::NotFound, Reason::BadRequest].into_iter().any(|reason| error.is(reason))
+    Ok(goals)
 }
 
 /// The first goal for an object holds, unless it only leaves the object alone.
-fn add(goals: &mut Goals, goal: Goal) {
+pub(crate) fn add(goals: &mut Goals, goal: Goal) {
     let is_idle = |goal: &Goal| matches!(&goal.intent, Intent::Keep(note) if note.is_empty());
     if goals.get(&goal.object).is_none_or(is_idle) {
         goals.insert(goal.object.clone(), goal);
     }
 }
 
-async fn contents<C: Cluster>(history: &mut History<'_, C>, container: &Goal) -> Result<Vec<Goal>, Error> {
+impl Deletions {
+    async fn add_contents<C: Cluster>(
+        &mut self,
+        history: &mut History<'_, C>,
+        goals: &mut Goals,
+    ) -> Result<(), Error> {
+        let containers = goals.values().filter(|goal| goal.is_deletion() && goal.object.has_contents());
+        let new: Vec<Goal> =
+            containers.filter(|goal| self.containers.insert(goal.object.clone())).cloned().collect();
+        for container in &new {
+            match contents(history, container).await {
+                Ok(members) => members.into_iter().for_each(|goal| add(goals, goal)),
+                Err(error) if is_unavailable(&error) => {
+                    history
+                        .gaps
+                        .insert(format!("the objects of {} cannot be read: {error}", container.object));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads where the deleted objects' dependents are; those of cluster-scoped objects may be anywhere.
+    async fn read_namespaces<C: Cluster>(
+        &mut self,
+        history: &mut History<'_, C>,
+        goals: &Goals,
+    ) -> Result<(), Error> {
+        let mut owners: BTreeMap<&str, Vec<&Goal>> = BTreeMap::new();
+        for goal in goals.values().filter(|goal| goal.is_deletion()) {
+            owners.entry(&goal.object.namespace).or_default().push(goal);
+        }
+        for (namespace, owners) in owners {
+            let start = owners.iter().map(|goal| goal.change.revision).min().unwrap_or_default();
+            if self.namespaces.get(namespace).is_some_and(|read| *read <= start) {
+                continue;
+            }
+            self.namespaces.insert(namespace.to_owned(), start);
+            let time = owners.iter().map(|goal| time_of(&goal.change)).min().flatten();
+            let Some(listing) = self.read(history, since(time, in_namespace(namespace), true)).await? else {
+                continue;
+            };
+            // Other kinds rarely own what a controller would not recreate, so doubt about them is not reported.
+            if owners.iter().any(|goal| kinds::is_custom(&goal.object) || has_finalizer(goal)) {
+                history.check_reach(&listing.page, namespace, time).await;
+                if listing.page.list.forbidden.iter().any(|resource| resource == "secrets") {
+                    let gap =
+                        "you may not list secrets, so those that an operator generated are not restored";
+                    history.gaps.insert(gap.to_owned());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A finalizer's controller may delete in any namespace, as that of an Argo CD Application does.
+    async fn read_periods<C: Cluster>(
+        &mut self,
+        history: &mut History<'_, C>,
+        goals: &Goals,
+    ) -> Result<(), Error> {
+        let held = goals.values().filter(|goal| goal.is_deletion() && has_finalizer(goal));
+        let held: Vec<&Goal> = held.filter(|goal| self.periods.insert(goal.change.revision)).collect();
+        let Some(first) = held.iter().min_by_key(|goal| goal.change.revision) else { return Ok(()) };
+        let end = |goal: &&Goal| {
+            let mut later = self
+                .timelines
+                .get(&goal.object)?
+                .iter()
+                .filter(|change| change.revision >= goal.change.revision);
+            later.find(|change| timeline::is_removal(change)).map(|change| change.revision)
+        };
+        let max_revision =
+            held.iter().map(end).collect::<Option<Vec<u64>>>().and_then(|ends| ends.into_iter().max());
+        let query =
+            since(time_of(&first.change), ChangeQuery { max_revision, ..ChangeQuery::default() }, true);
+        let listing = self.read(history, query).await?;
+        if listing.is_none_or(|listing| {
+            listing.page.list.forbidden.iter().any(|name| name == "persistentvolumeclaims")
+        }) {
+            let object = &first.object;
+            let text =
+                format!("you may not list what the finalizer of {object} has deleted in other namespaces");
+            if incident::is_gitops(&first.change) { &mut history.gaps } else { &mut history.warnings }
+                .insert(text);
+        }
+        Ok(())
+    }
+
+    async fn read<C: Cluster>(
+        &mut self,
+        history: &mut History<'_, C>,
+        query: StateQuery,
+    ) -> Result<Option<Listing>, Error> {
+        let mut listing = match history.list(query, |_| true).await {
+            // The user may read only named objects, or the server has no history of its own.
+            Err(error) if is_unavailable(&error) => return Ok(None),
+            listing => listing?,
+        };
+        for (object, changes) in std::mem::take(&mut listing.timelines) {
+            let timeline = self.timelines.entry(object).or_default();
+            timeline.extend(changes);
+            timeline.sort_by_key(|change| change.revision);
+            timeline.dedup_by_key(|change| change.revision);
+        }
+        Ok(Some(listing))
+    }
+}
+
+/// Adds what an operator or a GitOps controller deleted because its custom resource was updated.
+async fn add_pruned<C: Cluster>(history: &mut History<'_, C>, goals: &mut Goals) -> Result<(), Error> {
+    let is_updated = |goal: &&Goal| goal.change.fields.iter().any(|field| field.path.starts_with("spec"));
+    let updated = goals
+        .values()
+        .filter(|goal| kinds::is_custom(&goal.object) && goal.past.is_some())
+        .filter(is_updated);
+    for parent in updated.cloned().collect::<Vec<_>>() {
+        let namespace = if incident::is_gitops(&parent.change) { "" } else { &parent.object.namespace };
+        let query = since(time_of(&parent.change), in_namespace(namespace), true);
+        let is_pruned = |change: &Change| {
+            !change.by_person
+                && change.before.as_ref().is_some_and(|state| {
+                    incident::is_reaction(&parent.change, parent.former(), change, state)
+                })
+        };
+        let listing = match history.list(query, is_pruned).await {
+            Err(error) if is_unavailable(&error) => continue,
+            listing => listing?,
+        };
+        for goal in
+            listing.timelines.values().filter_map(|changes| timeline::deleted_between(changes, 0, u64::MAX))
+        {
+            add(goals, Goal { cause: Some(parent.object.clone()), ..goal });
+        }
+    }
+    Ok(())
+}
+
+fn has_finalizer(goal: &Goal) -> bool {
+    kinds::foreign_finalizers(goal.former()).next().is_some()
+}
+
+/// Adds the deletions that follow from those of `goals`.
+fn add_consequences(goals: &mut Goals, timelines: &Timelines) {
+    let mut changes: Vec<&Change> = timelines.values().flatten().collect();
+    changes.sort_by_key(|change| change.revision);
+    let mut is_undone = Vec::new();
+    for (change, causes) in changes.iter().zip(incident::causes(&changes)) {
+        let object = ObjectName::of(change);
+        let cause =
+            causes.into_iter().find(|cause| is_undone[*cause]).map(|cause| ObjectName::of(changes[cause]));
+        // Which objects of a Namespace or a CRD come back is decided in `contents`.
+        let cause = cause.filter(|cause| *cause != object && !cause.has_contents());
+        if cause.is_some() {
+            let goal = timeline::deleted_between(&timelines[&object], change.revision, change.revision);
+            goal.into_iter().for_each(|goal| add(goals, goal));
+        }
+        let goal = goals
+            .get_mut(&object)
+            .filter(|goal| goal.is_deletion() && goal.change.revision == change.revision);
+        is_undone.push(goal.is_some());
+        if let Some(goal) = goal {
+            goal.cause = goal.cause.take().or(cause);
+        }
+    }
+}
+
+pub(crate) async fn contents<C: Cluster>(
+    history: &mut History<'_, C>,
+    container: &Goal,
+) -> Result<Vec<Goal>, Error> {
     let (start, name) = (container.change.revision, container.object.name.as_str());
     let own = history.object(&container.object, |_| false).await?;
     let deletions = timeline::undone_deletions(own.timeline(), start);
@@ -152,75 +272,4 @@ async fn contents<C: Cluster>(history: &mut History<'_, C>, container: &Goal) ->
         timeline::deleted_between(changes, *from, *to)
     };
     Ok(listing.timelines.values().filter_map(member).collect())
-}
-
-/// Adds the dependents of the deleted objects in `namespace`; those of cluster-scoped objects may be anywhere.
-async fn add_dependents<C: Cluster>(
-    history: &mut History<'_, C>,
-    goals: &mut Goals,
-    namespace: &str,
-) -> Result<(), Error> {
-    let owners: Vec<&Goal> =
-        goals.values().filter(|goal| goal.is_deletion() && goal.object.namespace == namespace).collect();
-    let time = owners.iter().map(|goal| time_of(&goal.change)).min().flatten();
-    // Other kinds rarely own what a controller would not recreate, so doubt about them is not reported.
-    let has_operator = owners.iter().any(|goal| kinds::is_custom(&goal.object));
-    let may_depend = |change: &Change| {
-        change.before.as_ref().is_none_or(|state| !kinds::owner_references(state).is_empty())
-    };
-    let listing = match history.list(since(time, in_namespace(namespace), true), may_depend).await {
-        // The user may read only named objects, or the server has no history of its own.
-        Err(error) if error.is(Reason::Forbidden) || error.is(Reason::BadRequest) => return Ok(()),
-        listing => listing?,
-    };
-    if has_operator {
-        history.check_reach(&listing.page, namespace, time).await;
-        if listing.page.list.forbidden.iter().any(|resource| resource == "secrets") {
-            history.gaps.insert(
-                "you may not list secrets, so those that an operator generated are not restored".to_owned(),
-            );
-        }
-    }
-    loop {
-        let found = dependents(goals, &listing.timelines);
-        if found.is_empty() {
-            return Ok(());
-        }
-        goals.extend(found.into_iter().map(|goal| (goal.object.clone(), goal)));
-    }
-}
-
-/// The objects without a goal that were deleted after, and owned by, a deleted object that has one.
-fn dependents(goals: &Goals, timelines: &Timelines) -> Vec<Goal> {
-    let owners: BTreeMap<&str, &Goal> = goals
-        .values()
-        .filter(|goal| goal.is_deletion() && goal.past.is_some())
-        .map(|goal| (kinds::uid(goal.former()), goal))
-        .collect();
-    let is_dependent = |goal: &Goal| match &goal.past {
-        Some(state) => kinds::owner_references(state).iter().any(|reference| {
-            owners
-                .get(reference.text("uid"))
-                .is_some_and(|owner| owner.change.revision < goal.change.revision)
-        }),
-        None => {
-            goal.change.user.as_deref() == Some(GARBAGE_COLLECTOR)
-                && owners
-                    .values()
-                    .any(|owner| kinds::is_custom(&owner.object) && follows_soon(&owner.change, &goal.change))
-        }
-    };
-    let candidates = timelines.iter().filter(|(object, _)| !goals.contains_key(*object));
-    let found = candidates.filter_map(|(_, changes)| {
-        let first = timeline::deletions(changes).map(Goal::recreate).find(is_dependent)?;
-        timeline::deleted_between(changes, first.change.revision, first.change.revision)
-    });
-    found.collect()
-}
-
-fn follows_soon(owner: &Change, dependent: &Change) -> bool {
-    let delay = time_of(dependent).zip(time_of(owner)).map(|(to, from)| to.as_second() - from.as_second());
-    (owner.namespace.is_empty() || owner.namespace == dependent.namespace)
-        && owner.revision < dependent.revision
-        && delay.is_some_and(|seconds| seconds <= COLLECTION_SECONDS)
 }

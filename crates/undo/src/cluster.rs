@@ -2,7 +2,7 @@
 
 use api::{Reason, Status};
 use change_history::{ChangePage, StateQuery};
-use client::Target;
+use client::{DeleteOptions, Target};
 use serde_json::Value;
 
 /// The field manager of an undo's writes, by which a later undo recognises them in the history.
@@ -26,6 +26,16 @@ pub trait Cluster {
         object: &Value,
         write: Write,
     ) -> impl Future<Output = Result<Value, Status>>;
+
+    /// The objects of a resource. Without this and [`Self::delete`], an undo swaps no claim and awaits no Pod.
+    fn list(&self, _target: &Target) -> impl Future<Output = Result<Vec<Value>, Status>> {
+        async { Err(Status::new(Reason::MethodNotAllowed, "this client cannot list objects")) }
+    }
+
+    /// Deletes the object that `target` names.
+    fn delete(&self, _target: &Target, _options: &DeleteOptions) -> impl Future<Output = Result<(), Status>> {
+        async { Err(Status::new(Reason::MethodNotAllowed, "this client cannot delete objects")) }
+    }
 
     /// The field manager of the writes.
     fn field_manager(&self) -> &str;
@@ -59,6 +69,9 @@ pub struct Write {
     /// Everything but the store.
     pub is_dry_run: bool,
 }
+
+pub(crate) const CREATE: Write = Write { is_create: true, is_dry_run: false };
+pub(crate) const UPDATE: Write = Write { is_create: false, is_dry_run: false };
 
 /// Why there is no plan.
 #[derive(Debug, thiserror::Error)]
@@ -100,4 +113,25 @@ pub(crate) fn core_target(resource: &str, namespace: &str, name: &str) -> Target
         name: name.to_owned(),
         ..Target::default()
     }
+}
+
+/// An object of the group `apps`.
+pub(crate) fn apps_target(resource: &str, namespace: &str, name: &str) -> Target {
+    Target { group: "apps".to_owned(), ..core_target(resource, namespace, name) }
+}
+
+/// The objects of a resource; `None` if the user or the client cannot list them.
+pub(crate) async fn list(cluster: &impl Cluster, target: &Target) -> Result<Option<Vec<Value>>, Status> {
+    match cluster.list(target).await {
+        Err(status) if matches!(status.reason, Reason::Forbidden | Reason::MethodNotAllowed) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Options that delete exactly this state of an object.
+pub(crate) fn if_unchanged(object: &Value) -> DeleteOptions {
+    let [uid, resource_version] =
+        ["uid", "resourceVersion"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
+    let preconditions = api::metav1::Preconditions { uid, resource_version };
+    DeleteOptions { preconditions: Some(preconditions), ..DeleteOptions::default() }
 }

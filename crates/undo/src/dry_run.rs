@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, Write, core_target, find};
 use crate::history::History;
-use crate::step::{Action, Step};
+use crate::request::ObjectName;
+use crate::step::{Action, Reservation, Step};
 use crate::{kinds, ownership};
 
 /// Fills in what the user reviews, and marks the steps that cannot succeed as lost.
@@ -27,11 +28,17 @@ pub(crate) async fn check<C: Cluster>(history: &History<'_, C>, steps: &mut [Ste
             continue;
         }
         let created: Vec<&&Step> = needed.iter().filter(|need| need.action == Action::Create).collect();
-        if step.awaits_data && created.iter().any(|need| need.object.is_core("PersistentVolume")) {
+        if step.replaces() || step.is_stopped {
+            // The live object is in the way; `swap` has checked all else.
+        } else if step.awaits_data && created.iter().any(|need| need.object.is_core("PersistentVolume")) {
             step.add_note("this is checked once the volume is restored");
         } else if created.iter().any(|need| need.object.has_contents()) {
             if step.awaits_data {
-                locate_data(history.cluster, step).await;
+                match locate_data(history.cluster, &step.object, &step.former).await {
+                    Some(Ok(())) => {}
+                    Some(Err(why)) => give_up_data(step, &why),
+                    None => step.add_note("this is checked when the claim is created"),
+                }
             }
         } else if history.resource(&step.object).is_some_and(|resource| resource.is_served) {
             try_write(history.cluster, step, is_alone).await;
@@ -135,12 +142,18 @@ async fn try_write(cluster: &impl Cluster, step: &mut Step, is_alone: bool) {
         }
         // An earlier step may bring what is missing, such as a ServiceAccount or a webhook's Pods.
         Err(status) if !is_alone && !is_final(&status) => {
-            step.add_note(&format!("the dry run failed: {}", status.message))
+            step.is_doubtful = true;
+            step.add_note(&format!("the dry run failed: {}", status.message));
         }
         Err(status) if status.reason == Reason::Invalid && step.replaced_in.is_some() => {
             let (command, revision) = (step.object.undo_command(), step.replaced_in.unwrap_or_default());
-            let advice = format!("delete the new object, and run: {command} --revision {revision}");
-            step.lose(format!("{}; {advice}", status.message));
+            let advice = format!(
+                "; delete the new object with --cascade=orphan, and run: {command} --revision {revision}"
+            );
+            // Their deletion would take data with it.
+            let is_precious =
+                step.object.holds_data() || step.object.has_contents() || kinds::is_custom(&step.object);
+            step.lose(format!("{}{}", status.message, if is_precious { "" } else { &advice }));
         }
         Err(status) => {
             step.lose(status.message.clone());
@@ -159,21 +172,23 @@ fn is_final(status: &Status) -> bool {
         || status.reason == Reason::Forbidden && status.message.contains("\" cannot ")
 }
 
-/// No dry run is possible in a namespace that is gone, so this asks what the API server would.
-async fn locate_data(cluster: &impl Cluster, step: &mut Step) {
-    let name = step.former["spec"].text("volumeName").to_owned();
-    let volume = find(cluster, &core_target("persistentvolumes", "", &name)).await;
+/// Whether a deleted claim's data is kept, and why not; `None` if that cannot be read. No dry run is possible in
+/// a namespace that is gone, so this asks what the API server would.
+pub(crate) async fn locate_data(
+    cluster: &impl Cluster,
+    object: &ObjectName,
+    former: &Value,
+) -> Option<Result<(), String>> {
+    let name = kinds::volume_of(former).to_owned();
+    let volume = find(cluster, &core_target("persistentvolumes", "", &name)).await.ok()?;
     let entry = core_target("configmaps", volume_trash::NAMESPACE, &volume_trash::entry_name(&name));
-    let (Ok(volume), Ok(entry)) = (volume, find(cluster, &entry).await) else {
-        step.add_note("this is checked when the claim is created");
-        return;
-    };
+    let entry = find(cluster, &entry).await.ok()?;
     let volume: Option<PersistentVolume> = volume.and_then(|value| serde_json::from_value(value).ok());
     let entry: Option<ConfigMap> = entry.and_then(|value| serde_json::from_value(value).ok());
     let claim = FormerClaim {
-        namespace: &step.object.namespace,
-        name: &step.object.name,
-        uid: kinds::uid(&step.former),
+        namespace: &object.namespace,
+        name: &object.name,
+        uid: kinds::uid(former),
         volume: &name,
     };
     let located = volume_trash::locate(&claim, volume.as_ref(), entry.as_ref());
@@ -187,13 +202,12 @@ async fn locate_data(cluster: &impl Cluster, step: &mut Step) {
         Ok(None) => None,
         Err(why) => Some(why),
     };
-    if let Some(why) = problem {
-        give_up_data(step, &why);
-    }
+    Some(problem.map_or(Ok(()), Err))
 }
 
 fn give_up_data(step: &mut Step, why: &str) {
     step.desired = kinds::empty_claim(&step.former);
+    step.reservation = Reservation::None;
     (step.awaits_data, step.incomplete) = (false, true);
     step.note = format!("it gets an EMPTY volume, because its data cannot be brought back: {why}");
 }

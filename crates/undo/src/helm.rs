@@ -31,7 +31,7 @@ pub(crate) async fn uninstalled<C: Cluster>(
     let mark = uninstall_mark(&records).ok_or_else(|| {
         Error::Request(format!(
             "no uninstallation of the Helm release {release:?} is retained in the namespace {namespace:?}; \
-             helm rollback undoes an upgrade, and kubectl undo namespace/{namespace} a deleted namespace"
+             kubectl undo all --to WHEN undoes an upgrade, and kubectl undo namespace/{namespace} a deleted namespace"
         ))
     })?;
     let marked = &records[&ObjectName::of(mark)];

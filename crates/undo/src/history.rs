@@ -1,6 +1,7 @@
 //! Reads timelines from the change history, and notes where it is incomplete.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use api::json::Fields as _;
 use change_history::{
@@ -11,7 +12,8 @@ use jiff::Timestamp;
 use crate::cluster::{Cluster, Error, Resource, core_target};
 use crate::kinds;
 use crate::request::{Moment, ObjectName};
-use crate::timeline::{Timelines, time_of};
+use crate::timeline::{Goal, Timelines, time_of};
+use crate::usage::Users;
 
 const PAGE: u64 = 500;
 const MAX_BYTES: usize = 256 << 20;
@@ -35,6 +37,11 @@ pub(crate) struct History<'a, C> {
     pub(crate) gaps: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
     pub(crate) secrets: SecretRetention,
+    /// The server is recent enough to restore a claim's data.
+    pub(crate) restores_data: bool,
+    /// Earlier deletions of the named objects, which the changes that are undone may hide.
+    pub(crate) hidden: Vec<Goal>,
+    users: BTreeMap<String, Arc<Users>>,
 }
 
 /// The answer to a query.
@@ -56,7 +63,16 @@ impl<'a, C: Cluster> History<'a, C> {
     pub(crate) async fn open(cluster: &'a C) -> Result<Self, Error> {
         let resources = cluster.resources().await?;
         let (gaps, warnings) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self { cluster, resources, gaps, warnings, secrets: SecretRetention::default() })
+        let (secrets, hidden, users) = (SecretRetention::default(), Vec::new(), BTreeMap::new());
+        Ok(Self { cluster, resources, gaps, warnings, secrets, restores_data: false, hidden, users })
+    }
+
+    /// The live Pods and workloads of a namespace, which are read once.
+    pub(crate) async fn users(&mut self, namespace: &str) -> Result<Arc<Users>, Error> {
+        if !self.users.contains_key(namespace) {
+            self.users.insert(namespace.to_owned(), Arc::new(Users::read(self.cluster, namespace).await?));
+        }
+        Ok(Arc::clone(&self.users[namespace]))
     }
 
     pub(crate) fn resource(&self, object: &ObjectName) -> Option<&Resource> {
@@ -140,7 +156,7 @@ impl<'a, C: Cluster> History<'a, C> {
                 )));
             }
             if let Some(retention) = &listing.page.retention {
-                self.secrets = retention.secrets;
+                (self.secrets, self.restores_data) = (retention.secrets, true);
             }
             query.changes.max_revision = listing.page.list.next;
             if listing.page.list.next.is_none() || is_enough(listing.timeline()) {
@@ -234,4 +250,11 @@ pub(crate) fn since(time: Option<Timestamp>, scope: ChangeQuery, deletions: bool
 /// Selects all resources in a namespace, or in the cluster.
 pub(crate) fn in_namespace(namespace: &str) -> ChangeQuery {
     ChangeQuery { namespace: namespace.to_owned(), ..ChangeQuery::default() }
+}
+
+/// The user may not read that history, or the server has none.
+pub(crate) fn is_unavailable(error: &Error) -> bool {
+    [api::Reason::Forbidden, api::Reason::NotFound, api::Reason::BadRequest]
+        .into_iter()
+        .any(|reason| error.is(reason))
 }

@@ -2,12 +2,11 @@
 
 use api::json::Fields as _;
 use change_history::{Change, is_regenerated, recreated, reverted, without_allocations};
-use component_rules::volume_trash;
+use component_rules::{local_path, undo_keys, volume_trash};
 use serde_json::Value;
 
 use crate::request::ObjectName;
 
-const LOCAL_PATH_PROVISIONER: &str = "corten.dev/local-path";
 const HELM_RECORD_PREFIX: &str = "sh.helm.release.v1.";
 
 pub(crate) fn is_terminating(object: &Value) -> bool {
@@ -16,6 +15,39 @@ pub(crate) fn is_terminating(object: &Value) -> bool {
 
 pub(crate) fn uid(object: &Value) -> &str {
     object["metadata"].text("uid")
+}
+
+pub(crate) fn name(object: &Value) -> &str {
+    object["metadata"].text("name")
+}
+
+pub(crate) fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
+    object["metadata"]["annotations"][key].as_str()
+}
+
+/// The name of a claim's PersistentVolume; empty if it has none.
+pub(crate) fn volume_of(claim: &Value) -> &str {
+    claim["spec"].text("volumeName")
+}
+
+/// The finalizers that belong to no controller of Kubernetes or of a CSI driver.
+pub(crate) fn foreign_finalizers(object: &Value) -> impl Iterator<Item = &str> {
+    let is_built_in = |name: &str| {
+        let domain = name.split('/').next().unwrap_or_default();
+        ["orphan", "foregroundDeletion", "kubernetes", "external-attacher"].contains(&domain)
+            || domain.ends_with("kubernetes.io")
+            || domain == "customresourcecleanup.apiextensions.k8s.io"
+    };
+    object["metadata"]
+        .list("finalizers")
+        .iter()
+        .filter_map(Value::as_str)
+        .filter(move |name| !is_built_in(name))
+}
+
+/// Whether a Pod's author chose its Node. A binding has no field manager.
+pub(crate) fn is_pinned(pod: &Value) -> bool {
+    pod["metadata"].list("managedFields").iter().any(|entry| entry["fieldsV1"]["f:spec"].has("f:nodeName"))
 }
 
 pub(crate) fn owner_references(object: &Value) -> &[Value] {
@@ -62,14 +94,18 @@ pub(crate) fn is_derived(object: &ObjectName, change: &Change, state: &Value) ->
             && annotations.is_null()
     };
     let is_derived = match object.group_kind() {
-        ("", "ConfigMap") => object.name == "kube-root-ca.crt" || labels.has(volume_trash::LABEL),
+        ("", "ConfigMap") => {
+            object.name == "kube-root-ca.crt"
+                || labels.has(volume_trash::LABEL)
+                || labels.has(undo_keys::RESERVATION_LABEL)
+        }
         ("", "ServiceAccount") => object.name == "default" && !state.is_null() && is_plain(),
         ("", "Endpoints") => labels.has("endpoints.kubernetes.io/managed-by"),
         ("", "Pod") => annotations.has("kubernetes.io/config.mirror"),
         ("", "PersistentVolume") => {
-            let provisioner = annotations.text("pv.kubernetes.io/provisioned-by");
+            let provisioner = annotations.text(local_path::PROVISIONED_BY);
             // The directory of a local volume survives if a user deletes the volume before its claim.
-            let has_data = provisioner == LOCAL_PATH_PROVISIONER && !change.is_by_cluster();
+            let has_data = provisioner == local_path::PROVISIONER && !change.is_by_cluster();
             !provisioner.is_empty() && state["spec"]["persistentVolumeReclaimPolicy"] == "Delete" && !has_data
         }
         _ => false,
@@ -81,29 +117,13 @@ pub(crate) fn is_derived(object: &ObjectName, change: &Change, state: &Value) ->
 }
 
 /// A claim is if it belongs to an ephemeral volume. A StatefulSet also hands claims to the Pods that it removes.
-fn is_made_for_pod(object: &ObjectName, owner: &Value) -> bool {
+pub(crate) fn is_made_for_pod(object: &ObjectName, owner: &Value) -> bool {
     let is_ephemeral = object.name.starts_with(&format!("{}-", owner.text("name")));
     owner["apiVersion"] == "v1" && owner["kind"] == "Pod" && (!object.is_claim() || is_ephemeral)
 }
 
 pub(crate) fn is_workload(object: &ObjectName) -> bool {
     matches!(object.group_kind(), ("", "Pod" | "ReplicationController") | ("apps" | "batch", _))
-}
-
-/// Whether the Pods of a workload in `state` mount the claim, by name or from a StatefulSet's template.
-pub(crate) fn mounts_claim(state: &Value, claim: &str) -> bool {
-    let spec = &state["spec"];
-    let pods = [spec, &spec["template"]["spec"], &spec["jobTemplate"]["spec"]["template"]["spec"]];
-    let mut volumes = pods.into_iter().flat_map(|pod| pod.list("volumes"));
-    let first = spec["ordinals"]["start"].as_u64().unwrap_or(0);
-    let ordinals = first..first.saturating_add(spec["replicas"].as_u64().unwrap_or(1));
-    let is_from = |template: &Value| {
-        let prefix = format!("{}-{}-", template["metadata"].text("name"), state["metadata"].text("name"));
-        let ordinal = claim.strip_prefix(&prefix).and_then(|ordinal| ordinal.parse().ok());
-        ordinal.is_some_and(|ordinal| ordinals.contains(&ordinal))
-    };
-    volumes.any(|volume| volume["persistentVolumeClaim"]["claimName"] == claim)
-        || spec.list("volumeClaimTemplates").iter().any(is_from)
 }
 
 /// The Helm release of which the object records one revision.
@@ -122,11 +142,34 @@ pub(crate) fn is_token(state: &Value) -> bool {
 pub(crate) fn replacement(past: &Value) -> Value {
     let mut object = recreated(past);
     remove(&mut object, "/metadata", "ownerReferences");
+    remove(&mut object, "/metadata/annotations", undo_keys::SWAPPED_OUT);
+    if past["kind"] == "Pod" && is_pinned(past) {
+        object["spec"]["nodeName"] = past["spec"]["nodeName"].clone();
+    }
     if is_token(past) {
         remove(&mut object, "", "data");
         remove(&mut object, "/metadata/annotations", "kubernetes.io/service-account.uid");
     }
     object
+}
+
+/// The finalizers of a deleted object that came with its manifest. A controller adds its own again.
+pub(crate) fn authored_finalizers(past: &Value) -> Vec<&str> {
+    let is_author = |entry: &Value| {
+        let manager = entry.text("manager");
+        manager.starts_with("kubectl")
+            || manager == "helm"
+            || entry
+                .entries("fieldsV1")
+                .any(|(field, _)| !matches!(field.as_str(), "f:metadata" | "f:status"))
+    };
+    let is_authored = |name: &&str| {
+        let mut entries = past["metadata"].list("managedFields").iter().filter(|entry| is_author(entry));
+        entries.any(|entry| {
+            entry["fieldsV1"]["f:metadata"]["f:finalizers"].has(&format!("v:{}", Value::from(*name)))
+        })
+    };
+    foreign_finalizers(past).filter(is_authored).collect()
 }
 
 /// A claim that gets a new, empty volume.
@@ -141,6 +184,9 @@ pub(crate) fn restored(object: &ObjectName, live: &Value, past: &Value) -> Value
     if uid(live) == uid(past) && !object.is_claim() && !object.is_core("PersistentVolume") {
         return change_history::restored(live, past);
     }
+    if object.is_core("Node") {
+        return relabelled_node(live, past);
+    }
     // What both sides lack stays as it is: addresses, bindings, selectors and nodes.
     let [past, current] = [past, live].map(|state| match object.group_kind() {
         ("", "Service") => without_allocations(replacement(state)),
@@ -153,6 +199,32 @@ pub(crate) fn restored(object: &ObjectName, live: &Value, past: &Value) -> Value
         _ => replacement(state),
     });
     reverted(live, &past, &current)
+}
+
+/// A Node that has registered again gets back what people had added. The rest describes its host as it is now.
+fn relabelled_node(live: &Value, past: &Value) -> Value {
+    let mut node = live.clone();
+    let is_reported = |key: &str| {
+        let domain = key.split_once('/').map_or("", |(domain, _)| domain);
+        domain == "corten.dev" || domain.ends_with("kubernetes.io") && domain != "node-role.kubernetes.io"
+    };
+    for map in ["labels", "annotations"] {
+        let is_added = |key: &str| !live["metadata"][map].has(key) && (map == "labels" || !is_reported(key));
+        for (key, value) in past["metadata"].entries(map).filter(|(key, _)| is_added(key)) {
+            node["metadata"][map][key] = value.clone();
+        }
+    }
+    let mut taints = live["spec"].list("taints").to_vec();
+    for taint in past["spec"].list("taints").iter().filter(|taint| !is_reported(taint.text("key"))) {
+        if !taints.iter().any(|other| other["key"] == taint["key"] && other["effect"] == taint["effect"]) {
+            taints.push(taint.clone());
+            node["spec"]["taints"] = taints.clone().into();
+        }
+    }
+    if past["spec"].flag("unschedulable") {
+        node["spec"]["unschedulable"] = true.into();
+    }
+    node
 }
 
 /// Whether two states differ in more than status and bookkeeping.

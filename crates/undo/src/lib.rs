@@ -1,10 +1,13 @@
-//! Undoes a change or a whole incident with ordinary creates and updates, and never deletes.
+//! Undoes a change or a whole incident with ordinary requests, and loses no data on the way.
 //!
-//! [`plan`] turns a [`Request`] into a [`Plan`], and [`apply`] performs that plan. Nothing is stored in between:
-//! a plan follows from the history and the live objects, so planning again resumes an interrupted undo.
+//! [`plan`] turns a [`Request`] into a [`Plan`], and [`apply`] performs that plan. A plan follows from the history
+//! and the live objects, so planning again resumes an interrupted undo.
 //!
-//! The decisions are pure, in `timeline`, `kinds`, `step`, `order` and `ownership`. The other modules read and
-//! write through a [`Cluster`], and know nothing of transports or terminals.
+//! **Invariant.** Every claim, volume and Secret that exists before an undo exists after it, or its data is in the
+//! trash. `owners` and `consequences` keep controllers from removing one; `swap` alone deletes a claim.
+//!
+//! The decisions in `timeline`, `incident`, `kinds`, `step`, `order` and `ownership` are pure. The other modules
+//! read and write through a [`Cluster`], and know nothing of transports or terminals.
 //!
 //! ```
 //! let request = r#"{"objects": [{"kind": "Namespace", "name": "shop"}]}"#;
@@ -14,26 +17,40 @@
 
 mod cascade;
 mod cluster;
+mod consequences;
+mod coupling;
+mod data;
 mod dry_run;
 mod executor;
 mod helm;
 mod history;
+mod incident;
 mod kinds;
 mod managers;
 mod order;
+mod owners;
 mod ownership;
 mod planner;
+mod readiness;
+mod report;
 mod request;
+mod reservation;
 mod select;
 mod step;
+mod stop;
+mod swap;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod usage;
 mod versions;
+mod volumes;
 
 pub use cluster::{Cluster, Error, FIELD_MANAGER, Resource, Write};
-pub use executor::{Outcome, Report, StepResult, apply};
-pub use planner::{Plan, plan};
+pub use executor::apply;
+pub use incident::{Incident, incidents};
+pub use planner::{Options, Plan, plan, plan_with};
+pub use report::{Outcome, Report, StepResult};
 pub use request::{Moment, ObjectName, Request};
 pub use step::{Action, Step};
 pub use timeline::attribution;

@@ -27,7 +27,8 @@ pub(crate) fn warnings(steps: &[Step]) -> Vec<String> {
         let manager = manager.or_else(|| {
             let (namespace, name) = helm::release_of(state).filter(|release| !restored_releases.contains(release))?;
             let advice = if step.live.is_some() {
-                format!("whose next upgrade reverts this; helm -n {namespace} rollback {name} undoes a whole upgrade")
+                // `helm rollback` deletes the claims that an upgrade added, and creates empty ones for those it removed.
+"whose next upgrade reverts this; correct its chart or its values too".to_owned()
             } else {
                 format!("and if that was uninstalled, kubectl -n {namespace} undo --release {name} restores all of it")
             };

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use api::json::Fields as _;
 
-use crate::kinds;
 use crate::request::ObjectName;
-use crate::step::{Action, Step};
+use crate::step::Step;
+use crate::{kinds, usage};
 
 /// Longer chains of owners, and cycles, are completed by adoption.
 const MAX_OWNER_DEPTH: usize = 8;
@@ -61,7 +61,7 @@ pub(crate) fn arrange(steps: &mut [Step]) {
     });
     let positions: BTreeMap<ObjectName, usize> =
         steps.iter().enumerate().map(|(index, step)| (step.object.clone(), index)).collect();
-    let creates: Vec<bool> = steps.iter().map(|step| step.action == Action::Create).collect();
+    let creates: Vec<bool> = steps.iter().map(Step::creates).collect();
     let mut earlier_dependents = Vec::new();
     for (index, step) in steps.iter_mut().enumerate() {
         step.needs = prerequisites(step, &positions);
@@ -70,6 +70,12 @@ pub(crate) fn arrange(steps: &mut [Step]) {
             earlier_dependents
                 .extend(owner.step.filter(|position| *position > index).map(|position| (position, index)));
         }
+        // The controller that deleted it would generate it anew as soon as the cause is back.
+        let is_data = step.object.is_claim() || step.object.is_core("Secret");
+        let cause =
+            step.cause.as_ref().filter(|cause| is_data && !cause.holds_data() && !cause.has_contents());
+        earlier_dependents
+            .extend(cause.and_then(|cause| positions.get(cause)).map(|position| (*position, index)));
     }
     for (owner, dependent) in earlier_dependents {
         steps[owner].needs.push(dependent);
@@ -90,7 +96,7 @@ fn prerequisites(step: &Step, positions: &BTreeMap<ObjectName, usize>) -> Vec<us
     } else if kinds::is_workload(object) {
         // A StatefulSet would create an empty claim in place of a missing one.
         let claims = positions.range(claim("")..=claim("~"));
-        let mounted = claims.filter(|(claim, _)| kinds::mounts_claim(&step.former, &claim.name));
+        let mounted = claims.filter(|(claim, _)| usage::mounts_claim(&step.former, &claim.name));
         needs.extend(mounted.map(|(_, index)| *index));
     }
     needs.extend(names.iter().filter_map(|name| positions.get(name).copied()));

@@ -1,22 +1,22 @@
 //! Makes a plan: selects the goals, reads the live objects, and lets the pure modules decide.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::Reason;
-use api::json::Fields as _;
 use change_history::Change;
-use client::Target;
+use component_rules::local_path;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Error, FIELD_MANAGER, find};
 use crate::history::History;
-use crate::request::{ObjectName, Request};
+use crate::request::Request;
 use crate::select::select;
-use crate::step::{self, Action, Observed, Owner, Step};
+use crate::step::{self, Action, Observed, Step};
 use crate::timeline::{self, Goal, Intent};
-use crate::{dry_run, kinds, managers, order, ownership, versions};
+use crate::{
+    consequences, coupling, dry_run, kinds, managers, order, owners, ownership, readiness, swap, versions,
+};
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
@@ -43,21 +43,54 @@ impl Plan {
     }
 }
 
+/// How an undo is planned.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// How long to wait for deletions that are still in progress.
+    pub timeout: Duration,
+    /// Also plan the writes that make a controller remove data, and a swap without all its claims and Secrets.
+    pub force: bool,
+}
+
+impl Options {
+    /// Refuses all that may do harm.
+    #[must_use]
+    pub const fn new(timeout: Duration) -> Self {
+        Self { timeout, force: false }
+    }
+}
+
 /// Plans an undo without changing anything. It waits up to `timeout` for deletions that are still in progress.
 ///
 /// # Errors
 /// The request is invalid, the history cannot be read, or a Namespace or CRD stays in termination.
 pub async fn plan(cluster: &impl Cluster, request: &Request, timeout: Duration) -> Result<Plan, Error> {
-    let mut plan = plan_now(cluster, request).await?;
+    plan_with(cluster, request, Options::new(timeout)).await
+}
+
+/// As [`plan`].
+///
+/// # Errors
+/// Those of [`plan`].
+pub async fn plan_with(cluster: &impl Cluster, request: &Request, options: Options) -> Result<Plan, Error> {
+    let Options { timeout, force } = options;
+    let mut plan = Box::pin(plan_now(cluster, request, force)).await?;
     let pending: Vec<&Step> = plan.steps.iter().filter(|step| is_held_up(step)).collect();
     if let Some(first) = pending.first() {
         cluster.notify(&format!("Waiting until the deletion of {} is complete", first.object));
+        plan.steps.iter().filter_map(endangered_volume).for_each(|volume| {
+            cluster.notify(&format!(
+                "The volume {volume} has no trash, and may be deleted meanwhile. To keep it, run now: kubectl patch pv \
+                 {volume} -p '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\"}}}}'"
+            ));
+        });
         // After a timeout, the next plan names what is left.
         if let Ok(Err(error)) = tokio::time::timeout(timeout, await_removal(cluster, &pending)).await {
             return Err(error);
         }
         // More objects were deleted meanwhile.
-        plan = plan_now(cluster, request).await?;
+        plan = Box::pin(plan_now(cluster, request, force)).await?;
     }
     match plan.steps.iter().find(|step| is_held_up(step) && step.object.has_contents()) {
         Some(step) => Err(Error::Request(format!("{}: {}", step.object, step.note))),
@@ -69,6 +102,14 @@ fn is_held_up(step: &Step) -> bool {
     step.action == Action::Lost && step.live.as_ref().is_some_and(kinds::is_terminating)
 }
 
+/// The volume of a terminating claim, unless it is a local-path volume.
+fn endangered_volume(step: &Step) -> Option<&str> {
+    let claim = step.live.as_ref().filter(|live| step.object.is_claim() && kinds::is_terminating(live))?;
+    let provisioner = kinds::annotation(claim, "volume.kubernetes.io/storage-provisioner")?;
+    Some(kinds::volume_of(claim))
+        .filter(|volume| !volume.is_empty() && provisioner != local_path::PROVISIONER)
+}
+
 async fn await_removal(cluster: &impl Cluster, steps: &[&Step]) -> Result<(), Error> {
     for step in steps {
         while find(cluster, &step.target).await?.as_ref().is_some_and(kinds::is_terminating) {
@@ -78,21 +119,19 @@ async fn await_removal(cluster: &impl Cluster, steps: &[&Step]) -> Result<(), Er
     Ok(())
 }
 
-async fn plan_now<C: Cluster>(cluster: &C, request: &Request) -> Result<Plan, Error> {
+async fn plan_now<C: Cluster>(cluster: &C, request: &Request, force: bool) -> Result<Plan, Error> {
     let mut history = History::open(cluster).await?;
     let (description, mut goals) = Box::pin(select(&mut history, request)).await?;
     let selected = goals.len();
     goals.retain(|goal| goal.is_named || !kinds::is_derived(&goal.object, &goal.change, goal.former()));
     let omitted = selected - goals.len();
     versions::use_served(&history, &mut goals).await;
-    let (mut steps, mut deleted) = (Vec::new(), BTreeSet::new());
+    let mut steps = Vec::new();
     for goal in goals {
         steps.extend(observe(&mut history, &goal).await?);
-        if goal.is_deletion() {
-            deleted.insert(goal.object);
-        }
     }
-    find_owners(&history, &mut steps, &deleted).await?;
+    Box::pin(swap::prepare(&mut history, &mut steps)).await?;
+    owners::find_owners(&history, &mut steps).await?;
     order::arrange(&mut steps);
     for step in steps.iter_mut().filter(|step| step.action == Action::Unchanged) {
         if is_unfinished(step, cluster.field_manager()) {
@@ -100,7 +139,10 @@ async fn plan_now<C: Cluster>(cluster: &C, request: &Request) -> Result<Plan, Er
             step.add_note("restore its owners and field managers");
         }
     }
+    Box::pin(consequences::check(&mut history, &mut steps, force)).await?;
     dry_run::check(&history, &mut steps).await;
+    coupling::check(&mut history, &mut steps, force).await?;
+    readiness::plan(&mut history, &mut steps).await?;
     let warnings = history.warnings.into_iter().chain(managers::warnings(&steps)).collect();
     Ok(Plan { description, steps, omitted, warnings, gaps: history.gaps.into_iter().collect() })
 }
@@ -133,66 +175,6 @@ async fn observe<C: Cluster>(history: &mut History<'_, C>, goal: &Goal) -> Resul
     observed.was_undone =
         timeline::was_undone(history.object(&goal.object, is_enough).await?.timeline(), revision);
     Ok(step::decide(goal, observed))
-}
-
-/// Looks up the former owners of the deleted objects by name, since a restored owner has a new UID.
-async fn find_owners<C: Cluster>(
-    history: &History<'_, C>,
-    steps: &mut [Step],
-    deleted: &BTreeSet<ObjectName>,
-) -> Result<(), Error> {
-    let creates = steps.iter().filter(|step| step.action == Action::Create);
-    let created: BTreeSet<ObjectName> = creates.map(|step| step.object.clone()).collect();
-    let mut uids: BTreeMap<ObjectName, Value> = BTreeMap::new();
-    for step in steps {
-        let is_kept = matches!(step.action, Action::Skip | Action::Lost);
-        if is_kept || step.action != Action::Create && !deleted.contains(&step.object) {
-            continue;
-        }
-        let references = kinds::owner_references(&step.former).to_vec();
-        for mut reference in references {
-            let [api_version, kind, name] = ["apiVersion", "kind", "name"].map(|field| reference.text(field));
-            let mut object = ObjectName::new(api_version, kind, &step.object.namespace, name);
-            if history.resource(&object).is_some_and(|resource| !resource.namespaced) {
-                object.namespace.clear();
-            }
-            if !created.contains(&object) && !uids.contains_key(&object) {
-                uids.insert(object.clone(), live_uid(history, &object, &reference).await?);
-            }
-            reference["uid"] = uids.get(&object).cloned().unwrap_or_default();
-            if reference.has("uid") || created.contains(&object) {
-                step.owners.push(Owner { object, reference, step: None });
-            } else if step.action == Action::Create {
-                step.add_note(&format!("without a reference to its owner {object}, which is gone"));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Null if the owner is gone. The former UID stays if the user may not read the owner.
-async fn live_uid<C: Cluster>(
-    history: &History<'_, C>,
-    owner: &ObjectName,
-    reference: &Value,
-) -> Result<Value, Error> {
-    let Some(resource) = history.resource(owner).filter(|resource| resource.is_served) else {
-        return Ok(Value::Null);
-    };
-    let target = Target {
-        group: resource.group.clone(),
-        version: resource.version.clone(),
-        resource: resource.plural.clone(),
-        namespace: owner.namespace.clone(),
-        name: owner.name.clone(),
-        ..Target::default()
-    };
-    match find(history.cluster, &target).await {
-        Ok(Some(live)) if !kinds::is_terminating(&live) => Ok(kinds::uid(&live).into()),
-        Ok(_) => Ok(Value::Null),
-        Err(status) if status.reason == Reason::Forbidden => Ok(reference["uid"].clone()),
-        Err(status) => Err(status.into()),
-    }
 }
 
 /// Whether an earlier undo wrote the object, and ended before the second update.

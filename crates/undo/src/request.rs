@@ -90,6 +90,12 @@ impl ObjectName {
         Self::new(&change.api_version, &change.kind, &change.namespace, &change.name)
     }
 
+    /// The name of a whole object.
+    pub(crate) fn of_state(state: &serde_json::Value) -> Self {
+        let text = |pointer| state.pointer(pointer).and_then(serde_json::Value::as_str).unwrap_or_default();
+        Self::new(text("/apiVersion"), text("/kind"), text("/metadata/namespace"), text("/metadata/name"))
+    }
+
     /// The command that undoes the object's latest change.
     pub(crate) fn undo_command(&self) -> String {
         if self.namespace.is_empty() {
@@ -110,6 +116,15 @@ impl ObjectName {
 
     pub(crate) fn is_claim(&self) -> bool {
         self.is_core("PersistentVolumeClaim")
+    }
+
+    pub(crate) fn is_volume(&self) -> bool {
+        self.is_core("PersistentVolume")
+    }
+
+    /// Whether its deletion loses what no manifest has.
+    pub(crate) fn holds_data(&self) -> bool {
+        self.is_claim() || self.is_volume() || self.is_core("Secret")
     }
 
     pub(crate) fn is_crd(&self) -> bool {

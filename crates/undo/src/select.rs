@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, Error, core_target, find};
 use crate::history::{History, Listing, in_namespace, since};
 use crate::request::{Moment, ObjectName, Request};
 use crate::timeline::{self, Candidate, Goal, Intent, attribution};
-use crate::{cascade, helm, step};
+use crate::{cascade, data, helm, kinds, step};
 
 /// The description of the undo, and its goals.
 pub(crate) async fn select<C: Cluster>(
@@ -40,7 +40,9 @@ pub(crate) async fn select<C: Cluster>(
             ("Undo the latest change to each object".to_owned(), several(history, request).await?)
         }
     };
-    Ok((description, cascade::expand(history, goals).await?))
+    let mut goals = Box::pin(cascade::expand(history, goals)).await?;
+    Box::pin(data::complete(history, &mut goals)).await?;
+    Ok((description, goals.into_values().collect()))
 }
 
 async fn several<C: Cluster>(history: &mut History<'_, C>, request: &Request) -> Result<Vec<Goal>, Error> {
@@ -76,7 +78,13 @@ async fn latest<C: Cluster>(
     let listing = history.object(object, is_enough).await?;
     let changes = listing.timeline();
     if let Some(goal) = timeline::latest(changes, ignores_undo) {
-        history.warnings.extend(earlier_deletion(&goal, changes));
+        let goal = match earlier_deletion(&goal, changes) {
+            Some(earlier) if was_empty(history, &goal).await => earlier,
+            earlier => {
+                history.hidden.extend(earlier);
+                goal
+            }
+        };
         return Ok(Candidate::new(goal, changes));
     }
     let message =
@@ -86,18 +94,23 @@ async fn latest<C: Cluster>(
 }
 
 /// The latest change to an object that was created anew may hide the loss of its contents or its data.
-fn earlier_deletion(goal: &Goal, changes: &[Change]) -> Option<String> {
+fn earlier_deletion(goal: &Goal, changes: &[Change]) -> Option<Goal> {
     let object = &goal.object;
-    let deletion = timeline::replaced_before(changes, goal.change.revision)?;
-    (object.has_contents() || object.is_claim() || object.is_core("Secret")).then(|| {
-        format!(
-            "{object} was deleted before, in {}, and created anew; to bring back what was deleted then, run: {} \
-             --revision {}",
-            attribution(deletion),
-            object.undo_command(),
-            deletion.revision
-        )
-    })
+    let revision = timeline::replaced_before(changes, goal.change.revision)?.revision;
+    let matters = object.has_contents() || object.is_claim() || object.is_core("Secret");
+    timeline::deleted_between(changes, revision, revision).filter(|_| matters)
+}
+
+/// Whether a deleted Namespace is known to have held nothing but what its controllers make.
+async fn was_empty<C: Cluster>(history: &mut History<'_, C>, goal: &Goal) -> bool {
+    if !goal.is_deletion() || !goal.object.is_core("Namespace") {
+        return false;
+    }
+    let members = cascade::contents(history, goal).await;
+    let is_derived = |member: &Goal| {
+        member.object == goal.object || kinds::is_derived(&member.object, &member.change, member.former())
+    };
+    history.gaps.is_empty() && members.is_ok_and(|members| members.iter().all(is_derived))
 }
 
 async fn one_change<C: Cluster>(
@@ -270,7 +283,7 @@ fn without_change<C: Cluster>(history: &History<'_, C>, object: &ObjectName, int
     let resource = history.resource(object).cloned().unwrap_or_default();
     let change = Change { api_version: resource.version, resource: resource.plural, ..Change::default() };
     let namespace = if resource.namespaced { object.namespace.clone() } else { String::new() };
-    Goal { object: ObjectName { namespace, ..object.clone() }, change, intent, past: None, is_named: false }
+    Goal { object: ObjectName { namespace, ..object.clone() }, ..Goal::new(&change, intent, None) }
 }
 
 fn not_retained(message: &str, reach: Option<&Reach>) -> String {

@@ -2,15 +2,15 @@
 
 use api::Status;
 use api::json::Fields as _;
-use change_history::{SecretRetention, mask_secrets, reverted};
+use change_history::{Change, Operation, SecretRetention, mask_secrets, reverted};
 use client::Target;
 use component_rules::volume_trash::{self, Progress};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::kinds;
 use crate::request::ObjectName;
 use crate::timeline::{Goal, Intent};
+use crate::{incident, kinds, volumes};
 
 /// What a plan does with one object.
 #[derive(Clone, Default, Serialize)]
@@ -27,6 +27,9 @@ pub struct Step {
     pub before: Option<Value>,
     /// The object after the write, masked. It comes from a server-side dry run if one is possible.
     pub after: Option<Value>,
+    /// The claims, volumes and Secrets that a controller would remove after the write.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removes: Vec<ObjectName>,
     /// The server's answer, if that is why the object is lost.
     #[serde(skip)]
     pub refusal: Option<Status>,
@@ -50,6 +53,54 @@ pub struct Step {
     /// The revision of its deletion, if someone has created it anew since.
     #[serde(skip)]
     pub(crate) replaced_in: Option<u64>,
+    /// The live object has to go before the former one is created.
+    #[serde(skip)]
+    pub(crate) replacement: Option<Replacement>,
+    /// The change that is undone, without its states.
+    #[serde(skip)]
+    pub(crate) change: Change,
+    /// See [`Goal::cause`].
+    #[serde(skip)]
+    pub(crate) cause: Option<ObjectName>,
+    /// See [`Goal::is_paired`].
+    #[serde(skip)]
+    pub(crate) is_paired: bool,
+    /// The steps of the claims and Secrets that return only together with this one.
+    #[serde(skip)]
+    pub(crate) peers: Vec<usize>,
+    /// The Pods that a claim's swap stops, that start again with a Secret, or whose tokens are renewed.
+    #[serde(skip)]
+    pub(crate) pods: Vec<Value>,
+    /// Its dry run failed for a reason that an earlier step may remove.
+    #[serde(skip)]
+    pub(crate) is_doubtful: bool,
+    /// It is a Pod without a controller that the swap of a claim stops.
+    #[serde(skip)]
+    pub(crate) is_stopped: bool,
+    #[serde(skip)]
+    pub(crate) reservation: Reservation,
+    /// How many of its Pods, or of those that use it, must be ready; `None` if none is awaited.
+    #[serde(skip)]
+    pub(crate) awaited: Option<i64>,
+}
+
+/// Why a live object has to go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replacement {
+    /// It is a claim that was created anew, with another volume.
+    Swap,
+    /// It is the former claim or volume, and only its use delays its deletion.
+    Rescue,
+}
+
+/// Whether others are kept from creating an empty claim meanwhile.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Reservation {
+    #[default]
+    None,
+    Wanted,
+    /// An interrupted undo has left one.
+    Inherited,
 }
 
 /// The effect of a step.
@@ -75,6 +126,7 @@ pub(crate) struct Owner {
     pub(crate) object: ObjectName,
     /// Its `uid` is the live owner's, or null if there is none yet.
     pub(crate) reference: Value,
+    pub(crate) target: Target,
     /// The step that creates it.
     pub(crate) step: Option<usize>,
 }
@@ -93,6 +145,21 @@ impl Step {
     #[must_use]
     pub fn writes(&self) -> bool {
         matches!(self.action, Action::Create | Action::Update)
+    }
+
+    /// Whether the step deletes the live claim or volume, keeps its data, and creates the former one.
+    #[must_use]
+    pub fn replaces(&self) -> bool {
+        self.writes() && self.replacement.is_some()
+    }
+
+    /// Whether its object gets a new UID.
+    pub(crate) fn creates(&self) -> bool {
+        self.action == Action::Create || self.replaces()
+    }
+
+    pub(crate) fn undoes_deletion(&self) -> bool {
+        self.change.operation == Operation::Delete
     }
 
     pub(crate) fn lose(&mut self, why: impl Into<String>) {
@@ -140,6 +207,9 @@ pub(crate) fn decide(goal: &Goal, observed: Observed<'_>) -> Option<Step> {
         target: target(goal),
         live: observed.live.cloned(),
         former: goal.former().clone(),
+        change: goal.change.clone(),
+        cause: goal.cause.clone(),
+        is_paired: goal.is_paired,
         ..Step::default()
     };
     Some(match (&goal.intent, observed.live) {
@@ -157,6 +227,7 @@ pub(crate) fn decide(goal: &Goal, observed: Observed<'_>) -> Option<Step> {
         (Intent::Revert(_), None) if !goal.is_named => {
             step.with(Action::Skip, "someone else has deleted it since")
         }
+        (_, Some(live)) if kinds::is_terminating(live) && holds_data(goal, live) => replace(step, live),
         (_, Some(live)) if kinds::is_terminating(live) => step.with(Action::Lost, still_terminating(live)),
         (Intent::Recreate, Some(_)) if observed.was_undone && goal.past.is_none() => step,
         _ if goal.past.is_none() => step.with(Action::Lost, not_retained(&goal.object, observed.secrets)),
@@ -165,15 +236,48 @@ pub(crate) fn decide(goal: &Goal, observed: Observed<'_>) -> Option<Step> {
     })
 }
 
-fn create(mut step: Step, goal: &Goal) -> Step {
-    let mut past = step.former.clone();
-    if !goal.is_named && kinds::has_finished(&step.object, &past) {
+/// Whether the former object has data that the end of a deletion, or an object in its place, must not cost.
+fn holds_data(goal: &Goal, live: &Value) -> bool {
+    let is_bound_volume = goal.object.is_volume()
+        && live["status"]["phase"] == "Bound"
+        && kinds::uid(live) == kinds::uid(goal.former());
+    goal.is_deletion()
+        && (is_bound_volume || goal.object.is_claim() && !kinds::volume_of(goal.former()).is_empty())
+}
+
+/// Neither a claim's volume nor a deletion that has begun can be changed.
+fn replace(mut step: Step, live: &Value) -> Step {
+    let is_rescue = step.object.is_volume() || kinds::volume_of(live) == kinds::volume_of(&step.former);
+    if is_rescue {
+        // The volume is bound to the live claim's UID.
+        step.former["metadata"]["uid"] = kinds::uid(live).into();
+    }
+    step.replacement = Some(if is_rescue { Replacement::Rescue } else { Replacement::Swap });
+    Step { action: Action::Update, ..recreate(step) }
+}
+
+fn create(step: Step, goal: &Goal) -> Step {
+    if !goal.is_named && kinds::has_finished(&step.object, &step.former) {
         let note = format!("it had finished; to run it again: {}", step.object.undo_command());
         return step.with(Action::Skip, note);
     }
+    recreate(step)
+}
+
+/// The step that creates the former object.
+pub(crate) fn recreate(mut step: Step) -> Step {
+    let mut past = step.former.clone();
     step.action = Action::Create;
     step.awaits_data = step.object.is_claim() && volume_trash::request_restore(&mut past);
     step.desired = kinds::replacement(&past);
+    let finalizers = kinds::authored_finalizers(&past);
+    if !finalizers.is_empty() {
+        step.desired["metadata"]["finalizers"] = finalizers.into();
+    }
+    if step.object.is_volume() && past["spec"].has("claimRef") {
+        // Its claim may be gone, and then a provisioner would delete it at once.
+        step.desired = volumes::retained(&step.desired, None);
+    }
     if step.awaits_data {
         step.note = format!("with the data of volume {}", past["spec"].text("volumeName"));
     } else if kinds::is_token(&past) {
@@ -187,7 +291,7 @@ fn update(mut step: Step, goal: &Goal, live: &Value, was_undone: bool) -> Step {
     let is_replaced = goal.is_deletion() && kinds::uid(live) != kinds::uid(&step.former);
     step.replaced_in = is_replaced.then_some(goal.change.revision);
     if is_replaced && step.object.is_claim() {
-        return replaced_claim(step, goal, live);
+        return replaced_claim(step, live);
     }
     if kinds::helm_record_of(&step.object).is_some()
         && !goal.is_named
@@ -195,7 +299,7 @@ fn update(mut step: Step, goal: &Goal, live: &Value, was_undone: bool) -> Step {
         && step.former["metadata"]["labels"]["status"] != "superseded"
         && !was_undone
     {
-        return step.with(Action::Skip, "Helm has recorded a newer revision; use helm rollback");
+        return step.with(Action::Skip, "Helm has recorded a newer revision");
     }
     step.desired = match &goal.intent {
         Intent::Recreate if was_undone => live.clone(),
@@ -204,6 +308,9 @@ fn update(mut step: Step, goal: &Goal, live: &Value, was_undone: bool) -> Step {
         }
         _ => kinds::restored(&step.object, live, &step.former),
     };
+    if !goal.is_named && incident::is_gitops(&goal.change) {
+        keep_suspension(&mut step.desired, live);
+    }
     if !kinds::differ(live, &step.desired) {
         step.desired = live.clone();
         return step;
@@ -214,21 +321,24 @@ fn update(mut step: Step, goal: &Goal, live: &Value, was_undone: bool) -> Step {
     )
 }
 
-/// A claim's volume cannot be changed.
-fn replaced_claim(mut step: Step, goal: &Goal, live: &Value) -> Step {
-    let volume = step.former["spec"].text("volumeName").to_owned();
+/// A user who has stopped a sync has done so to keep it from pruning what the undo restores.
+fn keep_suspension(desired: &mut Value, live: &Value) {
+    if live["spec"].flag("suspend") {
+        desired["spec"]["suspend"] = true.into();
+    }
+    if !live["spec"]["syncPolicy"].has("automated") {
+        kinds::remove(desired, "/spec/syncPolicy", "automated");
+    }
+}
+
+fn replaced_claim(mut step: Step, live: &Value) -> Step {
+    let volume = kinds::volume_of(&step.former).to_owned();
     step.desired = live.clone();
     if volume.is_empty() {
         return step;
     }
-    if live["spec"]["volumeName"] != volume {
-        let note = format!(
-            "it was created again without the data of volume {volume}; if that is still kept, scale its workload \
-             to 0, delete the new claim, and run: {} --revision {}",
-            step.object.undo_command(),
-            goal.change.revision
-        );
-        return step.with(Action::Lost, note);
+    if kinds::volume_of(live) != volume {
+        return replace(step, live);
     }
     if matches!(volume_trash::progress(live), Progress::Restored) {
         return step;

@@ -1,5 +1,7 @@
 //! Tables on the pure decisions.
 
+mod incidents;
+
 use change_history::{Change, Operation};
 use serde_json::{Value, json};
 
@@ -161,14 +163,15 @@ fn nothing_runs_again_or_counts_as_restored_by_mistake() {
     assert!(request.awaits_data && request.desired["spec"]["volumeName"] == "old");
     let mut goal = Goal::recreate(&[change(2, Some(claim), None)]);
     for (volume, phase, expected) in [
-        ("new", "Bound", Action::Lost),
+        ("new", "Bound", Action::Update),
         ("old", "Pending", Action::Update),
         ("old", "Bound", Action::Unchanged),
     ] {
         let live =
             json!({"metadata": {"uid": "new"}, "spec": {"volumeName": volume}, "status": {"phase": phase}});
         let observed = Observed { live: Some(&live), ..Observed::default() };
-        assert_eq!(step::decide(&goal, observed).unwrap().action, expected, "{volume} {phase}");
+        let step = step::decide(&goal, observed).unwrap();
+        assert_eq!((step.action, step.replaces()), (expected, volume == "new"), "{volume} {phase}");
     }
     goal.past = None;
     assert_eq!(step::decide(&goal, Observed::default()).unwrap().action, Action::Lost);
@@ -270,7 +273,10 @@ fn a_stateful_set_mounts_the_claims_of_its_ordinals() {
     let spec = json!({"replicas": 2, "ordinals": {"start": 1}, "volumeClaimTemplates": templates});
     let set = object("apps/v1", "StatefulSet", "db", json!({"spec": spec}));
     let claims = ["data-db-0", "data-db-1", "data-db-2", "data-db-3", "data-db-x-1", "logs-db-1"];
-    assert_eq!(claims.map(|name| kinds::mounts_claim(&set, name)), [false, true, true, false, false, false]);
+    assert_eq!(
+        claims.map(|name| crate::usage::mounts_claim(&set, name)),
+        [false, true, true, false, false, false]
+    );
 }
 
 #[test]

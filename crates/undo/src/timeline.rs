@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::json::Fields as _;
 use change_history::{Change, Operation, reverted};
+use component_rules::undo_keys::{RETAINED, SWAPPED_OUT};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -12,8 +13,8 @@ use crate::kinds;
 use crate::request::{Moment, ObjectName};
 
 /// The longest pause between two writes of one command.
-const COMMAND_PAUSE_SECONDS: i64 = 10;
-const CREATED_LATER: &str = "the object did not exist at that moment; undo deletes nothing";
+pub(crate) const COMMAND_PAUSE_SECONDS: i64 = 10;
+const CREATED_LATER: &str = "the object did not exist at that moment; undo leaves it";
 
 pub(crate) type Timelines = BTreeMap<ObjectName, Vec<Change>>;
 
@@ -28,6 +29,10 @@ pub(crate) struct Goal {
     pub(crate) past: Option<Value>,
     /// The user named the object, so it is restored even if a controller would replace it or it would run again.
     pub(crate) is_named: bool,
+    /// The object whose deletion made a controller delete this one.
+    pub(crate) cause: Option<ObjectName>,
+    /// It is a Secret that goes with a claim's data.
+    pub(crate) is_paired: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +71,15 @@ impl Candidate {
 impl Goal {
     pub(crate) fn new(change: &Change, intent: Intent, past: Option<Value>) -> Self {
         let change = Change { before: None, after: None, ..change.clone() };
-        Self { object: ObjectName::of(&change), change, intent, past, is_named: false }
+        Self {
+            object: ObjectName::of(&change),
+            change,
+            intent,
+            past,
+            is_named: false,
+            cause: None,
+            is_paired: false,
+        }
     }
 
     /// Undoes one of [`deletions`].
@@ -85,10 +98,7 @@ impl Goal {
     }
 
     pub(crate) fn created(change: &Change) -> Self {
-        let note = format!(
-            "nothing to undo: {} created the object; use kubectl delete to remove it",
-            attribution(change)
-        );
+        let note = format!("nothing to undo: {} created the object, and undo leaves it", attribution(change));
         Self::new(change, Intent::Keep(note), None)
     }
 
@@ -114,6 +124,11 @@ pub(crate) fn time_of(change: &Change) -> Option<Timestamp> {
     change.time.as_deref().and_then(api::time::parse)
 }
 
+/// Negative if `later` is the earlier one.
+pub(crate) fn seconds_between(earlier: &Change, later: &Change) -> Option<i64> {
+    Some(time_of(later)?.as_second() - time_of(earlier)?.as_second())
+}
+
 pub(crate) fn is_by_undo(change: &Change) -> bool {
     change.client.as_deref() == Some(FIELD_MANAGER)
 }
@@ -126,6 +141,35 @@ pub(crate) fn deletions(timeline: &[Change]) -> impl Iterator<Item = &[Change]> 
         let start = life.iter().position(|change| change.operation == Operation::Delete)?;
         Some(&life[start..])
     })
+}
+
+/// The deletions that were no part of a swap.
+pub(crate) fn losses(timeline: &[Change]) -> impl Iterator<Item = &[Change]> {
+    deletions(timeline).filter(|deletion| !is_swap(timeline, &deletion[0]))
+}
+
+/// Whether an undo began this deletion of a claim. A deletion has no field manager, so the claim is marked first.
+pub(crate) fn is_swap(timeline: &[Change], deletion: &Change) -> bool {
+    let mark = timeline.iter().rfind(|change| change.revision < deletion.revision && is_swap_mark(change));
+    mark.is_some_and(|mark| {
+        let is_same_claim = mark.after.as_ref().map(kinds::uid) == deletion.before.as_ref().map(kinds::uid);
+        let pause = seconds_between(mark, deletion);
+        is_same_claim
+            && mark.user == deletion.user
+            && pause.is_some_and(|pause| pause <= COMMAND_PAUSE_SECONDS)
+    })
+}
+
+fn is_swap_mark(change: &Change) -> bool {
+    let [before, after] =
+        [&change.before, &change.after].map(|state| kinds::annotation(state.as_ref()?, SWAPPED_OUT));
+    change.operation == Operation::Update && is_by_undo(change) && after.is_some() && after != before
+}
+
+/// Whether an undo set a volume to `Retain` for a while, or set it back.
+fn is_retention(change: &Change) -> bool {
+    let mut states = [&change.before, &change.after].into_iter().flatten();
+    is_by_undo(change) && states.any(|state| kinds::annotation(state, RETAINED).is_some())
 }
 
 pub(crate) fn is_removal(change: &Change) -> bool {
@@ -141,7 +185,7 @@ pub(crate) fn deleted_between(timeline: &[Change], from: u64, to: u64) -> Option
 }
 
 /// A volume is kept for the UID of its last claim, which may be one that an earlier undo created.
-fn follow_volume(goal: &mut Goal, timeline: &[Change]) {
+pub(crate) fn follow_volume(goal: &mut Goal, timeline: &[Change]) {
     let volume = goal.former()["spec"].text("volumeName").to_owned();
     if goal.object.is_claim() && !volume.is_empty() {
         let states = deletions(timeline).filter_map(|deletion| Goal::recreate(deletion).past);
@@ -154,19 +198,22 @@ fn follow_volume(goal: &mut Goal, timeline: &[Change]) {
 /// Undoes the newest update that a user made, or else the newest deletion, even if the object was created
 /// again. With `ignores_undo`, an undo's own updates do not count, so that repeating it changes nothing.
 pub(crate) fn latest(timeline: &[Change], ignores_undo: bool) -> Option<Goal> {
-    let deletion = deletions(timeline).last();
+    let deletion = losses(timeline).last();
     let end = deletion.and_then(<[Change]>::last).map_or(0, |change| change.revision);
     let mut later = timeline.iter().rev().take_while(|change| change.revision > end);
-    // A controller's label on a restored Namespace must not hide what is still missing in it.
-    let is_hiding =
-        |change: &Change| deletion.is_some() && !change.by_person && ObjectName::of(change).has_contents();
+    // A controller's label on a restored Namespace must not hide what is still missing in it, nor one
+    // on a new claim the data of the old one.
+    let is_hiding = |change: &Change| {
+        let object = ObjectName::of(change);
+        deletion.is_some() && !change.by_person && (object.has_contents() || object.is_claim())
+    };
     let newest = later.find(|change| {
         let is_ignored = is_hiding(change) || ignores_undo && is_by_undo(change);
         change.operation == Operation::Create || is_deliberate(change) && !is_ignored
     });
     match (newest, deletion) {
         (Some(change), _) if change.operation == Operation::Update => Some(Goal::revert(&[change])),
-        (_, Some(deletion)) => Some(Goal::recreate(deletion)),
+        (_, Some(deletion)) => deleted_between(timeline, deletion[0].revision, deletion[0].revision),
         (created, None) => created.map(Goal::created),
     }
 }
@@ -182,7 +229,11 @@ fn is_deliberate(change: &Change) -> bool {
     });
     // A live object's last write is listed even after its record has expired. A user's would have been kept.
     let counts = if change.content_expired { change.user.is_some() } else { !is_bookkeeping };
-    change.operation == Operation::Update && !change.is_by_cluster() && counts
+    change.operation == Operation::Update
+        && !change.is_by_cluster()
+        && counts
+        && !is_swap_mark(change)
+        && !is_retention(change)
 }
 
 /// The changes after a moment.
@@ -251,7 +302,7 @@ pub(crate) fn by_one_user(changes: &[Change]) -> Option<Goal> {
 pub(crate) fn last_command(mut candidates: Vec<Candidate>) -> Vec<Goal> {
     candidates.sort_by_key(|candidate| candidate.goal.change.revision);
     let is_same_command = |earlier: &Change, later: &Change| {
-        let pause = time_of(later).zip(time_of(earlier)).map(|(to, from)| to.as_second() - from.as_second());
+        let pause = seconds_between(earlier, later);
         earlier.user == later.user
             && (earlier.operation == Operation::Delete) == (later.operation == Operation::Delete)
             && pause.is_some_and(|seconds| seconds <= COMMAND_PAUSE_SECONDS)

@@ -90,6 +90,8 @@ pub(super) fn rejection(
             "get -o yaml validatingadmissionpolicy",
             policy
         ))
+    } else if error.contains(&component_rules::undo_keys::reservation_name(namespace)) {
+        finding.remedy("let the undo of its claim finish, or run it again")
     } else if error.contains("being terminated") {
         Finding::progressing("is in a Namespace that is being deleted")
     } else {

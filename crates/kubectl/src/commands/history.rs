@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use change_history::{
-    CHANGES_PATH, Change, ChangeList, ChangePage, ChangeQuery, DELETED_KINDS_PATH, DeletedKind,
-    DeletedKindList, Erasure, StateQuery,
+    Change, ChangeList, ChangePage, ChangeQuery, DELETED_KINDS_PATH, DeletedKind, DeletedKindList, Erasure,
+    StateQuery,
 };
 use clap::Args;
 use http::Method;
 
 use super::Verb;
+use super::incidents;
 use super::past::{self, Moment};
 use crate::error::Error;
 use crate::kube::Kube;
@@ -42,9 +43,12 @@ pub(crate) struct History {
     /// Only changes made by people
     #[arg(long)]
     people: bool,
-    /// Include status updates, and controllers' changes to the objects that they own
+    /// Show every write in a row of its own, with status updates and all changes by controllers
     #[arg(long)]
     all: bool,
+    /// List the request with this revision, and each change that it caused
+    #[arg(long, value_name = "REVISION", conflicts_with_all = ["words", "since", "since_time", "at", "by", "people", "all", "limit", "erase"])]
+    incident: Option<u64>,
     /// Show each change as a unified diff; with -o, include the objects before and after
     #[arg(long)]
     diff: bool,
@@ -81,7 +85,14 @@ impl Verb for History {
         if self.erase {
             return self.erase_past(kube, &query).await;
         }
-        let mut page = self.fetch(kube, query.clone()).await?;
+        let is_filtered = !query.resource.is_empty() || self.by.is_some() || self.people || self.all;
+        if format.is_table() && !is_filtered && !self.diff && self.incident.is_none() {
+            return self.print_incidents(kube, query, matches!(format, Format::Wide)).await;
+        }
+        let mut page = match self.incident {
+            Some(revision) => incidents::open(kube, query.clone(), revision).await?,
+            None => self.fetch(kube, query.clone()).await?,
+        };
         for change in &mut page.list.items {
             if self.show_secrets {
                 reveal_secret(kube, change).await?;
@@ -99,7 +110,8 @@ impl Verb for History {
         } else if self.diff {
             list.items.iter().rev().try_for_each(print_diff)?;
         } else {
-            printers::write(&self.table(list, &query, matches!(format, Format::Wide)))?;
+            let rows = list.items.iter().map(|change| (change, 0));
+            printers::write(&self.table(rows, &query, matches!(format, Format::Wide)))?;
         }
         print_omissions(&page);
         Ok(())
@@ -188,17 +200,40 @@ impl History {
         printers::line(format!("{label} history erased"))
     }
 
-    async fn fetch(&self, kube: &Kube, mut query: ChangeQuery) -> Result<ChangePage, Error> {
-        let has_period = self.since.is_some() || self.since_time.is_some();
-        let limit = match self.limit {
-            None if !has_period => DEFAULT_LIMIT,
+    fn has_period(&self) -> bool {
+        self.since.is_some() || self.since_time.is_some()
+    }
+
+    fn limit(&self) -> usize {
+        match self.limit {
+            None if !self.has_period() => DEFAULT_LIMIT,
             None | Some(0) => usize::MAX,
             Some(limit) => limit,
-        };
+        }
+    }
+
+    async fn print_incidents(&self, kube: &Kube, query: ChangeQuery, is_wide: bool) -> Result<(), Error> {
+        let (incidents, page) = incidents::newest(kube, query.clone(), self.limit()).await?;
+        if incidents.is_empty() {
+            eprintln!("No changes found.");
+        } else {
+            let rows = incidents.iter().map(|incident| (&incident.request, incident.affected()));
+            printers::write(&self.table(rows, &query, is_wide))?;
+        }
+        if let Some(incident) = incidents.iter().find(|incident| incident.affected() > 0) {
+            let revision = incident.request.revision;
+            eprintln!("To list what a request caused, add its revision: --incident {revision}");
+        }
+        print_omissions(&page);
+        Ok(())
+    }
+
+    async fn fetch(&self, kube: &Kube, mut query: ChangeQuery) -> Result<ChangePage, Error> {
+        let (has_period, limit) = (self.has_period(), self.limit());
         let mut list = ChangeList::default();
         let (reach, retention) = loop {
             query.limit = Some((limit - list.items.len()).min(PAGE) as u64);
-            let ChangePage { list: page, reach, retention } = fetch_page(kube, &query).await?;
+            let ChangePage { list: page, reach, retention } = incidents::fetch_page(kube, &query).await?;
             list.items.extend(page.items);
             list = ChangeList { items: list.items, folded: list.folded + page.folded, ..page };
             query.max_revision = list.next;
@@ -217,8 +252,13 @@ impl History {
         Ok(page)
     }
 
-    /// Oldest first, like a log.
-    fn table(&self, list: &ChangeList, query: &ChangeQuery, is_wide: bool) -> String {
+    /// Oldest first, like a log. Each row is a change, and the number of other objects that it affected.
+    fn table<'a>(
+        &self,
+        rows: impl DoubleEndedIterator<Item = (&'a Change, usize)>,
+        query: &ChangeQuery,
+        is_wide: bool,
+    ) -> String {
         let is_shown = [true, true, true, true, self.all_namespaces, query.name.is_empty(), true];
         let mut lines = Lines::default();
         let mut push = |cells: [&str; 7]| {
@@ -229,12 +269,15 @@ impl History {
         if !self.no_headers {
             push(["REVISION", "TIME", "USER", "CLIENT", "NAMESPACE", "OBJECT", "CHANGE"]);
         }
-        for change in list.items.iter().rev() {
-            let summary = if is_wide && !change.fields.is_empty() {
+        for (change, affected) in rows.rev() {
+            let mut summary = if is_wide && !change.fields.is_empty() {
                 change.fields.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
             } else {
                 change.summary()
             };
+            if affected > 0 {
+                summary += &format!(", with {affected} more object{}", if affected == 1 { "" } else { "s" });
+            }
             push([
                 &change.revision.to_string(),
                 &past::time_of(change),
@@ -259,20 +302,6 @@ async fn deleted_kind(kube: &Kube, words: &[String]) -> Option<(DeletedKind, Str
     let kinds: DeletedKindList =
         serde_json::from_value(kube.document(DELETED_KINDS_PATH).await.ok()?).ok()?;
     Some((kinds.items.into_iter().find(|kind| kind.is_named(word))?, name.to_owned()))
-}
-
-async fn fetch_page(kube: &Kube, query: &ChangeQuery) -> Result<ChangePage, Error> {
-    match kube.document(&query.to_path()).await {
-        // The server may have no history of its own.
-        Err(error)
-            if error.is_not_found()
-                || error.is(api::Reason::Forbidden) && error.text().contains(CHANGES_PATH) =>
-        {
-            let (list, reach) = past::changes(kube, query).await?;
-            Ok(ChangePage { list, reach, retention: None })
-        }
-        page => Ok(serde_json::from_value(page?)?),
-    }
 }
 
 /// Replaces a Secret's masked states by a request that is audited as a read of Secrets.

@@ -28,6 +28,7 @@ mod explain;
 mod expose;
 mod get;
 mod history;
+mod incidents;
 mod kuberc;
 mod kustomize;
 mod label;

@@ -65,7 +65,7 @@ struct Empty {
 /// A volume in the trash, as it is printed.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Item {
+pub(crate) struct Item {
     namespace: String,
     claim: String,
     volume: String,
@@ -73,6 +73,9 @@ struct Item {
     status: &'static str,
     deleted_at: Timestamp,
     expires_at: Timestamp,
+    /// Unknown until the node has moved it, and for the entries of release 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
     #[serde(skip)]
     map: ConfigMap,
     #[serde(skip)]
@@ -166,6 +169,7 @@ impl Item {
             status,
             deleted_at: entry.deleted_at,
             expires_at: entry.expires_at,
+            bytes: entry.bytes,
             map,
         })
     }
@@ -217,7 +221,7 @@ impl Item {
 }
 
 /// The volumes of a namespace or of all, oldest first, and the errors of entries that cannot be read.
-async fn read(kube: &Kube, namespace: Option<&str>) -> Result<(Vec<Item>, Vec<Error>), Error> {
+pub(crate) async fn read(kube: &Kube, namespace: Option<&str>) -> Result<(Vec<Item>, Vec<Error>), Error> {
     let (mut items, mut errors) = (Vec::new(), Vec::new());
     for object in kube.list(target::<ConfigMap>(NAMESPACE, ""), LABEL, "").await? {
         match Item::of(object.decode()?) {
@@ -240,13 +244,21 @@ fn table(items: &[Item], now: Timestamp) -> String {
         api::time::human_duration((to.as_second() - from.as_second()).max(0))
     };
     let mut lines = Lines::default();
-    lines.push(["NAMESPACE", "CLAIM", "VOLUME", "NODE", "STATUS", "DELETED", "EXPIRES"]);
+    lines.push(["NAMESPACE", "CLAIM", "VOLUME", "NODE", "STATUS", "DELETED", "EXPIRES", "SIZE"]);
     for item in items {
         let deleted = format!("{} ago", between(item.deleted_at, now));
         let expires = format!("in {}", between(now, item.expires_at));
-        let cells: [&str; 7] =
-            [&item.namespace, &item.claim, &item.volume, &item.node, item.status, &deleted, &expires];
+        let size = item.bytes.map_or_else(|| "<unknown>".to_owned(), format_size);
+        let cells: [&str; 8] =
+            [&item.namespace, &item.claim, &item.volume, &item.node, item.status, &deleted, &expires, &size];
         lines.push(cells);
     }
     lines.take()
+}
+
+/// Rounded up, in the largest unit that leaves two digits.
+fn format_size(bytes: u64) -> String {
+    let units = [(40, "Ti"), (30, "Gi"), (20, "Mi")];
+    let (shift, unit) = units.into_iter().find(|(shift, _)| bytes >> shift >= 10).unwrap_or((10, "Ki"));
+    format!("{}{unit}", bytes.div_ceil(1 << shift))
 }

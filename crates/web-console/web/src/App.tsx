@@ -3,6 +3,7 @@ import { lazy } from "react";
 import { ChangesView } from "./history/Changes";
 import { useRetention } from "./history/queries";
 import { Timeline } from "./history/Timeline";
+import { TrashView } from "./history/Trash";
 import { UndoProvider } from "./history/Undo";
 import { MapView } from "./map/MapView";
 import { ObjectPanel } from "./object/ObjectPanel";
@@ -70,6 +71,7 @@ function View({ view }: { view?: string }) {
   if (!view) return <ProblemsView />;
   if (view === "changes") return <ChangesView />;
   if (view === "map") return <MapView />;
+  if (view === "trash") return <TrashView />;
   if (view === "usage") return <UsageView />;
   return resource ? (
     <TableView resource={resource} />

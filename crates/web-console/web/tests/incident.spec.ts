@@ -102,7 +102,11 @@ test("a ServiceAccount's deletion of a namespace is listed, and undone with its 
 
   await open("view=changes");
   const deletion = page.getByRole("listitem").filter({ hasText: /shop:gitops deleted Namespace billing/ });
-  await button(deletion.first(), "Undo").click();
+  await expect(deletion).toHaveCount(1);
+  await expect(page.getByLabel("Changes")).not.toContainText("deleted ConfigMap rates");
+  await deletion.getByText(/With \d+ more objects/).click();
+  await expect(page.getByLabel("Consequences")).toContainText("deleted ConfigMap rates");
+  await button(deletion, "Undo").first().click();
   const dialog = page.getByRole("dialog");
   await expect(dialog.getByLabel("Plan")).toContainText(/Namespace billing.*ConfigMap rates/);
   await screenshot(page, "incident");
@@ -111,4 +115,19 @@ test("a ServiceAccount's deletion of a namespace is listed, and undone with its 
   await screenshot(page, "incident-results");
   expect(kubectl("get configmap rates --namespace=billing -o jsonpath={.data.vat}")).toBe("19");
   expect(kubectl("get secret bank --namespace=billing -o jsonpath={.data.pin}")).toBe(btoa("1234"));
+});
+
+test("the trash shows a volume with its size", async ({ page, open }) => {
+  const claimRef = { namespace: "shop", name: "orders", uid: "1" };
+  const spec = { claimRef, local: { path: "/volumes/pvc-1_shop_orders" } };
+  const volume = { apiVersion: "v1", kind: "PersistentVolume", metadata: { name: "pvc-1" }, spec };
+  const times = { deletedAt: new Date().toISOString(), expiresAt: "2999-01-01T00:00:00Z" };
+  const entry = { version: 1, volume, node: "lost", ...times, state: "Kept", step: 1, bytes: 3 << 20 };
+  kubectl(
+    `create configmap trash-pvc-1 --namespace=kube-system --from-literal=entry.json=${JSON.stringify(entry)}`,
+  );
+  kubectl("label configmap trash-pvc-1 --namespace=kube-system corten.dev/trash=true");
+  await open("view=trash");
+  await expect(page.getByRole("list", { name: "Trash" })).toContainText(/orders.*pvc-1 on lost.*3.*Mi/s);
+  await screenshot(page, "trash");
 });

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use api::Status;
-use change_history::Undo;
+use change_history::{ChangeQuery, Undo};
 use diagnosis::{ObjectRef, Source};
 use futures::future::BoxFuture;
 use http::{Request, Response};
@@ -17,7 +17,7 @@ use web_console::{Backend, Body};
 
 use super::snapshot::Snapshot;
 use crate::commands::why::ApiSource;
-use crate::commands::{describe, undo};
+use crate::commands::{describe, incidents, trash, undo};
 use crate::connection::discovery::{Discovery, Resource};
 use crate::error::Error;
 use crate::kube::Kube;
@@ -36,6 +36,8 @@ pub(super) enum Operation {
     Explain { object: ObjectRef, at: Option<Moment> },
     Trace { from: ObjectRef, to: ObjectRef, port: Option<String> },
     Describe { object: ObjectRef },
+    Incidents { namespace: String, limit: u16, revision: Option<u64> },
+    Trash { namespace: Option<String> },
     PlanUndo { object: ObjectRef, revision: u64 },
     PlanIncident(undo::Request),
     ApplyUndo { id: u32 },
@@ -96,6 +98,17 @@ impl<'a> KubeBackend<'a> {
             }
             Operation::Describe { object } => {
                 Ok(describe::describe(self.kube, &self.resolve(object).await?, true).await?.into())
+            }
+            Operation::Incidents { namespace, limit, revision } => {
+                let query = ChangeQuery { namespace, max_revision: revision, ..ChangeQuery::default() };
+                let (incidents, page) = incidents::newest(self.kube, query, limit.into()).await?;
+                let mut answer = serde_json::to_value(page.list)?;
+                answer["items"] = serde_json::to_value(incidents)?;
+                Ok(answer)
+            }
+            Operation::Trash { namespace } => {
+                let (items, errors) = trash::read(self.kube, namespace.as_deref()).await?;
+                Ok(json!({"items": items, "warnings": errors.iter().map(Error::text).collect::<Vec<_>>()}))
             }
             Operation::PlanUndo { object, revision } => self.plan_undo(object, revision).await,
             Operation::PlanIncident(request) => {

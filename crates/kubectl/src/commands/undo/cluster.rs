@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{Reason, Status};
 use change_history::{CHANGES_PATH, ChangePage, DELETED_KINDS_PATH, DeletedKindList, StateQuery};
-use client::Target;
+use client::{DeleteOptions, Target};
 use serde_json::Value;
 use undo::{Cluster, Write};
 
@@ -60,6 +60,15 @@ impl Cluster for KubeCluster<'_> {
             Box::pin(self.kube.update(target.clone(), &desired, &options)).await
         };
         written.map(api::Object::into_value).map_err(into_status)
+    }
+
+    async fn list(&self, target: &Target) -> Result<Vec<Value>, Status> {
+        let objects = Box::pin(self.kube.list(target.clone(), "", "")).await.map_err(into_status)?;
+        Ok(objects.into_iter().map(api::Object::into_value).collect())
+    }
+
+    async fn delete(&self, target: &Target, options: &DeleteOptions) -> Result<(), Status> {
+        Box::pin(self.kube.delete(target.clone(), options)).await.map(drop).map_err(into_status)
     }
 
     fn field_manager(&self) -> &str {

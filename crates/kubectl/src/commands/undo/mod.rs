@@ -49,9 +49,12 @@ pub(crate) struct UndoCommand {
     /// Only show the plan, which is checked by server-side dry runs
     #[arg(long, value_name = "MODE", default_value = "none", num_args = 0..=1, require_equals = true, default_missing_value = "server")]
     dry_run: String,
-    /// Time to wait for a deletion, a CRD, a webhook or a claim's data; 0 for no limit
+    /// Time to wait for a deletion, a CRD, a webhook, a claim's data or Pods; 0 for no limit
     #[arg(long, default_value = "1m", value_name = "DURATION")]
     timeout: String,
+    /// Also make the writes after which a controller deletes data, and swap a claim without its Secrets
+    #[arg(long)]
+    force: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -74,7 +77,9 @@ impl Verb for UndoCommand {
         let timeout = if timeout.is_zero() { api::time::LONGEST_WAIT } else { timeout };
         let request = self.request(kube).await?;
         let cluster = KubeCluster { kube, field_manager: FIELD_MANAGER };
-        let plan = Box::pin(undo::plan(&cluster, &request, timeout)).await.map_err(planning_error)?;
+        let mut options = undo::Options::new(timeout);
+        options.force = self.force;
+        let plan = Box::pin(undo::plan_with(&cluster, &request, options)).await.map_err(planning_error)?;
         let only = only_step(&request, &plan);
         match only {
             Some(step) => {
@@ -83,13 +88,18 @@ impl Verb for UndoCommand {
             }
             None => output::table(&plan)?,
         }
-        if is_dry_run || !plan.steps.iter().any(Step::writes) {
+        let writes = plan.steps.iter().any(Step::writes);
+        if is_dry_run || !writes && !plan.is_complete() {
             return output::forecast(&plan, only);
         }
-        if !self.yes && !super::delete::ask_to_continue()? {
+        if writes && !self.yes && !super::delete::ask_to_continue()? {
             return Err(Error::message("undo is cancelled; answer y, or pass --yes"));
         }
         let report = Box::pin(undo::apply(&cluster, &plan, timeout)).await;
+        // Without writes, it has only waited for the Pods of an earlier undo.
+        if !writes && report.complete {
+            return output::forecast(&plan, only);
+        }
         if only.is_some() {
             check_written(&report)?;
         }
@@ -262,7 +272,9 @@ fn position(moment: Moment) -> undo::Moment {
 /// The step, if the user named one object and no other is affected. It is then shown as a diff.
 fn only_step<'a>(request: &Request, plan: &'a IncidentPlan) -> Option<&'a Step> {
     match (request.objects.as_slice(), plan.steps.as_slice()) {
-        ([object], [step]) if *object == step.object && !request.from_manifests => Some(step),
+        ([object], [step]) if *object == step.object && !request.from_manifests && !step.replaces() => {
+            Some(step)
+        }
         _ => None,
     }
 }

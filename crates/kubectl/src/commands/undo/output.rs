@@ -35,6 +35,7 @@ pub(super) fn table(plan: &Plan) -> Result<(), Error> {
     for step in &plan.steps {
         let action = match step.action {
             Action::Create => "create",
+            Action::Update if step.replaces() => "replace",
             Action::Update => "update",
             Action::Unchanged => "unchanged",
             Action::Skip => "skip",
@@ -120,7 +121,7 @@ fn note(step: &Step) -> String {
     let (before, after) = (step.before.clone(), step.after.clone());
     let mut change = Change { operation: Operation::Update, before, after, ..Change::default() };
     let is_routine = change.compare();
-    if is_routine || change.fields.is_empty() {
+    if is_routine || change.fields.is_empty() || step.replaces() {
         step.note.clone()
     } else if step.note.is_empty() {
         change.summary()

@@ -1,5 +1,5 @@
 /** The change history API. The `change-history` crate defines these types. */
-import { request, withQuery, type Parameters } from "./http";
+import { call, request, withQuery, type Parameters } from "./http";
 import type { KubeObject, ObjectRef } from "./resources";
 
 export interface FieldChange {
@@ -22,8 +22,14 @@ export interface Change extends ObjectRef {
   after?: KubeObject;
 }
 
-export interface ChangeList {
-  items: Change[];
+/** A request, and the changes that it caused, oldest first. */
+export interface Incident {
+  request: Change;
+  consequences: Change[];
+}
+
+export interface ChangeList<Item = Change> {
+  items: Item[];
   next?: number;
   forbidden?: string[];
   warnings?: string[];
@@ -44,6 +50,13 @@ export function isByCluster({ byPerson, user = "", impersonator = user }: Change
 
 export function fetchChanges(query: Parameters, signal: AbortSignal): Promise<ChangeList> {
   return request(withQuery("/corten/history/v1/changes", query), { signal });
+}
+
+export function fetchIncidents(
+  query: { namespace: string; limit: number; revision?: number },
+  signal: AbortSignal,
+): Promise<ChangeList<Incident>> {
+  return call("incidents", query, signal);
 }
 
 export function fetchRevision(time?: string): Promise<Revision> {

@@ -14,7 +14,7 @@ const Diff = lazy(() => import("../ui/Diff"));
 const MAX_FIELDS = 4;
 const MAX_VALUE_LENGTH = 160;
 
-export function ChangeItem({ change }: { change: Change }) {
+export function ChangeItem({ change, consequences = [] }: { change: Change; consequences?: Change[] }) {
   const { revision, time, fields = [] } = change;
   const [showsDiff, setShowsDiff] = useState(false);
   const target = useTarget(change);
@@ -68,6 +68,7 @@ export function ChangeItem({ change }: { change: Change }) {
           <Field key={field.path} {...field} />
         ))}
         {fields.length > MAX_FIELDS && <small className="muted">and {fields.length - MAX_FIELDS} more</small>}
+        <Consequences request={change} changes={consequences} />
         {showsDiff && target && (
           <Boundary>
             <RevisionDiff target={target} revision={revision} />
@@ -75,6 +76,28 @@ export function ChangeItem({ change }: { change: Change }) {
         )}
       </div>
     </li>
+  );
+}
+
+/** The other objects that a request affected, each by its first change. */
+function Consequences({ request, changes }: { request: Change; changes: Change[] }) {
+  const [isOpen, setIsOpen] = useState(false);
+  const id = ({ apiVersion, kind, namespace, name }: Change) => [apiVersion, kind, namespace, name].join("/");
+  const objects = Map.groupBy(changes, id);
+  objects.delete(id(request));
+  return (
+    objects.size > 0 && (
+      <details
+        onToggle={(event) => event.target === event.currentTarget && setIsOpen(event.currentTarget.open)}
+      >
+        <summary>With {objects.size === 1 ? "1 more object" : `${objects.size} more objects`}</summary>
+        {isOpen && (
+          <ol className="list" aria-label="Consequences">
+            {[...objects].map(([key, [first]]) => first && <ChangeItem key={key} change={first} />)}
+          </ol>
+        )}
+      </details>
+    )
   );
 }
 

@@ -1,6 +1,6 @@
 import { History } from "lucide-react";
 import { useState } from "react";
-import { PAST_TENSE, type Change } from "../api/history";
+import { PAST_TENSE, type Change, type ChangeList as Page, type Incident } from "../api/history";
 import type { Parameters } from "../api/http";
 import type { Target } from "../api/resources";
 import { matcher } from "../format";
@@ -9,7 +9,7 @@ import { useNamespace } from "../state/session";
 import { Filter, Toggle, ViewHeader } from "../ui/controls";
 import { Empty, Pending } from "../ui/States";
 import { ChangeItem } from "./ChangeItem";
-import { changesOf, useChanges, useRetention } from "./queries";
+import { changesOf, useChanges, useIncidents, useRetention } from "./queries";
 
 export function ChangesView() {
   const namespace = useNamespace();
@@ -22,7 +22,11 @@ export function ChangesView() {
         <Filter label="Filter by user or object" value={filter} onChange={setFilter} />
       </ViewHeader>
       <div className="scroll stack">
-        <ChangeList query={{ namespace, people }} filter={filter} />
+        {people ? (
+          <ChangeList query={{ namespace, people }} filter={filter} />
+        ) : (
+          <IncidentList namespace={namespace} step={50} filter={filter} />
+        )}
       </div>
     </>
   );
@@ -38,21 +42,54 @@ export function HistoryTab({ target }: { target: Target }) {
   );
 }
 
-export function ChangeList({ query, filter = "" }: { query: Parameters; filter?: string }) {
-  const { data, error, hasNextPage, fetchNextPage, isFetchingNextPage } = useChanges({
+/** One row for each request, with all that it caused. */
+export function IncidentList({
+  namespace,
+  step,
+  filter,
+}: {
+  namespace: string;
+  step: number;
+  filter?: string;
+}) {
+  const [limit, setLimit] = useState(step);
+  const { data, error, isPlaceholderData } = useIncidents({ namespace, limit, revision: useRevision() });
+  const onMore = () => setLimit(limit + step);
+  return <Rows page={data} error={error} filter={filter} isLoading={isPlaceholderData} onMore={onMore} />;
+}
+
+function ChangeList({ query, filter }: { query: Parameters; filter?: string }) {
+  const { data, error, fetchNextPage, isFetchingNextPage } = useChanges({
     ...query,
     maxRevision: useRevision(),
   });
+  const items = data?.pages.flatMap((page) => page.items).map((request) => ({ request, consequences: [] }));
+  const page = items && { ...data?.pages[0], next: data?.pages.at(-1)?.next, items };
+  const onMore = () => void fetchNextPage();
+  return <Rows page={page} error={error} filter={filter} isLoading={isFetchingNextPage} onMore={onMore} />;
+}
+
+interface RowsProps {
+  page?: Page<Incident>;
+  error: Error | null;
+  filter?: string;
+  isLoading: boolean;
+  onMore: () => void;
+}
+
+function Rows({ page, error, filter = "", isLoading, onMore }: RowsProps) {
   if (useRetention().isUnsupported)
     return (
       <Empty icon={History} title="No history">
         This API server does not record changes.
       </Empty>
     );
-  if (!data) return <Pending error={error} />;
+  if (!page) return <Pending error={error} />;
+  const { items, next, forbidden = [], warnings = [] } = page;
   const matches = matcher(filter);
-  const changes = data.pages.flatMap((page) => page.items).filter((change) => matches(searchText(change)));
-  const { forbidden = [], warnings = [] } = data.pages[0] ?? {};
+  const shown = items.filter(({ request, consequences }) =>
+    [request, ...consequences].some((change) => matches(searchText(change))),
+  );
   return (
     <>
       {warnings.map((warning) => (
@@ -60,19 +97,23 @@ export function ChangeList({ query, filter = "" }: { query: Parameters; filter?:
           {warning}
         </p>
       ))}
-      {changes.length === 0 ? (
+      {shown.length === 0 ? (
         <Empty icon={History} title="No changes">
-          {hasNextPage ? "None of the latest changes match." : "No retained change matches."}
+          {next ? "None of the latest changes match." : "No retained change matches."}
         </Empty>
       ) : (
         <ol className="card list" aria-label="Changes">
-          {changes.map((change) => (
-            <ChangeItem key={`${change.revision}/${change.kind}/${change.name}`} change={change} />
+          {shown.map(({ request, consequences }) => (
+            <ChangeItem
+              key={`${request.revision}/${request.kind}/${request.name}`}
+              change={request}
+              consequences={consequences}
+            />
           ))}
         </ol>
       )}
-      {hasNextPage && (
-        <button className="quiet" disabled={isFetchingNextPage} onClick={() => void fetchNextPage()}>
+      {next !== undefined && (
+        <button className="quiet" disabled={isLoading} onClick={onMore}>
           Older changes
         </button>
       )}

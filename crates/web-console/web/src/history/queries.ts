@@ -1,5 +1,5 @@
-import { useInfiniteQuery, useQuery } from "@tanstack/react-query";
-import { fetchChanges, fetchRevision } from "../api/history";
+import { keepPreviousData, useInfiniteQuery, useQuery } from "@tanstack/react-query";
+import { fetchChanges, fetchIncidents, fetchRevision } from "../api/history";
 import { hasCode, type Parameters } from "../api/http";
 import type { Target } from "../api/resources";
 
@@ -22,6 +22,17 @@ export function useChanges(query: Parameters & { maxRevision?: number }) {
     initialPageParam: query.maxRevision,
     getNextPageParam: (page) => page.next,
     refetchInterval: query.maxRevision ? false : REFRESH_MS,
+    staleTime: 0,
+  });
+}
+
+/** An incident spans pages, so older ones are read with a higher limit. */
+export function useIncidents(query: { namespace: string; limit: number; revision?: number }) {
+  return useQuery({
+    queryKey: ["changes", "incidents", query],
+    queryFn: ({ signal }) => fetchIncidents(query, signal),
+    placeholderData: keepPreviousData,
+    refetchInterval: query.revision ? false : REFRESH_MS,
     staleTime: 0,
   });
 }

@@ -2,7 +2,7 @@ import { CircleCheck, EyeOff, RefreshCw } from "lucide-react";
 import { useState } from "react";
 import type { Report } from "../api/diagnosis";
 import { formatTime, matcher } from "../format";
-import { ChangeList } from "../history/Changes";
+import { IncidentList } from "../history/Changes";
 import { useRoute } from "../state/route";
 import { useNamespace } from "../state/session";
 import { Filter, ViewHeader } from "../ui/controls";
@@ -33,7 +33,7 @@ export function ProblemsView() {
           <InlineError error={error} />
           <Problems report={data} filter={filter} />
           <h2 className="caption">Latest changes</h2>
-          <ChangeList query={{ namespace, limit: 5 }} />
+          <IncidentList namespace={namespace} step={5} />
         </div>
       ) : (
         <Pending error={error} />

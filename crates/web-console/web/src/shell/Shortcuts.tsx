@@ -1,7 +1,7 @@
 const SHORTCUTS = {
   ": Ctrl+K": "Search kinds and objects",
   n: "Choose a namespace",
-  "1 2 3 4": "Problems, Changes, Map, Usage",
+  "1 2 3 4 5": "Problems, Changes, Map, Usage, Trash",
   "/": "Filter the view",
   "j k Enter": "Next row, previous row, open",
   "o h y d": "Overview, History, YAML, Describe",

@@ -1,10 +1,11 @@
-import { Activity, History, Network, TriangleAlert } from "lucide-react";
+import { Activity, History, Network, Trash2, TriangleAlert } from "lucide-react";
 
 export const VIEWS = [
   { view: undefined, title: "Problems", Icon: TriangleAlert },
   { view: "changes", title: "Changes", Icon: History },
   { view: "map", title: "Map", Icon: Network },
   { view: "usage", title: "Usage", Icon: Activity },
+  { view: "trash", title: "Trash", Icon: Trash2 },
 ];
 
 /** The everyday resources. All others are listed by API group. */

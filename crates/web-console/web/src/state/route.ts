@@ -3,7 +3,7 @@ import { useMemo, useSyncExternalStore } from "react";
 import { withQuery } from "../api/http";
 
 export interface Route {
-  /** `changes`, `map`, `usage` or a resource's ID. Absent for the problems. */
+  /** `changes`, `map`, `usage`, `trash` or a resource's ID. Absent for the problems. */
   view?: string;
   namespace?: string;
   /** The target ID of the object in the side panel. */
