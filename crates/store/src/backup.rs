@@ -28,7 +28,7 @@ const DIGEST: u64 = 32;
 const LENGTH: u64 = 8;
 /// How far a restored store's revisions are ahead: clients that saw what came after the backup
 /// must never take a new revision for one that they know.
-const AHEAD: u64 = 1_000_000_000;
+pub(crate) const AHEAD: u64 = 1_000_000_000;
 /// Bytes between two reports of progress.
 const PROGRESS_STEP: usize = 4 << 20;
 

@@ -52,3 +52,22 @@ async fn newer_formats_are_named_and_left_alone() {
     assert_eq!(cause(opened.err()), "it has format version CORTNLG9, which needs a newer release");
     assert!(std::fs::read(&segment).unwrap() == log);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_store_that_has_lost_its_state_does_not_start_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backup, restored) = (dir.path().join("backup"), dir.path().join("restored"));
+    let open = async |data: &std::path::Path| Embedded::open(Config::new(data), SystemClock::shared()).await;
+    let store = open(&dir.path().join("first")).await.unwrap();
+    put(&store, "kept", "value").await;
+    let parts: Vec<_> = store.backup().await.unwrap().into_stream().try_collect().await.unwrap();
+    std::fs::write(&backup, parts.concat()).unwrap();
+    store::restore(&backup, &restored, Until::End, &mut |_, _| ()).unwrap();
+    let store = open(&restored).await.unwrap();
+    put(&store, "later", "value").await;
+    store.close().await.unwrap();
+    drop(store);
+    std::fs::remove_dir_all(restored.join("state")).unwrap();
+    let error = open(&restored).await.err().expect("an error");
+    assert!(format!("{error} {:?}", error.source()).contains("restored from a backup"), "{error}");
+}

@@ -1,6 +1,7 @@
 //! Opening a member: from what is on disk to where it stood.
 
 use crate::apply::Shared;
+use crate::backup::AHEAD;
 use crate::config::Config;
 use crate::engine::{Batch, Engine};
 use crate::host::Host;
@@ -37,6 +38,11 @@ pub(super) fn index_file(dir: &Path) -> PathBuf {
 /// The file whose presence asks for [`recover`].
 fn recovery_file(dir: &Path) -> PathBuf {
     dir.join("recover")
+}
+
+/// The file whose presence says that the first state came from a backup, so that no replay of the log rebuilds it.
+fn restored_file(dir: &Path) -> PathBuf {
+    dir.join("restored")
 }
 
 /// What the directory says about the member goes before what the configuration says.
@@ -142,12 +148,31 @@ fn open_state(config: &Config, host: &Host, log: &Log, engine: &Engine) -> Resul
     if meta.applied < begins && host.disk.open(&file).is_ok() {
         meta = snapshot::restore(engine, &host.disk, &file)?;
     } else if meta.applied == 0 && begins == FIRST.0 {
+        if host
+            .disk
+            .list(dir)
+            .map_err(|source| StoreError::io("list", dir, source))?
+            .iter()
+            .any(|path| path.file_name() == restored_file(dir).file_name())
+        {
+            let what = "it is empty, and the log lacks what was restored from a backup; move the data directory \
+                        away, and then let this member join the others again, or restore a backup";
+            return Err(StoreError::corrupt(&state, what));
+        }
         // The engine came to hold nothing before the crash; the log still has everything.
         begin(engine, config)?;
         meta = Meta { applied: FIRST.0, term: FIRST.1, ..meta };
     } else if meta.applied < begins {
         let what = format!("the state ends at {}, the log begins at {begins}", meta.applied);
         return Err(StoreError::corrupt(&state, what));
+    }
+    // A start marks it, and not the restore, so that the stores that earlier releases restored are covered too.
+    if begins == FIRST.0 && meta.revision >= AHEAD && host.disk.open(&restored_file(dir)).is_err() {
+        match host.disk.create(&restored_file(dir)) {
+            Ok(_) => crate::disk::sync_dir(&*host.disk, dir)?,
+            // A full disk must not keep the store from serving reads.
+            Err(error) => tracing::warn!(%error, "cannot mark the store as restored"),
+        }
     }
     if meta.applied > log.last() {
         let what = format!("the log ends at {}, the state at {}", log.last(), meta.applied);
