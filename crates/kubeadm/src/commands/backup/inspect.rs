@@ -75,28 +75,42 @@ pub(crate) async fn verify(host: &Host, options: &InspectOptions, say: &dyn Fn(&
     for lost in catalog.lost().filter(|_| only.is_none()) {
         report(&lost.name, Err(anyhow!("it is missing, and was taken after the backups that are left")));
     }
-    let has_volumes = catalog.backups.iter().any(|backup| backup.record.has_volumes == Some(true));
-    let gone =
-        || has_volumes.then(|| Err(anyhow!("the repository is missing, though backups saved volumes in it")));
-    if only.is_none()
-        && let Some(snapshots) =
-            volumes::read_snapshots(host, &destination, passphrase.as_ref()).await.transpose().or_else(gone)
-    {
-        let describe = |count| {
-            format!("volumes/ opens with the passphrase; snapshots: {count}, whose data was not read")
-        };
-        for backup in &catalog.backups {
-            let found = snapshots.as_ref().ok().map(|snapshots| volumes::count_snapshots(snapshots, backup));
-            if let Some((found, saved)) =
-                found.zip(backup.record.snapshots).filter(|(found, saved)| found < saved)
-            {
-                report(
-                    &backup.name,
-                    Err(anyhow!("its run saved {saved} volumes, but only {found} have their snapshot")),
-                );
+    let checked = match only {
+        Some(_) => Ok(None),
+        None => volumes::check_snapshots(host, &destination, passphrase.as_ref()).await,
+    };
+    match checked {
+        Ok(None) if only.is_some() => say("NOTE    no volume was checked; for that, give the directory"),
+        Ok(None) if catalog.backups.iter().any(|backup| backup.record.has_volumes == Some(true)) => {
+            report("volumes/", Err(anyhow!("the repository is missing, though backups saved volumes in it")));
+        }
+        Ok(None) => say("NOTE    there is no volumes/ here, so these backups restore no data of volumes"),
+        Ok(Some(snapshots)) => {
+            for backup in &catalog.backups {
+                let found = volumes::count_snapshots(&snapshots, backup);
+                if let Some(saved) = backup.record.snapshots.filter(|saved| found < *saved) {
+                    report(
+                        &backup.name,
+                        Err(anyhow!("its run saved {saved} volumes, but only {found} have their snapshot")),
+                    );
+                }
+            }
+            let count = snapshots.len();
+            report(
+                "volumes/",
+                Ok(format!(
+                    "volumes/ opens with the passphrase; snapshots: {count}, whose data was not read"
+                )),
+            );
+            for file in &catalog.unidentified {
+                say(&format!(
+                    "WARNING {} is not known to have all its snapshots: {}",
+                    file.name.escape_debug(),
+                    file.reason
+                ));
             }
         }
-        report("volumes/", snapshots.map(|snapshots| snapshots.len()).map(describe));
+        Err(error) => report("volumes/", Err(error)),
     }
     ensure!(failures == 0, "{location} failed its verification; failures: {failures}");
     Ok(())

@@ -73,8 +73,7 @@ impl Manifest {
     }
 
     fn of_files(host: &Host, names: &[&str]) -> anyhow::Result<Self> {
-        let names =
-            names.iter().copied().chain(host.pki.join(ENCRYPTION_FILE).exists().then_some(ENCRYPTION_FILE));
+        let names = names.iter().copied().chain(needs_encryption_file(host)?.then_some(ENCRYPTION_FILE));
         let pki =
             names.map(|name| Ok((name.to_owned(), read_pki(host, name)?))).collect::<anyhow::Result<_>>()?;
         Ok(Self { pki, ..Self::default() })
@@ -129,6 +128,23 @@ impl Manifest {
             0o600,
         )
     }
+}
+
+/// A running API server keeps its keys in memory, so a missing file does not show that Secrets are in clear.
+pub(super) fn needs_encryption_file(host: &Host) -> anyhow::Result<bool> {
+    let file = host.pki.join(ENCRYPTION_FILE);
+    if file.try_exists().with_context(|| format!("cannot read {}", file.display()))? {
+        return Ok(true);
+    }
+    let is_encrypted =
+        Installation::require(host).is_ok_and(|found| found.features.contains(&Feature::SecretsEncryption));
+    ensure!(
+        !is_encrypted,
+        "{} is missing, and no backup can be restored without its keys; copy it from another control plane, or \
+         restore an earlier backup",
+        file.display()
+    );
+    Ok(false)
 }
 
 fn read_pki(host: &Host, name: &str) -> anyhow::Result<String> {

@@ -19,7 +19,9 @@ use super::location::Location;
 use super::record::{Backup, Record, is_timestamped};
 use super::s3_options::S3Options;
 use super::status::{self, Run, Success};
-use super::{Contents, check_own_cluster, fill, host_passphrase, retention, rotation, verify, volumes};
+use super::{
+    Contents, check_own_cluster, fill, host_passphrase, manifest, retention, rotation, verify, volumes,
+};
 use crate::cluster::backup::{self as settings, Keys, Schedule};
 use crate::host::{self, Host, node};
 use crate::os::calendar;
@@ -120,7 +122,12 @@ impl Runner<'_> {
         // A failure to record the progress recurs at the end, where it is reported.
         let _ = run.store(&self.client, &key).await;
 
+        let local = match &directory {
+            Location::Local(path) if schedule.is_some() => Some(path),
+            _ => None,
+        };
         let outcome = async {
+            local.zip(run.last_success.as_ref()).map_or(Ok(()), |(path, last)| last.check_mount(path))?;
             let keys = self.keys(&options, schedule.is_some()).await?;
             let stored = keys.as_ref().and_then(|keys| keys.s3.as_ref());
             let destination = (directory != Location::Stream)
@@ -144,7 +151,9 @@ impl Runner<'_> {
         let now = self.clock.now();
         match &outcome {
             Ok(Saved { name, bytes, .. }) => {
-                let success = Success { time: now, backup: directory.join(name).to_string(), bytes: *bytes };
+                let mount = local.map(|path| status::mount_point(path));
+                let success =
+                    Success { time: now, backup: directory.join(name).to_string(), bytes: *bytes, mount };
                 (run.finished, run.error, run.last_success) = (Some(now), None, Some(success));
                 run.due = self.next_time(schedule).await;
                 run.next_attempt = run.due.or(schedule.map(|_| now + FALLBACK_INTERVAL));
@@ -210,6 +219,10 @@ impl Runner<'_> {
         destination: Option<&Destination>,
         name: Name,
     ) -> anyhow::Result<Saved> {
+        // Such a backup would displace those that can be restored.
+        if self.has_pki && options.keep.is_some() {
+            manifest::needs_encryption_file(self.host)?;
+        }
         let passphrase = match (&options.passphrase_file, keys) {
             (Some(file), _) => Some(Passphrase::read(file)?),
             _ if options.unencrypted || !self.has_pki => None,

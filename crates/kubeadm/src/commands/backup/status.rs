@@ -2,6 +2,8 @@
 //!
 //! `docs/backup.md` describes the entries for their readers.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::Context as _;
 use api::Reason;
 use api::types::core::v1::ConfigMap;
@@ -53,6 +55,34 @@ pub(super) struct Success {
     pub(super) time: Timestamp,
     pub(super) backup: String,
     pub(super) bytes: u64,
+    /// The mount point of a scheduled run's directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) mount: Option<PathBuf>,
+}
+
+impl Success {
+    /// Refuses to write below the empty mount point of the disk that has this backup.
+    pub(super) fn check_mount(&self, directory: &Path) -> anyhow::Result<()> {
+        let (backup, Some(mount)) = (Path::new(&self.backup), &self.mount) else { return Ok(()) };
+        anyhow::ensure!(
+            backup.parent() != Some(directory)
+                || backup.exists()
+                || mount_point(directory).starts_with(mount),
+            "{} is not mounted, but the last backup was written there; mount it, or schedule another --dir",
+            mount.display()
+        );
+        Ok(())
+    }
+}
+
+/// The mount point of the file system that has `path`, or would have it. Empty if that cannot be found out.
+pub(super) fn mount_point(path: &Path) -> PathBuf {
+    let existing = path.ancestors().find_map(|path| path.canonicalize().ok()).unwrap_or_default();
+    // A bind mount has the device of its source, so only this table shows it.
+    let table = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let points =
+        table.lines().filter_map(|line| Some(PathBuf::from(line.split(' ').nth(4)?.replace("\\040", " "))));
+    points.filter(|point| existing.starts_with(point)).max().unwrap_or_default()
 }
 
 /// The entry that a control plane's scheduled runs go to.
@@ -142,5 +172,19 @@ mod tests {
         run.fail(&anyhow::anyhow!("disk full"), NOW);
         let again = Run::start(Some(run), Some(&schedule), "two", NOW + RETRY);
         assert_eq!((again.due, again.error.as_deref()), (Some(NOW), Some("disk full")));
+    }
+
+    #[test]
+    fn a_directory_whose_disk_is_not_mounted_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("disk/backups");
+        let success = |mount: PathBuf| {
+            let backup = directory.join("last.backup").display().to_string();
+            Success { time: Timestamp::UNIX_EPOCH, backup, bytes: 1, mount: Some(mount) }
+        };
+        assert!(success(mount_point(&directory)).check_mount(&directory).is_ok(), "its backups were deleted");
+        let unmounted = success(root.path().join("disk"));
+        assert!(unmounted.check_mount(&directory).is_err());
+        assert!(unmounted.check_mount(root.path()).is_ok(), "the schedule has changed");
     }
 }

@@ -37,7 +37,11 @@ pub(super) fn judge<'a>(backups: &'a [Backup], new: &Backup, keep: usize) -> Ver
     let newest = |count: usize, counts: fn(&Record) -> bool| -> Vec<&'a Backup> {
         candidates.iter().rev().copied().filter(|backup| counts(&backup.record)).take(count).collect()
     };
+    // Without a record of a complete backup, the one with the most snapshots is the likeliest.
+    let is_known = candidates.iter().any(|backup| backup.record.has_volumes == Some(true));
+    let fullest = candidates.iter().copied().filter(|backup| !is_known && backup.record.snapshots > Some(0));
     let irreplaceable = [
+        Vec::from_iter(fullest.max_by_key(|backup| backup.record.snapshots)),
         newest(1, |record| record.has_pki),
         newest(1, |record| record.has_volumes == Some(true)),
         // A record that was lost and written again knows of snapshots, but not whether they are all.

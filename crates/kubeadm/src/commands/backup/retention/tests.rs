@@ -382,9 +382,11 @@ fn a_run_that_was_interrupted_before_its_record_displaces_no_complete_backup() {
 #[test]
 fn the_last_backup_with_snapshots_stays_although_its_record_was_lost() {
     let mut backups = Vec::new();
-    for (revision, (name, snapshots)) in (1..).zip([("volumes", Some(2)), ("none", Some(0)), ("new", None)]) {
+    for (revision, (name, snapshots)) in
+        (1..).zip([("all", Some(2)), ("none", Some(0)), ("some", Some(1)), ("new", None)])
+    {
         let Backup { name, record } = backup(&(name, 1, revision, None, &[1]));
         backups.push(Backup { name, record: Record { snapshots, ..record } });
     }
-    assert_eq!(judge(&backups, &backups[2], 1).superseded, [&backups[1]]);
+    assert_eq!(judge(&backups, &backups[3], 1).superseded, [&backups[1]]);
 }

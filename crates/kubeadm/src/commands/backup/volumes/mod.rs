@@ -19,7 +19,7 @@ mod task;
 
 pub(super) use agent::serve;
 pub(super) use forgotten::Forgotten;
-pub(super) use password::read_snapshots;
+pub(super) use password::{check_snapshots, read_snapshots};
 pub(super) use restic::check_restic;
 pub use restore::VolumeOptions;
 pub(super) use restore::{list_strays, restore};

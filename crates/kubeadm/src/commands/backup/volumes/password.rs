@@ -39,11 +39,29 @@ pub(super) async fn ensure_passphrase(host: &Host, repository: &Repository) -> a
     }
 }
 
+/// As [`read_snapshots`], and checks that the repository has every file that they need.
+pub(in crate::commands::backup) async fn check_snapshots(
+    host: &Host,
+    destination: &Destination,
+    given: Option<&Passphrase>,
+) -> anyhow::Result<Option<Vec<Snapshot>>> {
+    open_snapshots(host, destination, given, true).await
+}
+
 /// Lists the snapshots with `given`, or else with the host's passphrase. `None` if there is no repository.
 pub(in crate::commands::backup) async fn read_snapshots(
     host: &Host,
     destination: &Destination,
     given: Option<&Passphrase>,
+) -> anyhow::Result<Option<Vec<Snapshot>>> {
+    open_snapshots(host, destination, given, false).await
+}
+
+async fn open_snapshots(
+    host: &Host,
+    destination: &Destination,
+    given: Option<&Passphrase>,
+    checks: bool,
 ) -> anyhow::Result<Option<Vec<Snapshot>>> {
     if !restic::exists(destination).await? {
         return Ok(None);
@@ -56,6 +74,9 @@ pub(in crate::commands::backup) async fn read_snapshots(
         repository.opens(host).await?,
         "the passphrase does not open it; its cluster's next backup with --volumes adds that key"
     );
+    if checks {
+        repository.run(host, &["check", "--no-lock"]).await?;
+    }
     Ok(Some(repository.snapshots(host).await?))
 }
 

@@ -184,6 +184,10 @@ impl Restorer<'_> {
             let snapshot = selector.choose(&volume.name, Some(&label), self.options.snapshot.as_deref())?;
             (self.say)(&match self.place(volume, node, snapshot).await? {
                 true => format!("[volumes] Restored {label} on {node} from {}", selector.explain(snapshot)),
+                false if node != volume.node => bail!(
+                    "{node} has {} already, which may be out of date or empty; rename it there, and run this again",
+                    volume.path
+                ),
                 false => format!("[volumes] {node} has the directory of {label} already; it stays as it is"),
             });
         }

@@ -1,4 +1,4 @@
-//! Saves every local volume, expires old snapshots, and checks the repository.
+//! Saves every local volume, checks the repository, and expires old snapshots.
 
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ const DEFAULT_MAX_HOOK_TIMEOUT: Duration = Duration::from_hours(1);
 /// Ends a run before the next one of the default schedule.
 const DEFAULT_TIMEOUT: Duration = Duration::from_hours(8);
 const DEFAULT_CHECK_PERCENT: u8 = 1;
+const DAMAGED: &str = "volumes/ failed its check, so no old backup was deleted. If it is damaged, schedule backups \
+                       to a new directory, and keep this one";
 const NODES_AT_ONCE: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -101,12 +103,19 @@ pub(in crate::commands::backup) async fn save(
             |name: &String| saver.earlier.iter().any(|snapshot| snapshot.tag("volume") == Some(name));
         let is_complete = problems.iter().all(|problem| problem.volume.is_none())
             && !inventory.nested.iter().any(was_saved);
-        let removed = rotate(is_complete.then_some(volumes.len())).await;
-        let maintaining =
-            saver.expire_and_check(&inventory.names, &problems, removed.as_deref().unwrap_or_default());
-        // It gets time of its own, or a slow hook would keep incomplete snapshots from expiring.
+        // Maintenance gets time of its own, or a slow hook would keep incomplete snapshots from expiring.
         let deadline = Instant::now().checked_add(limits.timeout.max(DEFAULT_TIMEOUT));
-        let maintained = task::until(deadline, maintaining).await;
+        // A new snapshot shares the files of older ones, so it supersedes them only in a sound repository.
+        let (removed, maintained) = match task::until(deadline, saver.check()).await {
+            Ok(()) => {
+                let removed = rotate(is_complete.then_some(volumes.len())).await;
+                let expiring =
+                    saver.expire(&inventory.names, &problems, removed.as_deref().unwrap_or_default());
+                let maintained = task::until(deadline, expiring).await;
+                (removed, maintained)
+            }
+            Err(error) => (Ok(Vec::new()), Err(error.context(DAMAGED))),
+        };
         let mut texts: Vec<String> = problems.into_iter().map(|problem| problem.text).collect();
         let errors = [
             keyed.context("the passphrase does not open the volumes").err(),
@@ -259,7 +268,7 @@ impl<'a> Saver<'a> {
         task::run(self.client, &volume.node, action, wait).await.map(drop)
     }
 
-    async fn expire_and_check(
+    async fn expire(
         &self,
         existing: &[String],
         problems: &[Problem],
@@ -277,12 +286,17 @@ impl<'a> Saver<'a> {
             present: &present,
             keep,
         };
-        self.repository.run(host, &["unlock"]).await?;
         let snapshots = self.repository.snapshots(host).await?;
         let expired = expiry.select(&snapshots);
         if !expired.is_empty() {
             self.repository.run(host, &[&["forget", "--prune"][..], &expired[..]].concat()).await?;
         }
+        Ok(())
+    }
+
+    async fn check(&self) -> anyhow::Result<()> {
+        let host = self.run.host;
+        self.repository.run(host, &["unlock"]).await?;
         let subset = format!("--read-data-subset={}%", self.limits.check_percent);
         let arguments = if self.limits.check_percent == 0 { &["check"][..] } else { &["check", &subset] };
         self.repository.run(host, arguments).await.map(drop)
