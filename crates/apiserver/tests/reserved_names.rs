@@ -75,9 +75,10 @@ async fn writing_kube_system_does_not_reach_cortens_objects() -> anyhow::Result<
     let maps = format!("{SYSTEM}/configmaps");
     assert_eq!(addon.post(&maps, &json!({"metadata": {"generateName": "trash-pvc-"}})).await?.code, 403);
     let class = "/apis/scheduling.k8s.io/v1/priorityclasses";
-    for path in [class.to_owned(), format!("{class}/system-cluster-critical")] {
-        assert_eq!(admin.delete(&path).await?.code, 403, "its UID is the cluster's ID");
-    }
+    let critical = format!("{class}/system-cluster-critical");
+    assert_eq!(admin.delete(&critical).await?.code, 403, "its UID is the cluster's ID");
+    assert_eq!(admin.delete(class).await?.json()["items"], json!([]));
+    assert_eq!(admin.get(&critical).await?.code, 200);
     assert_eq!(addon.post(&maps, &json!({"metadata": {"name": "addon-resizer-settings"}})).await?.code, 201);
     let label = json!({"metadata": {"labels": {"corten.dev/trash": "true"}}});
     assert_eq!(addon.merge(&format!("{maps}/addon-resizer-settings"), &label).await?.code, 403);

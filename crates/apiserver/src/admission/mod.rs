@@ -38,7 +38,7 @@ mod pod_topology_labels;
 mod pods;
 mod policy;
 mod priority;
-mod reserved;
+pub(crate) mod reserved;
 pub(crate) mod resource_quota;
 mod runtime_class;
 mod service_account;

@@ -13,6 +13,7 @@ use store::{Compare, Operation, Txn};
 
 use super::write_request::put;
 use super::{ATTEMPTS, Companions, ListQuery, Registry, Written, corrupt};
+use crate::admission::reserved::is_permanent;
 use crate::admission::{Late, Operation as Admitted, Request};
 use crate::history::{Write, WriteKind};
 use crate::request::{Address, Caller};
@@ -313,7 +314,8 @@ impl Registry {
         options.check()?;
         let listed = self.list(address, query).await?;
         let mut deleted = Vec::with_capacity(listed.objects.len());
-        for object in &listed.objects {
+        // Upstream's deletion of the collection succeeds despite the system PriorityClasses. Here they stay.
+        for object in listed.objects.iter().filter(|object| !is_permanent(&address.kind, object.name())) {
             let one = Address {
                 kind: address.kind.clone(),
                 namespace: object.namespace().to_owned(),

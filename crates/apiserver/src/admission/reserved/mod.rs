@@ -123,10 +123,7 @@ impl ReservedNames {
 impl Plugin for ReservedNames {
     fn mutate<'a>(&'a self, request: &'a mut Request<'_>) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
-            if request.operation == Operation::Delete
-                && request.is("scheduling.k8s.io", "priorityclasses", "")
-                && ["system-cluster-critical", "system-node-critical"].contains(&request.name)
-            {
+            if request.operation == Operation::Delete && is_permanent(request.kind, request.name) {
                 return Err(request.forbidden("this is a system priority class and cannot be deleted"));
             }
             if !request.kind.group.is_empty() || request.operation == Operation::Connect || is_stale(request)
@@ -153,6 +150,12 @@ impl Plugin for ReservedNames {
     fn is_last_word(&self) -> bool {
         true
     }
+}
+
+/// Whether the object is a system PriorityClass. The UID of one is the cluster's ID.
+pub(crate) fn is_permanent(kind: &resources::Descriptor, name: &str) -> bool {
+    (kind.group.as_str(), kind.resource.as_str()) == ("scheduling.k8s.io", "priorityclasses")
+        && ["system-cluster-critical", "system-node-critical"].contains(&name)
 }
 
 impl Reserved {
