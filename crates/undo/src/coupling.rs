@@ -117,6 +117,7 @@ fn tie(steps: &mut [Step], members: &BTreeSet<usize>, peers: &BTreeSet<usize>, f
             peers.iter().copied().filter(|peer| peer != index && steps[*peer].writes()).collect();
         let step = &mut steps[*index];
         match &lost {
+            Some(lost) if step.writes() && step.object == *lost => step.lose(step.note.clone()),
             Some(lost) if step.writes() => {
                 step.pods.clear();
                 step.lose(format!("it returns only together with {lost}; to restore it alone, pass --force"));

@@ -64,9 +64,23 @@ async fn add_claims<C: Cluster>(history: &mut History<'_, C>, goals: &mut Goals)
             continue;
         }
         let user = |claim: &str| workloads.iter().find(|goal| usage::mounts_claim(goal.former(), claim));
+        let is_left = |claim: &str| {
+            workloads
+                .iter()
+                .any(|goal| reverted_state(goal).is_some_and(|state| usage::mounts_claim(state, claim)))
+        };
         let scope = ("persistentvolumeclaims", namespace.as_str());
-        for (claim, changes) in timelines(history, scope, None, |change| user(&change.name).is_some()).await?
-        {
+        let is_concerned = |change: &Change| user(&change.name).is_some() || is_left(&change.name);
+        for (claim, changes) in timelines(history, scope, None, is_concerned).await? {
+            if user(&claim.name).is_none() {
+                // The undo takes the workload off a claim that was created anew, as by `helm rollback`.
+                let revision =
+                    timeline::replaced_before(&changes, u64::MAX).map(|deletion| deletion.revision);
+                history.hidden.extend(
+                    revision.and_then(|revision| timeline::deleted_between(&changes, revision, revision)),
+                );
+                continue;
+            }
             let goal = user(&claim.name)
                 .and_then(|workload| lost_with(workload, &changes))
                 .or_else(|| if_gone(&changes));
@@ -76,6 +90,11 @@ async fn add_claims<C: Cluster>(history: &mut History<'_, C>, goals: &mut Goals)
         }
     }
     Ok(())
+}
+
+/// The state that the undone update wrote.
+fn reverted_state(goal: &Goal) -> Option<&Value> {
+    if let Intent::Revert(states) = &goal.intent { states.first().map(|(_, after)| after) } else { None }
 }
 
 /// The deletion of the claim that a workload had at its undone change, even if an empty one has taken its place.
@@ -205,6 +224,15 @@ fn rest_of_swap(period: &std::ops::Range<u64>, claims: &Timelines, secrets: &Tim
                 && change.operation == Operation::Update
                 && timeline::is_by_undo(change)
         };
+        // An immutable Secret was deleted and created.
+        let is_replaced = |deletion: &&[Change]| {
+            let revision = deletion[0].revision;
+            period.contains(&revision)
+                && timeline::creation_after(changes, revision).is_some_and(timeline::is_by_undo)
+        };
+        if let Some(deletion) = timeline::deletions(changes).find(is_replaced) {
+            return Some(Goal { is_paired: true, ..Goal::recreate(deletion) });
+        }
         let update = changes.iter().find(is_written)?;
         Some(Goal { is_paired: true, ..Goal::new(update, Intent::Restore, update.before.clone()) })
     });

@@ -3,6 +3,7 @@
 use api::json::Fields as _;
 use api::types::core::v1::{ConfigMap, Node, PersistentVolume};
 use api::{Reason, Status};
+use client::DeleteOptions;
 use component_rules::volume_trash::{self, FormerClaim};
 use serde_json::Value;
 
@@ -30,6 +31,14 @@ pub(crate) async fn check<C: Cluster>(history: &History<'_, C>, steps: &mut [Ste
         let created: Vec<&&Step> = needed.iter().filter(|need| need.action == Action::Create).collect();
         if step.replaces() || step.is_stopped {
             // The live object is in the way; `swap` has checked all else.
+        } else if step.is_immutable() {
+            let dry_run = DeleteOptions { dry_run: vec!["All".to_owned()], ..DeleteOptions::default() };
+            match history.cluster.delete(&step.target, &dry_run).await {
+                Ok(()) => step.add_note("that one is immutable, so it is deleted first"),
+                Err(status) => {
+                    step.lose(format!("the new one is immutable, and cannot be deleted: {}", status.message))
+                }
+            }
         } else if step.awaits_data && created.iter().any(|need| need.object.is_core("PersistentVolume")) {
             step.add_note("this is checked once the volume is restored");
         } else if created.iter().any(|need| need.object.has_contents()) {

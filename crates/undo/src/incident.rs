@@ -101,6 +101,10 @@ impl<'a> Past<'a> {
             }
             return Vec::new();
         }
+        // This only ends a deletion that began before the first change.
+        if change.before.as_ref().is_some_and(kinds::is_terminating) {
+            return Vec::new();
+        }
         let mut causes = self.structural_causes(change, &object);
         if causes.is_empty() && !change.is_by_cluster() {
             causes = self.reactions(index);
@@ -243,6 +247,7 @@ fn is_marked_for(state: &Value, name: &str) -> bool {
 pub(crate) fn is_reaction(update: &Change, parent: &Value, change: &Change, state: &Value) -> bool {
     let is_owned = kinds::owner_references(state).iter().any(|owner| owner["uid"] == kinds::uid(parent));
     change.revision > update.revision
+        && !kinds::is_terminating(state)
         && seconds_between(update, change).is_some_and(|seconds| seconds <= SYNC_SECONDS)
         && (is_owned || is_marked_for(state, &update.name))
 }

@@ -6,13 +6,14 @@ use api::json::Fields as _;
 use serde_json::Value;
 
 use crate::request::ObjectName;
-use crate::step::Step;
+use crate::step::{Action, Step};
 use crate::{helm, kinds};
 
 /// One warning for each manager of the objects that `steps` write.
 pub(crate) fn warnings(steps: &[Step]) -> Vec<String> {
     let restored_releases: BTreeSet<(&str, &str)> = steps
         .iter()
+        .filter(|step| step.action != Action::Skip)
         .filter_map(|step| Some((step.object.namespace.as_str(), kinds::helm_record_of(&step.object)?)))
         .collect();
     let mut managed: BTreeMap<(String, String), Vec<&ObjectName>> = BTreeMap::new();

@@ -62,6 +62,7 @@ pub(crate) fn arrange(steps: &mut [Step]) {
     let positions: BTreeMap<ObjectName, usize> =
         steps.iter().enumerate().map(|(index, step)| (step.object.clone(), index)).collect();
     let creates: Vec<bool> = steps.iter().map(Step::creates).collect();
+    let was_deleted: Vec<bool> = steps.iter().map(Step::undoes_deletion).collect();
     let mut earlier_dependents = Vec::new();
     for (index, step) in steps.iter_mut().enumerate() {
         step.needs = prerequisites(step, &positions);
@@ -70,12 +71,16 @@ pub(crate) fn arrange(steps: &mut [Step]) {
             earlier_dependents
                 .extend(owner.step.filter(|position| *position > index).map(|position| (position, index)));
         }
-        // The controller that deleted it would generate it anew as soon as the cause is back.
-        let is_data = step.object.is_claim() || step.object.is_core("Secret");
-        let cause =
-            step.cause.as_ref().filter(|cause| is_data && !cause.holds_data() && !cause.has_contents());
-        earlier_dependents
-            .extend(cause.and_then(|cause| positions.get(cause)).map(|position| (*position, index)));
+        let cause = step.cause.as_ref().filter(|cause| !cause.holds_data() && !cause.has_contents());
+        match cause.and_then(|cause| positions.get(cause)).copied() {
+            // Until the update is reverted, its controller would delete the object again.
+            Some(cause) if !was_deleted[cause] => step.needs.push(cause),
+            // Once the cause is back, its controller would generate the object anew.
+            Some(cause) if step.object.is_claim() || step.object.is_core("Secret") => {
+                earlier_dependents.push((cause, index));
+            }
+            _ => {}
+        }
     }
     for (owner, dependent) in earlier_dependents {
         steps[owner].needs.push(dependent);

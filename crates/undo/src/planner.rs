@@ -99,7 +99,7 @@ pub async fn plan_with(cluster: &impl Cluster, request: &Request, options: Optio
 }
 
 fn is_held_up(step: &Step) -> bool {
-    step.action == Action::Lost && step.live.as_ref().is_some_and(kinds::is_terminating)
+    step.action == Action::Lost && !step.is_in_use && step.live.as_ref().is_some_and(kinds::is_terminating)
 }
 
 /// The volume of a terminating claim, unless it is a local-path volume.

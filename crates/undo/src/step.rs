@@ -74,6 +74,9 @@ pub struct Step {
     /// Its dry run failed for a reason that an earlier step may remove.
     #[serde(skip)]
     pub(crate) is_doubtful: bool,
+    /// It is terminating, but running Pods keep it, so no wait helps.
+    #[serde(skip)]
+    pub(crate) is_in_use: bool,
     /// It is a Pod without a controller that the swap of a claim stops.
     #[serde(skip)]
     pub(crate) is_stopped: bool,
@@ -151,6 +154,24 @@ impl Step {
     #[must_use]
     pub fn replaces(&self) -> bool {
         self.writes() && self.replacement.is_some()
+    }
+
+    /// The revision of the update that the step reverts.
+    #[must_use]
+    pub fn reverts(&self) -> Option<u64> {
+        (self.change.operation == Operation::Update && self.writes()).then_some(self.change.revision)
+    }
+
+    /// Whether it is a Secret that was created anew, and cannot be updated.
+    pub(crate) fn is_immutable(&self) -> bool {
+        let is_fixed = |live: &Value| {
+            live.flag("immutable")
+                && !live["metadata"].has("finalizers")
+                && live["data"] != self.desired["data"]
+        };
+        self.object.is_core("Secret")
+            && self.replaced_in.is_some()
+            && self.live.as_ref().is_some_and(is_fixed)
     }
 
     /// Whether its object gets a new UID.

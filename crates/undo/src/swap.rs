@@ -223,6 +223,9 @@ async fn check<C: Cluster>(
     Ok(match requests.await {
         // The claim has gone meanwhile, which the executor handles.
         Err(status) if matches!(status.reason, Reason::NotFound | Reason::Conflict) => Ok(()),
+        Err(status) if status.reason == Reason::Forbidden && status.message.contains("\" cannot ") => Err(
+            format!("{}; a cluster administrator can run: {}", status.message, step.object.undo_command()),
+        ),
         outcome => outcome.map_err(|status| status.message),
     })
 }
@@ -269,8 +272,12 @@ fn give_up(step: &mut Step, why: &str) {
         }
         _ => format!("it is still terminating, and cannot be rescued: {why}"),
     };
+    step.is_in_use = step.pods.iter().any(usage::is_active);
     step.pods.clear();
     step.lose(note);
+    if step.is_in_use && step.replacement == Some(Replacement::Rescue) {
+        step.add_note("keep its Pods running, since it goes when they stop");
+    }
 }
 
 /// Whether admission would accept an object, and a claim's data, once the live one is gone.

@@ -50,6 +50,13 @@ fn a_finalizer_owns_only_what_its_controller_deleted_for_it() {
             (3, OPERATOR),
             false,
         ),
+        (
+            "begun earlier",
+            "example.com/v1",
+            deletion(2, OPERATOR, &claim("data", json!({"deletionTimestamp": "2026-01-01T00:00:00Z"}))),
+            (3, OPERATOR),
+            false,
+        ),
         ("after the end", "example.com/v1", deletion(4, OPERATOR, &plain), (3, OPERATOR), false),
         (
             "another controller",

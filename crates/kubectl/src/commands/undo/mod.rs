@@ -103,13 +103,24 @@ impl Verb for UndoCommand {
         if only.is_some() {
             check_written(&report)?;
         }
-        // A duration would mean a later moment next time.
-        let fixed_moment = request.to.filter(|_| matches!(self.to, Some(Moment::Ago(_))));
-        output::report(&plan, &report, only.is_some(), fixed_moment)
+        output::report(&plan, &report, only.is_some(), self.resume_flag(&request, &plan).as_deref())
     }
 }
 
 impl UndoCommand {
+    /// The flag without which the same command would mean something else next time.
+    fn resume_flag(&self, request: &Request, plan: &IncidentPlan) -> Option<String> {
+        match (self.to, request.objects.as_slice()) {
+            (Some(Moment::Ago(_)), _) => request.to.map(|moment| format!("--to {moment}")),
+            // The latest update would then be the undo's own.
+            (None, [object]) if self.revision.is_none() && !request.from_manifests => {
+                let revision = plan.steps.iter().find(|step| step.object == *object)?.reverts()?;
+                Some(format!("--revision {revision}"))
+            }
+            _ => None,
+        }
+    }
+
     async fn request(&self, kube: &Kube) -> Result<Request, Error> {
         let is_everything = self.words == ["all"];
         let has_words = !self.words.is_empty() && !is_everything;

@@ -1,7 +1,7 @@
 //! Prints an undo's plan and its results.
 
 use change_history::{Change, Operation};
-use undo::{Action, Moment, ObjectName, Outcome, Plan, Report, Step, StepResult};
+use undo::{Action, ObjectName, Outcome, Plan, Report, Step, StepResult};
 
 use crate::commands::past;
 use crate::error::Error;
@@ -71,13 +71,8 @@ pub(super) fn forecast(plan: &Plan, only: Option<&Step>) -> Result<(), Error> {
     }))
 }
 
-/// Names what is back, and fails with what is not. `moment` is what a duration in `--to` stood for.
-pub(super) fn report(
-    plan: &Plan,
-    report: &Report,
-    is_single: bool,
-    moment: Option<Moment>,
-) -> Result<(), Error> {
+/// Names what is back, and fails with what is not. `flag` must be added to resume.
+pub(super) fn report(plan: &Plan, report: &Report, is_single: bool, flag: Option<&str>) -> Result<(), Error> {
     let mut namespaces =
         report.results.iter().map(|result| &result.object.namespace).filter(|name| !name.is_empty());
     let first = namespaces.next();
@@ -103,9 +98,9 @@ pub(super) fn report(
         Outcome::Failed => step.writes(),
         outcome => outcome == Outcome::Incomplete && !step.incomplete,
     };
-    let advice = match moment {
+    let advice = match flag {
         _ if !plan.steps.iter().zip(&report.results).any(is_surprise) => String::new(),
-        Some(moment) => format!("\nTo resume, run the command again with --to {moment}."),
+        Some(flag) => format!("\nTo resume, run the command again with {flag}."),
         None => "\nTo resume, run the command again.".to_owned(),
     };
     Err(incomplete("the undo is incomplete", missing.chain(report.gaps.iter().cloned()), &advice))
