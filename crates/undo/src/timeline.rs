@@ -98,7 +98,14 @@ impl Goal {
     }
 
     pub(crate) fn created(change: &Change) -> Self {
-        let note = format!("nothing to undo: {} created the object, and undo leaves it", attribution(change));
+        let object = ObjectName::of(change);
+        // The deletion of these can take data with it.
+        let is_precious = object.holds_data()
+            || object.has_contents()
+            || kinds::is_custom(&object)
+            || object.kind == "StatefulSet";
+        let advice = if is_precious { "" } else { "; use kubectl delete to remove it" };
+        let note = format!("nothing to undo: {} created the object{advice}", attribution(change));
         Self::new(change, Intent::Keep(note), None)
     }
 
