@@ -13,6 +13,7 @@ use crate::host::Host;
 use crate::inbox::Inbox;
 use crate::mvcc::{MEMBERS_KEY, META_KEY, Meta, Pointer};
 use crate::snapshot::{self, Dumped, MAGIC};
+use crate::types::AHEAD;
 use crate::{Embedded, Members, StoreError};
 use bytes::Bytes;
 use daemon::{Clock as _, SystemClock};
@@ -26,9 +27,6 @@ const PART: usize = 1 << 20;
 const BLOCK: u64 = 512;
 const DIGEST: u64 = 32;
 const LENGTH: u64 = 8;
-/// How far a restored store's revisions are ahead: clients that saw what came after the backup
-/// must never take a new revision for one that they know.
-pub(crate) const AHEAD: u64 = 1_000_000_000;
 /// Bytes between two reports of progress.
 const PROGRESS_STEP: usize = 4 << 20;
 

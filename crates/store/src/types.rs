@@ -8,6 +8,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+/// How far a restored store's revisions are ahead: clients that saw what came after the backup
+/// must never take a new revision for one that they know.
+pub(crate) const AHEAD: u64 = 1_000_000_000;
+
 /// Identifies a lease; 0 means "no lease".
 pub type LeaseId = u64;
 

@@ -6,6 +6,11 @@
 //! **Invariant.** Every claim, volume and Secret that exists before an undo exists after it, or its data is in the
 //! trash. `owners` and `consequences` keep controllers from removing one; `swap` alone deletes a claim.
 //!
+//! Layers, lowest first: `cluster`, `request`, `report`, `stop`, `kinds`, `usage`, `timeline`, `incident`,
+//! `ownership`, `volumes`, `reservation`, `history`, `step`, `dry_run`, `helm`, `cascade`, `data`, `select`,
+//! `owners`, `order`, `managers`, `versions`, `swap`, `coupling`, `consequences`, `readiness`, `planner`,
+//! `executor`.
+//!
 //! The decisions in `timeline`, `incident`, `kinds`, `step`, `order` and `ownership` are pure. The other modules
 //! read and write through a [`Cluster`], and know nothing of transports or terminals.
 //!

@@ -1,7 +1,6 @@
 //! Opening a member: from what is on disk to where it stood.
 
 use crate::apply::Shared;
-use crate::backup::AHEAD;
 use crate::config::Config;
 use crate::engine::{Batch, Engine};
 use crate::host::Host;
@@ -10,6 +9,7 @@ use crate::log::{Log, LogOptions};
 use crate::members::{Member, Members, Role, successor_id};
 use crate::mvcc::{Files, MEMBERS_KEY, META_KEY, Meta};
 use crate::snapshot;
+use crate::types::AHEAD;
 use crate::{Peer, StoreError};
 use raft::eraftpb::{Entry, EntryType};
 use raft::{GetEntriesContext, Storage};
