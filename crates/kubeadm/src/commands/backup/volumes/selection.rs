@@ -252,6 +252,7 @@ mod tests {
         }
         let point = RestorePoint { name: "manual".to_owned(), store: StoreId(1), revision: 15 };
         let text = Selector::after_restore(&snapshots[..2], &point).explain(&snapshots[0]);
-        assert!(text.contains("taken for another backup; the newest is snapshot damaged"), "{text}");
+        assert!(text.contains("taken for another backup, and used only if"), "{text}");
+        assert!(text.contains("; the newest is snapshot damaged"), "{text}");
     }
 }
