@@ -1,5 +1,5 @@
-//! What a finding rests on, for the rules and modules that build on it. They read these values, and
-//! never a finding's sentences.
+//! The typed evidence of a finding. Other rules and modules read these values, and never parse a
+//! finding's message.
 
 use crate::object_ref::ObjectRef;
 

@@ -39,7 +39,7 @@ pub(crate) struct Finding {
     pub(crate) details: Vec<String>,
     pub(crate) evidence: Evidence,
     pub(crate) remedy: Option<String>,
-    /// Those of the remedy. Each script has its own.
+    /// The impacts of the remedy. Each script has its own.
     pub(crate) impacts: Vec<Impact>,
     pub(crate) scripts: Vec<(Effect, Script)>,
     pub(crate) links: Vec<Link>,

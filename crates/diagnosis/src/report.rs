@@ -53,7 +53,7 @@ pub struct Cause {
     pub(crate) typed_reason: Reason,
     #[serde(skip)]
     pub(crate) evidence: Evidence,
-    /// Those of `commands` that revert one object.
+    /// The rollback commands among `commands`; each reverts one object.
     #[serde(skip)]
     pub(crate) rollbacks: Vec<Command>,
     /// The workload of a Pod, or else the object itself.

@@ -151,7 +151,7 @@ async fn of_autoscaler(cluster: &impl Cluster, step: &Step) -> Result<Vec<Object
     of_scaling(cluster, Some(&set), &scaled).await
 }
 
-/// What an operator or a GitOps controller created for an update, it may remove when that is reverted.
+/// Finds the objects that an operator or a GitOps controller may prune when an update is reverted.
 async fn of_operator<C: Cluster>(
     history: &mut History<'_, C>,
     step: &Step,

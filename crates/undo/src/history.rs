@@ -33,7 +33,7 @@ const DISPENSABLE: [&str; 5] = [
 pub(crate) struct History<'a, C> {
     pub(crate) cluster: &'a C,
     pub(crate) resources: Vec<Resource>,
-    /// What could not be examined, so that the undo may be incomplete.
+    /// The reasons why the undo may be incomplete, such as expired history or a forbidden resource.
     pub(crate) gaps: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
     pub(crate) secrets: SecretRetention,

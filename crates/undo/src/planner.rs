@@ -31,7 +31,7 @@ pub struct Plan {
     pub omitted: usize,
     /// What may reverse the undo.
     pub warnings: Vec<String>,
-    /// What could not be examined.
+    /// The reasons why the undo may be incomplete, such as expired history or a forbidden resource.
     pub gaps: Vec<String>,
 }
 
@@ -72,7 +72,7 @@ pub async fn plan(cluster: &impl Cluster, request: &Request, timeout: Duration) 
 /// As [`plan`].
 ///
 /// # Errors
-/// Those of [`plan`].
+/// The same errors as [`plan`].
 pub async fn plan_with(cluster: &impl Cluster, request: &Request, options: Options) -> Result<Plan, Error> {
     let Options { timeout, force } = options;
     let mut plan = Box::pin(plan_now(cluster, request, force)).await?;

@@ -5,18 +5,18 @@ use serde::Serialize;
 
 use crate::request::ObjectName;
 
-/// What an undo achieved.
+/// The result of an undo.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// One for each step.
     pub results: Vec<StepResult>,
-    /// What could not be examined.
+    /// The reasons why the undo may be incomplete, such as expired history or a forbidden resource.
     pub gaps: Vec<String>,
     /// Everything that was selected is back.
     pub complete: bool,
 }
 
-/// What became of one object.
+/// The result of the undo for one object.
 #[derive(Clone, Debug, Serialize)]
 pub struct StepResult {
     /// The object.

@@ -69,7 +69,7 @@ struct DiskReport {
     has_data: bool,
 }
 
-/// What a sweep does besides making room near a threshold.
+/// The mode of a sweep. Every mode also reclaims disk space near an eviction threshold.
 #[derive(Clone, Copy)]
 enum Sweep {
     Check,
@@ -91,7 +91,7 @@ pub(crate) struct Trash {
     is_saved: AtomicBool,
     /// The devices on which files are being erased to make room.
     freeing: Mutex<BTreeSet<u64>>,
-    /// The number of volumes that were given up to make room.
+    /// The number of volumes that were evicted from the trash to reclaim disk space.
     evictions: AtomicU64,
     sightings: Mutex<BTreeMap<u64, Sightings>>,
     reports: watch::Sender<BTreeMap<u64, DiskReport>>,
