@@ -231,6 +231,9 @@ impl Registry {
     async fn allocate(&self, request: &mut Request<'_>, attempt: u32) -> Result<Companions, Status> {
         let kind = request.kind;
         let (new, old) = objects(request)?;
+        if old.is_none() && kind.group.is_empty() && kind.resource == "services" {
+            super::service_allocator::refuse_shared_node_ports(new)?;
+        }
         self.companions(kind, old, Some(new), attempt).await
     }
 

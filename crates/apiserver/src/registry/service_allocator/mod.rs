@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use store::{Compare, Operation};
 
 use node_ports::NodePorts;
+pub(super) use node_ports::refuse_shared_node_ports;
 
 use crate::json_strings::texts;
 use crate::registry::{Companions, Planner};

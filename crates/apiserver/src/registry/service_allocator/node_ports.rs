@@ -1,6 +1,6 @@
 //! The node ports that one service takes.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use api::{FieldError, Object, Path, Status};
@@ -8,6 +8,8 @@ use resources::kinds::service as rules;
 use serde_json::Value;
 
 use super::RANDOM_TRIES;
+
+const ALLOCATED: &str = "provided port is already allocated";
 
 /// What is free for a service that is made or changed.
 pub(super) struct NodePorts {
@@ -36,12 +38,7 @@ impl NodePorts {
             }
             let given = match asked.or_else(twin) {
                 None => self.next()?,
-                Some(named) => self.take(named).map_err(|why| {
-                    let (spec, list) = (Path::new("spec"), "ports");
-                    let error =
-                        FieldError::invalid(&spec.child(list).index(index).child("nodePort"), named, why);
-                    Status::invalid("", "Service", service.name(), &[error])
-                })?,
+                Some(named) => self.take(named).map_err(|why| invalid_port(service, index, named, &why))?,
             };
             ports[index]["nodePort"] = given.into();
         }
@@ -53,9 +50,7 @@ impl NodePorts {
         }
         let given = match service.get("spec").and_then(|spec| number(spec, "healthCheckNodePort")) {
             None => self.next()?,
-            Some(asked) => self.take(asked).map_err(|why| {
-                Status::internal(format!("failed to allocate requested HealthCheck NodePort {asked}: {why}"))
-            })?,
+            Some(asked) => self.take(asked).map_err(|why| health_check_failed(asked, &why))?,
         };
         service.set_at(&["spec", "healthCheckNodePort"], given);
         Ok(())
@@ -73,7 +68,7 @@ impl NodePorts {
             ));
         }
         if self.used.contains(&port) {
-            return Err("provided port is already allocated".to_owned());
+            return Err(ALLOCATED.to_owned());
         }
         self.own.insert(port);
         Ok(port)
@@ -88,6 +83,38 @@ impl NodePorts {
         self.own.insert(port);
         Ok(port)
     }
+}
+
+/// Refuses a new Service that requests one node port for two port numbers, or also for its health check
+/// (upstream's `initNodePorts`). An update may share one between protocols, and so may an import.
+pub(in crate::registry) fn refuse_shared_node_ports(service: &Object) -> Result<(), Status> {
+    if !rules::has_node_ports(service) {
+        return Ok(());
+    }
+    let ports = service.at(&["spec", "ports"]).and_then(Value::as_array);
+    let mut users: HashMap<u16, &Value> = HashMap::new();
+    for (index, port) in ports.into_iter().flatten().enumerate() {
+        let Some(requested) = number(port, "nodePort") else { continue };
+        if users.insert(requested, &port["port"]).is_some_and(|other| *other != port["port"]) {
+            return Err(invalid_port(service, index, requested, ALLOCATED));
+        }
+    }
+    match service.get("spec").and_then(|spec| number(spec, "healthCheckNodePort")) {
+        Some(port) if rules::needs_health_check(service) && users.contains_key(&port) => {
+            Err(health_check_failed(port, ALLOCATED))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn invalid_port(service: &Object, index: usize, port: u16, why: &str) -> Status {
+    let spec = Path::new("spec");
+    let error = FieldError::invalid(&spec.child("ports").index(index).child("nodePort"), port, why);
+    Status::invalid("", "Service", service.name(), &[error])
+}
+
+fn health_check_failed(port: u16, why: &str) -> Status {
+    Status::internal(format!("failed to allocate requested HealthCheck NodePort {port}: {why}"))
 }
 
 /// The port in a field, if there is one.
@@ -133,5 +160,23 @@ mod tests {
         assert!(asks(30_000).is_err_and(|why| why.contains("spec.ports[0].nodePort") && why.contains("already allocated")));
         let four = json!({"type": "NodePort", "ports": [{"port": 1}, {"port": 2}, {"port": 3}]});
         assert!(filled(four, None).is_err_and(|why| why.contains("range is full")));
+    }
+
+    #[test]
+    fn only_an_update_may_give_one_node_port_to_two_port_numbers() {
+        let spec = |udp: u16, health_check: u16| {
+            let ports = json!([{"port": 53, "protocol": "TCP", "nodePort": 30_001},
+                {"port": udp, "protocol": "UDP", "nodePort": 30_001}]);
+            json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": ports,
+                "healthCheckNodePort": health_check})
+        };
+        let refusal = |spec: Value| {
+            let service = Object::from_value(json!({"spec": spec})).expect("an object");
+            refuse_shared_node_ports(&service).err().map(|status| status.message)
+        };
+        assert_eq!(refusal(spec(53, 30_002)), None);
+        assert!(refusal(spec(54, 30_002)).is_some_and(|why| why.contains("spec.ports[1].nodePort")));
+        assert!(refusal(spec(53, 30_001)).is_some_and(|why| why.contains("HealthCheck NodePort 30001")));
+        assert_eq!(filled(spec(54, 30_002), Some(spec(54, 30_002))), Ok(json!([30_001, 30_001])));
     }
 }
