@@ -20,12 +20,21 @@ pub(crate) fn document(kinds: &[Arc<Descriptor>], group: &str, version: &str) ->
     for kind in &own {
         paths.extend(paths::of_kind(kind));
     }
+    let mut components = components(kinds, group, version);
+    components["securitySchemes"] = security_schemes();
     json!({
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": "v1.36.0"},
         "paths": paths,
-        "components": components(kinds, group, version),
+        "components": components,
     })
+}
+
+/// Generated clients send a token only if the document declares how.
+fn security_schemes() -> Value {
+    json!({"BearerToken": {
+        "type": "apiKey", "name": "authorization", "in": "header", "description": "Bearer Token authentication",
+    }})
 }
 
 #[cfg(test)]
@@ -52,6 +61,7 @@ mod tests {
             }
             document
         });
+        assert_eq!(document["components"]["securitySchemes"]["BearerToken"]["name"], "authorization");
         let schemas = &document["components"]["schemas"];
         assert_eq!(
             schemas["io.k8s.apimachinery.pkg.apis.meta.v1.Status"]["x-kubernetes-group-version-kind"][0]["kind"],

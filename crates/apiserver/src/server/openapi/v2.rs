@@ -42,6 +42,8 @@ pub(crate) fn document(kinds: &[Arc<Descriptor>]) -> Value {
         "info": {"title": "Kubernetes", "version": "v1.36.0"},
         "paths": paths,
         "definitions": definitions,
+        "securityDefinitions": super::security_schemes(),
+        "security": [{"BearerToken": []}],
     })
 }
 

@@ -17,12 +17,30 @@ pub(crate) fn encode(document: &Value) -> Vec<u8> {
         .fold(Message::default(), |all, (path, item)| all.named(2, path, path_item(item)));
     let definitions = entries(&document["definitions"])
         .fold(Message::default(), |all, (name, one)| all.named(1, name, schema(one)));
-    Message::default()
+    let all = Message::default()
         .text(1, document.get("swagger"))
         .message(2, info)
         .message(8, paths)
-        .message(9, definitions)
-        .0
+        .message(9, definitions);
+    with_security(all, document).0
+}
+
+/// Adds `security` and `securityDefinitions`. The only scheme is an API key, which has no scopes.
+fn with_security(mut all: Message, document: &Value) -> Message {
+    for requirement in document["security"].as_array().into_iter().flatten() {
+        let names = entries(requirement)
+            .fold(Message::default(), |all, (name, _)| all.named(1, name, Message::default()));
+        all = all.message(12, names);
+    }
+    let schemes = entries(&document["securityDefinitions"]).fold(Message::default(), |all, (name, of)| {
+        let key = Message::default()
+            .text(1, of.get("type"))
+            .text(2, of.get("name"))
+            .text(3, of.get("in"))
+            .text(4, of.get("description"));
+        all.named(1, name, Message::default().message(2, key))
+    });
+    all.message(13, schemes)
 }
 
 fn entries(of: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -130,5 +148,15 @@ mod tests {
         let found = schema(&of).0;
         assert_eq!(&found[..15], &expected[..15]);
         assert!(found.ends_with(b"\x0a\x03x-k\x12\x03\x12\x011"), "{found:x?}");
+    }
+
+    #[test]
+    fn the_bearer_token_is_declared() {
+        let found = encode(&crate::server::openapi::v2::document(&[]));
+        let requirement: &[u8] = b"\x62\x11\x0a\x0f\x0a\x0bBearerToken\x12\x00";
+        let definition: &[u8] = b"\x6a\x4f\x0a\x4d\x0a\x0bBearerToken\x12\x3e\x12\x3c";
+        let key: &[u8] =
+            b"\x0a\x06apiKey\x12\x0dauthorization\x1a\x06header\x22\x1bBearer Token authentication";
+        assert!(found.ends_with(&[requirement, definition, key].concat()), "{found:x?}");
     }
 }
