@@ -30,6 +30,7 @@ mod node_restriction;
 mod owner_references;
 mod plugin_config;
 mod plugins;
+mod pod_group_workload;
 mod pod_node_selector;
 mod pod_resize;
 mod pod_security;

@@ -29,6 +29,7 @@ use super::namespace_exists::NamespaceExists;
 use super::namespace_lifecycle::NamespaceLifecycle;
 use super::node_restriction::NodeRestriction;
 use super::owner_references::OwnerReferences;
+use super::pod_group_workload::PodGroupWorkloadExists;
 use super::pod_node_selector::PodNodeSelector;
 use super::pod_resize::PodResizeValidator;
 use super::pod_security::PodSecurity;
@@ -189,7 +190,11 @@ const ALL: [(&str, bool, Behind); 41] = [
         true,
         Behind::Plugin(|dependencies| Box::new(PodTopologyLabels::new(dependencies.cache()))),
     ),
-    ("PodGroupWorkloadExists", true, Gated),
+    (
+        "PodGroupWorkloadExists",
+        true,
+        Behind::Plugin(|dependencies| Box::new(PodGroupWorkloadExists::new(dependencies.cache()))),
+    ),
     (
         "NodeDeclaredFeatureValidator",
         true,
