@@ -3,8 +3,11 @@
 
 use std::collections::HashMap;
 
+use api::json::Fields as _;
 use api::{ErrorList, FieldError, Object, names};
+use serde_json::Value;
 
+use crate::kinds::pod::scheduling::KEY_IN_SELECTOR;
 use crate::{Part, Strategy};
 
 /// The errors of an update, without those that `old` already has.
@@ -50,6 +53,23 @@ pub fn validate_import(strategy: &dyn Strategy, object: &Object) -> ErrorList {
 pub fn forgive_inherited(strategy: &dyn Strategy, controller: &Object, errors: &mut ErrorList) {
     if strategy.document().is_none() {
         subtract(errors, &[strategy.validate(controller), strategy.validate_create(controller)].concat());
+        // This violation appears only in the Pod, whose `matchLabelKeys` are merged into its selectors.
+        let affinity = controller.below(&["spec", "template", "spec", "affinity"]);
+        errors.retain(|error| {
+            let repeated = error.value.as_ref().filter(|_| error.detail == KEY_IN_SELECTOR);
+            repeated.is_none_or(|key| !has_match_label_key(affinity, key))
+        });
+    }
+}
+
+fn has_match_label_key(value: &Value, key: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(|item| has_match_label_key(item, key)),
+        Value::Object(fields) => {
+            value.list("matchLabelKeys").contains(key)
+                || fields.values().any(|field| has_match_label_key(field, key))
+        }
+        _ => false,
     }
 }
 
@@ -78,7 +98,7 @@ fn violation(error: &FieldError) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
     use crate::Catalogue;
@@ -129,6 +149,24 @@ mod tests {
             assert_eq!(strategy.validate(&old).len(), 1, "{cidr}");
             assert_eq!(errors(&["192.0.2.0/24", cidr]), 0, "{cidr}");
             assert_eq!(errors(&["011.0.0.0/8", cidr]), 1, "{cidr}");
+        }
+    }
+
+    #[test]
+    fn a_template_with_a_key_in_both_match_label_keys_and_its_selector_keeps_getting_pods() {
+        let catalogue = Catalogue::built_in();
+        let pods = &*catalogue.find("", "v1", "pods").expect("built in").strategy;
+        let sets = &*catalogue.find("apps", "v1", "replicasets").expect("built in").strategy;
+        let term = json!({"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "a"}}, "matchLabelKeys": ["app"]});
+        let affinity = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+        let template = json!({"metadata": {"labels": {"app": "a"}}, "spec": {"affinity": affinity}});
+        let mut pod = Object::from_value(template.clone()).expect("an object");
+        pods.prepare_create(&mut pod);
+        for (template, expected) in [(json!({}), 1), (template, 0)] {
+            let set = Object::from_value(json!({"spec": {"template": template}})).expect("an object");
+            let mut errors = pods.validate(&pod);
+            forgive_inherited(sets, &set, &mut errors);
+            assert_eq!(errors.iter().filter(|error| error.detail == KEY_IN_SELECTOR).count(), expected);
         }
     }
 }

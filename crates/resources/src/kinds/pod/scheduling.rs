@@ -11,6 +11,9 @@ use crate::report::Report;
 use api::json::Fields;
 use api::names;
 
+/// The message for a key of `matchLabelKeys` that the selector uses too.
+pub(crate) const KEY_IN_SELECTOR: &str = "exists in both matchLabelKeys and labelSelector";
+
 const POSITIVE: &str = "must be greater than zero";
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
@@ -131,7 +134,7 @@ fn label_keys(term: &Value, path: &Path<'_>, errors: &mut ErrorList) {
         let mut used: HashSet<&str> = selector.entries("matchLabels").map(|(key, _)| key.as_str()).collect();
         for key in selector.list("matchExpressions").iter().map(|one| one.text("key")) {
             if let Some(index) = keys.get(key).filter(|_| !used.insert(key)) {
-                errors.invalid(&path.index(*index), key, "exists in both matchLabelKeys and labelSelector");
+                errors.invalid(&path.index(*index), key, KEY_IN_SELECTOR);
             }
         }
     }
