@@ -41,7 +41,12 @@ pub(in crate::kinds) fn claim_update(part: Part<'_>, new: &Object, old: &Object)
     set((after.list("devices"), usize::MAX), &key, &rules, &path.child("devices"), &mut errors);
     let (allocation, at) = (after.field("allocation"), path.child("allocation"));
     if before.has("allocation") && after.has("allocation") {
-        metadata::immutable(allocation, before.field("allocation"), &at, &mut errors);
+        if allocation != before.field("allocation") {
+            // An earlier release stored it without the defaults that the write has got.
+            let mut stored = old.clone();
+            super::default_claim(&mut stored);
+            metadata::immutable(allocation, stored.below(&["status", "allocation"]), &at, &mut errors);
+        }
     } else if after.has("allocation") {
         let requests = Requests::of(new.below(&["spec", "devices"]));
         result(allocation, &requests, &at, &mut errors);
@@ -235,5 +240,15 @@ mod tests {
             told(&allocated("b", "d"), &none)[0]
                 .starts_with("status.allocation.devices.results[0].request: ")
         );
+    }
+
+    #[test]
+    fn a_default_does_not_change_a_stored_allocation() {
+        let results = json!([{"request": "a", "tolerations": [{"key": "k"}]}]);
+        let old = object(json!({"allocation": {"devices": {"results": results}}}));
+        let mut new = old.clone();
+        crate::kinds::devices::default_claim(&mut new);
+        assert_ne!(new.field("status"), old.field("status"));
+        assert!(claim_update(Part::Status, &new, &old).is_empty());
     }
 }
