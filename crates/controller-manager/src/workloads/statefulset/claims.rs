@@ -37,7 +37,21 @@ pub(super) fn claim(
     claim.metadata.namespace.clone_from(&set.metadata.namespace);
     let selected = set.spec.as_ref().and_then(|spec| spec.selector.match_labels.clone());
     claim.metadata.labels.get_or_insert_default().extend(selected.unwrap_or_default());
+    if let Some(spec) = &mut claim.spec {
+        drop_conflicting_source(spec);
+    }
     claim
+}
+
+/// An earlier release stored templates whose two data sources differ, which no new claim may have.
+/// Provisioners prefer `dataSource`.
+fn drop_conflicting_source(spec: &mut v1::PersistentVolumeClaimSpec) {
+    let (Some(source), Some(other)) = (&spec.data_source, &spec.data_source_ref) else { return };
+    let is_same =
+        source.api_group == other.api_group && source.kind == other.kind && source.name == other.name;
+    if !is_same || other.namespace.as_ref().is_some_and(|namespace| !namespace.is_empty()) {
+        spec.data_source_ref = None;
+    }
 }
 
 /// A pod's volumes with those of its claims, which take the place of others of
@@ -156,5 +170,23 @@ impl Parties<'_> {
             return Some(owners::controller_reference(self.pod));
         }
         when_deleted.then(|| owners::controller_reference(self.set))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_claim_gets_no_conflicting_data_sources() {
+        let source = |name: &str| json!({"kind": "PersistentVolumeClaim", "name": name});
+        for (other, is_kept) in [("a", true), ("b", false)] {
+            let template = json!({"metadata": {"name": "data"}, "spec": {"dataSource": source("a"), "dataSourceRef": source(other)}});
+            let template: PersistentVolumeClaim = serde_json::from_value(template).expect("a claim");
+            let spec = claim(&StatefulSet::default(), &template, 0).spec.expect("a spec");
+            assert_eq!((spec.data_source.is_some(), spec.data_source_ref.is_some()), (true, is_kept));
+        }
     }
 }
