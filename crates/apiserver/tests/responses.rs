@@ -103,3 +103,15 @@ async fn discovery_is_served_as_yaml() {
         assert_eq!(answer.headers["content-type"], "application/yaml", "{path}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_has_no_dry_run() {
+    let plane = ControlPlane::start().await.expect("starts");
+    let rest = plane.rest().expect("client");
+    for part in ["exec", "attach", "portforward", "proxy/"] {
+        let path = format!("/api/v1/namespaces/default/pods/p/{part}?dryRun=All");
+        let answer = rest.get(&path).await.expect("answers");
+        assert_eq!(answer.code, 400, "{part}");
+        assert_eq!(answer.json()["message"], "dryRun is not supported", "{part}");
+    }
+}

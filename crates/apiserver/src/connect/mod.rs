@@ -89,6 +89,9 @@ impl Connector {
         }
         if target.subresource != "log" {
             let query = Query::parse(request.uri().query().unwrap_or_default());
+            if query.all("dryRun").next().is_some() {
+                return Err(Status::bad_request("dryRun is not supported"));
+            }
             let caller = Caller { user, field_manager: String::new() };
             api_service
                 .admit_connection(&caller, &allowed, options_of(&target.subresource, &query, &rest))
