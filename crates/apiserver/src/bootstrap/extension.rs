@@ -1,7 +1,7 @@
 //! What extension API servers have to know in order to believe this server: the
 //! config map `kube-system/extension-apiserver-authentication`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use api::Object;
@@ -17,8 +17,11 @@ const NAME: &str = "extension-apiserver-authentication";
 const NAMESPACE: &str = "kube-system";
 
 /// Whose certificates prove who asks, and who may ask for others.
+#[derive(Clone)]
 pub(crate) struct Authentication {
     data: Map<String, Value>,
+    /// The keys of `data` that hold a CA bundle, with its file.
+    bundles: Vec<(&'static str, PathBuf)>,
 }
 
 impl Authentication {
@@ -27,13 +30,13 @@ impl Authentication {
     /// # Errors
     /// A file that cannot be read.
     pub(crate) fn read(flags: &Flags) -> anyhow::Result<Self> {
-        let mut data = Map::new();
+        let (mut data, mut bundles) = (Map::new(), Vec::new());
         if let Some(path) = given(&flags.client_ca_file) {
-            data.insert("client-ca-file".to_owned(), text(path)?.into());
+            bundles.push(("client-ca-file", path.to_path_buf()));
         }
         let proxies = &flags.authentication.front_proxies;
         if let Some(path) = &proxies.requestheader_client_ca_file {
-            data.insert("requestheader-client-ca-file".to_owned(), text(path)?.into());
+            bundles.push(("requestheader-client-ca-file", path.clone()));
             for (key, value) in [
                 ("allowed-names", json!(proxies.requestheader_allowed_names)),
                 ("username-headers", json!(proxies.requestheader_username_headers)),
@@ -44,7 +47,38 @@ impl Authentication {
                 data.insert(format!("requestheader-{key}"), value.to_string().into());
             }
         }
-        Ok(Self { data })
+        for (key, path) in &bundles {
+            data.insert((*key).to_owned(), text(path)?.into());
+        }
+        Ok(Self { data, bundles })
+    }
+
+    /// Publishes again if a CA file has changed or the ConfigMap was deleted. Other content stays, or
+    /// API servers whose files differ during a rotation would overwrite each other without end.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub(super) async fn refresh(&mut self, api_service: &ApiService) -> anyhow::Result<()> {
+        let reloaded = self.reloaded();
+        let is_deleted =
+            api_service.registry().cache().resource("", "configmaps").get(NAMESPACE, NAME).is_none();
+        if is_deleted || reloaded.data != self.data {
+            reloaded.publish(api_service).await?;
+            *self = reloaded;
+        }
+        Ok(())
+    }
+
+    /// A file that is unreadable or half written keeps its last content. The TLS reload reports it.
+    fn reloaded(&self) -> Self {
+        let mut reloaded = self.clone();
+        for (key, path) in &self.bundles {
+            let is_complete = |pem: &String| pem.trim_end().ends_with("-----END CERTIFICATE-----");
+            if let Some(pem) = text(path).ok().filter(is_complete) {
+                reloaded.data.insert((*key).to_owned(), pem.into());
+            }
+        }
+        reloaded
     }
 
     /// Makes the config map, or brings it up to date.
@@ -75,4 +109,23 @@ impl Authentication {
 
 fn text(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ca_file_is_reloaded_once_it_is_complete() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("ca.crt");
+        let data = Map::from_iter([("ca".to_owned(), Value::from("old"))]);
+        let published = Authentication { data, bundles: vec![("ca", path.clone())] };
+        assert_eq!(published.reloaded().data["ca"], "old");
+        let whole = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
+        for (written, expected) in [(&whole[..30], "old"), (whole, whole)] {
+            std::fs::write(&path, written).expect("writes");
+            assert_eq!(published.reloaded().data["ca"], expected);
+        }
+    }
 }

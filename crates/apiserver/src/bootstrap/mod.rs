@@ -74,7 +74,7 @@ pub(crate) async fn run(
     api_service: &Arc<ApiService>,
     endpoint: Endpoint,
     reconciler: EndpointReconciler,
-    authentication: Authentication,
+    mut authentication: Authentication,
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {
     let created = create_objects(api_service, &endpoint, reconciler, &authentication).await;
@@ -92,6 +92,12 @@ pub(crate) async fn run(
                 is_complete = created.inspect_err(log_postponed).is_ok();
             } else if let Err(error) = publish_endpoints(&api_service, &endpoint, reconciler).await {
                 tracing::warn!(error = format!("{error:#}"), "cannot publish the API server's endpoints");
+            }
+            if let Err(error) = with_built_in_plugins_only(authentication.refresh(&api_service)).await {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "cannot publish the CAs for extension API servers"
+                );
             }
             if let Err(error) = handover::reconcile(&api_service).await {
                 tracing::warn!(error = format!("{error:#}"), "cannot hand a Service over to its Pods");
