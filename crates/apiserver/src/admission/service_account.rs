@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Operation, Plugin, Request, lookup};
 use crate::storage::names::random_suffix;
+use crate::storage::stored::Stored;
 use crate::storage::watch_cache::WatchCache;
 
 const MOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -65,7 +66,7 @@ impl ServiceAccount {
         }
         let name = pod.text(&["spec", "serviceAccountName"]).to_owned();
         pod.set_at(&["spec", "serviceAccount"], name.as_str());
-        let account = self.find(request, &name).await?;
+        let account: Account = self.find(request, &name).await?.fields_as().map_err(Status::internal)?;
         let wanted = pod.at(&["spec", "automountServiceAccountToken"]).and_then(Value::as_bool);
         if wanted.or(account.automount_service_account_token).unwrap_or(true) {
             mount_token(pod);
@@ -93,7 +94,12 @@ impl ServiceAccount {
                 format!("no service account specified for pod {}/{}", request.namespace, pod.name());
             return Err(request.forbidden(&message));
         }
-        let account = self.find(request, name).await?;
+        let stored = self.find(request, name).await?;
+        // Few accounts have the annotation, so most are not decoded a second time.
+        if memchr::memmem::find(&stored.json, ENFORCE_MOUNTABLE_SECRETS.as_bytes()).is_none() {
+            return Ok(());
+        }
+        let account: Account = stored.fields_as().map_err(Status::internal)?;
         let enforces = account.metadata.annotations.text(ENFORCE_MOUNTABLE_SECRETS);
         if !matches!(enforces, "1" | "t" | "T" | "true" | "True" | "TRUE") {
             return Ok(());
@@ -104,10 +110,10 @@ impl ServiceAccount {
         )))
     }
 
-    async fn find(&self, request: &Request<'_>, name: &str) -> Result<Account, Status> {
+    async fn find(&self, request: &Request<'_>, name: &str) -> Result<Arc<Stored>, Status> {
         let namespace = request.namespace;
         match lookup::find(&self.cache, ("", "serviceaccounts"), namespace, name).await? {
-            Some(stored) => stored.fields_as().map_err(Status::internal),
+            Some(stored) => Ok(stored),
             None => Err(request.forbidden(&format!(
                 "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
             ))),

@@ -29,8 +29,10 @@ impl Places {
     }
 
     fn of_fields(fields: &Map<String, Value>) -> Option<Self> {
+        // `fieldsV1` is opaque to the schema, and often the larger part of an object.
+        let typed = fields.iter().filter(|(name, _)| *name != "fieldsV1");
         let found: Vec<_> =
-            fields.iter().filter_map(|(name, value)| Self::of(value).map(|at| (name.clone(), at))).collect();
+            typed.filter_map(|(name, value)| Self::of(value).map(|at| (name.clone(), at))).collect();
         (!found.is_empty()).then_some(Self::Fields(found))
     }
 

@@ -30,6 +30,11 @@ pub(super) fn repair_timestamps(kind: &Descriptor, object: &mut Object) {
     }
 }
 
+/// Whether a string in `json` begins like a negative number. Much cheaper than a walk of the object.
+pub(super) fn may_have_negative_year(json: &[u8]) -> bool {
+    memchr::memmem::find_iter(json, b"\"-").any(|at| json.get(at + 2).is_some_and(u8::is_ascii_digit))
+}
+
 fn has_negative_year(value: &Value) -> bool {
     match value {
         Value::String(text) => api::time::has_negative_year(text),

@@ -6,7 +6,7 @@ use api::managed::{MANAGED_FIELDS, validate_config};
 use api::patch::{PatchError, apply_strategic_merge_patch, json_patch, merge_patch};
 use api::{FieldError, Object, Path, Reason, Status};
 use resources::Descriptor;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::field_validation::Mistakes;
 use super::write_request::WriteRequest;
@@ -193,12 +193,18 @@ pub(super) fn prune_applied(kind: &Descriptor, object: &mut Object) -> Result<()
 }
 
 pub(super) fn differs_only_in_managers(new: &Object, old: &Object) -> bool {
-    let [new, old] = [new, old].map(|object| {
-        let mut object = object.clone();
-        object.remove_at(&MANAGED_FIELDS);
-        object
-    });
-    new == old
+    let [metadata, managers] = MANAGED_FIELDS;
+    let is_same_metadata = match (new.get(metadata), old.get(metadata)) {
+        (Some(Value::Object(new)), Some(Value::Object(old))) => is_equal_without(managers, new, old),
+        (new, old) => new == old,
+    };
+    is_same_metadata && is_equal_without(metadata, new.as_map(), old.as_map())
+}
+
+fn is_equal_without(ignored: &str, new: &Map<String, Value>, old: &Map<String, Value>) -> bool {
+    let count = |fields: &Map<String, Value>| fields.len() - usize::from(fields.contains_key(ignored));
+    count(new) == count(old)
+        && new.iter().all(|(name, value)| name == ignored || old.get(name) == Some(value))
 }
 
 fn untyped(action: &str, kind: &Descriptor, config: &Object, why: &str) -> Status {
@@ -228,6 +234,28 @@ fn patch_failed(error: &PatchError) -> Status {
             tracing::debug!(%error, "cannot apply a patch");
             let message = "the server rejected our request due to an error in our request";
             Status::new(Reason::Invalid, message).with_details(api::status::Details::default())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_managers_may_differ() {
+        let object = |value: Value| Object::from_value(value).expect("an object");
+        let old = object(json!({"metadata": {"name": "a", "managedFields": [1]}, "spec": 1}));
+        for (new, expected) in [
+            (json!({"metadata": {"name": "a"}, "spec": 1}), true),
+            (json!({"metadata": {"name": "a", "managedFields": [2]}, "spec": 1}), true),
+            (json!({"metadata": {"managedFields": [1]}, "spec": 1}), false),
+            (json!({"metadata": {"name": "a"}, "spec": 2}), false),
+            (json!({"metadata": {"name": "a"}}), false),
+        ] {
+            assert_eq!(differs_only_in_managers(&object(new.clone()), &old), expected, "{new}");
         }
     }
 }

@@ -27,7 +27,9 @@ impl Registry {
         if kind.strategy.converts() {
             kind.strategy.from_stored(&mut object);
         }
-        limits::repair_timestamps(kind, &mut object);
+        if limits::may_have_negative_year(&stored.json) {
+            limits::repair_timestamps(kind, &mut object);
+        }
         Ok(object)
     }
 

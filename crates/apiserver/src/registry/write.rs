@@ -19,6 +19,8 @@ use crate::storage::stored::Stored;
 
 /// Tries to store one admitted object, such as a create that races for a ResourceQuota.
 const STORE_ATTEMPTS: u32 = 64;
+/// The server makes this write from the stored, defaulted Pod, so it needs no decoding steps.
+const BINDING: Part<'static> = Part::Other("binding");
 
 impl Registry {
     /// Runs the pipeline until it has seen the object as the store has it.
@@ -68,6 +70,8 @@ impl Registry {
         let inherits_labels = kinds::default_job_labels(body_kind, &mut new);
         if !input.is_apply() {
             self.manage_fields(write, body_kind, old.as_ref(), &mut new);
+        }
+        if !input.is_apply() && write.part != BINDING {
             empty_lists::normalize(body_kind, &mut new)?;
         }
         let name = if old.is_some() { &write.address.name } else { new.name() }.to_owned();
@@ -160,7 +164,7 @@ impl Registry {
             && kind.strategy.converts()
             && kind.api_version() != kind.stored_version
             && old.is_some_and(|old| super::patch::differs_only_in_managers(&new, old));
-        if !is_unchanged {
+        if !is_unchanged && write.part != BINDING {
             kind.strategy.default(&mut new);
         }
         kinds::default_input(kind, &mut new, old, self.clock.now());
