@@ -15,32 +15,26 @@ const MAX_REASON: usize = 1024;
 const MAX_MESSAGE: usize = 32 * 1024;
 
 /// Validates `status.conditions` on a write to `/status`.
-pub(super) fn status_update(part: Part<'_>, new: &Object, old: &Object) -> ErrorList {
+pub(super) fn status_update(part: Part<'_>, new: &Object, _old: &Object) -> ErrorList {
     let mut errors = ErrorList::new();
     if part == Part::Status {
-        let (written, stored) =
-            (new.field("status").list("conditions"), old.field("status").list("conditions"));
-        validate(written, stored, &Path::new("status").child("conditions"), &mut errors);
+        validate(
+            new.field("status").list("conditions"),
+            &Path::new("status").child("conditions"),
+            &mut errors,
+        );
     }
     errors
 }
 
-/// Earlier releases stored conditions unchecked, and a controller writes back those of others, so
-/// the errors that `stored` has pass.
-pub(super) fn validate(conditions: &[Value], stored: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
-    let unchanged: HashSet<&Value> = stored.iter().collect();
+pub(super) fn validate(conditions: &[Value], path: &Path<'_>, errors: &mut ErrorList) {
     let mut types = HashSet::new();
-    let repeated: HashSet<&str> =
-        stored.iter().map(|one| one.text("type")).filter(|name| !types.insert(*name)).collect();
-    types.clear();
     for (index, one) in conditions.iter().enumerate() {
         let (name, at) = (one.text("type"), path.index(index));
-        if !types.insert(name) && !repeated.contains(name) {
+        if !types.insert(name) {
             errors.duplicate(&at.child("type"), name);
         }
-        if !unchanged.contains(one) {
-            condition(one, &at, errors);
-        }
+        condition(one, &at, errors);
     }
 }
 

@@ -30,12 +30,9 @@ pub(in crate::kinds) fn claim_update(part: Part<'_>, new: &Object, old: &Object)
     let (before, after, path) = (old.field("status"), new.field("status"), Path::new("status"));
     users(new, old, &path.child("reservedFor"), &mut errors);
     let allocated = allocated(new);
-    let unchanged: HashSet<&Value> = before.list("devices").iter().collect();
     let rules = |device: &Value, path: &Path<'_>, errors: &mut ErrorList| {
         device_status(device, &allocated, path, errors);
-        if !unchanged.contains(device) {
-            conditions::validate(device.list("conditions"), &[], &path.child("conditions"), errors);
-        }
+        conditions::validate(device.list("conditions"), &path.child("conditions"), errors);
     };
     let key = |device: &Value| id(device).join("/");
     set((after.list("devices"), usize::MAX), &key, &rules, &path.child("devices"), &mut errors);
