@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use api::{ErrorList, Path};
 use serde_json::Value;
 
+use super::context::CONTAINER_LISTS;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;
@@ -115,7 +116,7 @@ fn file_ref(of: &Value, path: &Path<'_>, errors: &mut ErrorList) {
 pub(super) fn file_volumes(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     let volumes: HashMap<&str, &Value> =
         spec.list("volumes").iter().map(|one| (one.text("name"), one)).collect();
-    for list in ["initContainers", "containers", "ephemeralContainers"] {
+    for list in CONTAINER_LISTS {
         for (index, container) in spec.list(list).iter().enumerate() {
             let containers = path.child(list);
             let container_path = containers.index(index);

@@ -3,6 +3,7 @@
 use api::{ErrorList, Path};
 use serde_json::Value;
 
+use super::context::CONTAINER_LISTS;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;
@@ -58,7 +59,7 @@ pub(super) fn validate(spec: &Value, path: &Path<'_>, errors: &mut ErrorList) {
     }
     let of_pod = security.below(&["windowsOptions", "hostProcess"]).as_bool();
     let (mut on_host, mut all) = (0, 0);
-    for list in ["initContainers", "containers", "ephemeralContainers"] {
+    for list in CONTAINER_LISTS {
         for (index, container) in spec.list(list).iter().enumerate() {
             let containers = path.child(list);
             let container_path = containers.index(index);
