@@ -75,7 +75,7 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
     let CommandLine { flags, tuning } = command_line;
     prepare_host(&flags)?;
     let name = flags.node_name();
-    let addresses = if flags.node_ip.is_empty() { machine_info::addresses() } else { flags.node_ip.clone() };
+    let addresses = node_addresses(&flags)?;
     let checkpoint = Checkpoint::open_or_remove(&flags.root_dir, tuning.offline_boot)?;
     let cluster = cluster::connect(&flags, &name, checkpoint.clone())?;
 
@@ -154,6 +154,19 @@ pub async fn run_with(command_line: CommandLine, shell: Shell) -> anyhow::Result
         network.ensure_configuration(&flags.pod_cidr).context("configure the pod network")?;
     }
     serve_until_shutdown(&CommandLine { flags, tuning }, figures, shell, tasks, checkpoint).await
+}
+
+/// The addresses of `--node-ip`, or else the detected one.
+fn node_addresses(flags: &Flags) -> anyhow::Result<Vec<std::net::IpAddr>> {
+    let fixed = flags.fixed_node_ips();
+    anyhow::ensure!(
+        flags.node_ip.len() < 2 || fixed == flags.node_ip,
+        "a dual-stack --node-ip needs two addresses; 0.0.0.0 and :: are only valid alone"
+    );
+    if fixed.is_empty() {
+        return Ok(crate::network::uplink::detect(None, flags.prefers_ipv6()).into_iter().collect());
+    }
+    Ok(fixed)
 }
 
 async fn import_archives(flags: &Flags, store: &ImageStore) {

@@ -51,7 +51,7 @@ pub struct Flags {
     /// Name of the Node. Defaults to the host name.
     #[arg(long, value_name = "NAME", help_heading = "Node")]
     pub hostname_override: Option<String>,
-    /// IP addresses of the node, the primary first. Defaults to the address of the default route.
+    /// IP addresses of the node, the primary first. Defaults to the address of the default route; 0.0.0.0 or :: prefers that family.
     #[arg(long, value_delimiter = ',', value_name = "IP", help_heading = "Node")]
     pub node_ip: Vec<IpAddr>,
     /// Directory for Pod volumes and plugin sockets.
@@ -380,6 +380,16 @@ impl Flags {
         let host = || nix::unistd::gethostname().ok()?.into_string().ok();
         self.hostname_override.clone().or_else(host).unwrap_or_default().to_lowercase()
     }
+
+    /// The addresses of `--node-ip`; none if it only names a family, as `0.0.0.0` and `::` do.
+    pub(crate) fn fixed_node_ips(&self) -> Vec<IpAddr> {
+        self.node_ip.iter().copied().filter(|address| !address.is_unspecified()).collect()
+    }
+
+    /// Whether address detection tries IPv6 first.
+    pub(crate) fn prefers_ipv6(&self) -> bool {
+        self.node_ip.first().is_some_and(IpAddr::is_ipv6)
+    }
 }
 
 #[cfg(test)]
@@ -415,5 +425,19 @@ mod tests {
     fn resolv_conf_may_be_empty() {
         let flags = Flags::try_parse_from(["kubelet", "--pod-manifest-path=/m", "--resolv-conf="]);
         assert_eq!(flags.expect("parses").resolv_conf, PathBuf::new());
+    }
+
+    #[test]
+    fn an_unspecified_node_ip_only_prefers_a_family() {
+        for (value, fixed, prefers_ipv6) in
+            [("0.0.0.0", 0, false), ("::", 0, true), ("10.0.0.1,fd00::1", 2, false)]
+        {
+            let flags = Flags::parse_from(["kubelet", "--pod-manifest-path=/m", "--node-ip", value]);
+            assert_eq!(
+                (flags.fixed_node_ips().len(), flags.prefers_ipv6()),
+                (fixed, prefers_ipv6),
+                "{value}"
+            );
+        }
     }
 }

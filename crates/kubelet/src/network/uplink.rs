@@ -12,14 +12,17 @@ const HOST_ONLY: [&str; 6] = ["lo", "cni", "docker", "veth", "virbr", "br-"];
 
 /// The node's address: the source of the default route. While there is no such route the
 /// `current` address stays as long as it is assigned, or nothing else is.
-pub(crate) fn detect(current: Option<IpAddr>) -> Option<IpAddr> {
+pub(crate) fn detect(current: Option<IpAddr>, prefers_ipv6: bool) -> Option<IpAddr> {
     // Connecting a datagram socket sends nothing; it only chooses a route.
     let source = |from: &str, to: &str| {
         let socket = UdpSocket::bind(from).ok()?;
         socket.connect(to).ok()?;
         Some(socket.local_addr().ok()?.ip())
     };
-    let routed = [source("0.0.0.0:0", "192.0.2.1:9"), source("[::]:0", "[2001:db8::1]:9")];
+    let mut routed = [source("0.0.0.0:0", "192.0.2.1:9"), source("[::]:0", "[2001:db8::1]:9")];
+    if prefers_ipv6 {
+        routed.reverse();
+    }
     choose(current, routed, &assigned())
 }
 
@@ -32,16 +35,16 @@ pub(super) fn mtu(address: IpAddr) -> Option<u32> {
 
 fn choose(
     current: Option<IpAddr>,
-    [ipv4, ipv6]: [Option<IpAddr>; 2],
+    [preferred, other]: [Option<IpAddr>; 2],
     assigned: &[(String, IpAddr)],
 ) -> Option<IpAddr> {
     let kept = current.filter(|current| assigned.iter().any(|(_, address)| address == current));
-    // Between two DHCP leases an IPv4 node must not turn into an IPv6 node.
-    let ipv6 = ipv6.filter(|_| current.is_none_or(|current| current.is_ipv6()));
+    // Between two DHCP leases a node must not change to the other family.
+    let other = other.filter(|other| current.is_none_or(|current| current.is_ipv6() == other.is_ipv6()));
     let any = assigned.iter().find(|(name, address)| {
         address.is_ipv4() && !HOST_ONLY.iter().any(|prefix| name.starts_with(prefix))
     });
-    ipv4.or(kept).or(ipv6).or(any.map(|(_, address)| *address)).or(current)
+    preferred.or(kept).or(other).or(any.map(|(_, address)| *address)).or(current)
 }
 
 /// All addresses, each with the name of its interface.
@@ -79,6 +82,8 @@ mod tests {
             ("10.0.0.1", ["", ""], "10.0.0.2", "10.0.0.2"),
             ("", ["", "fd00::1"], "", "fd00::1"),
             ("", ["", ""], "", ""),
+            ("", ["fd00::1", "10.0.0.2"], "10.0.0.2", "fd00::1"),
+            ("fd00::1", ["", "10.0.0.2"], "", "fd00::1"),
         ] {
             let assigned = [("lo", "127.0.0.1"), ("cni0", "10.244.0.1"), ("eth0", eth0)];
             let assigned: Vec<_> =

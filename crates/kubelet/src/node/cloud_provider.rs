@@ -20,7 +20,7 @@ pub(super) struct CloudProvider {
 impl CloudProvider {
     pub(super) fn of(flags: &Flags) -> Self {
         let is_external = flags.cloud_provider.as_deref() == Some("external");
-        Self { is_external, provider_id: flags.provider_id.clone(), node_ips: flags.node_ip.clone() }
+        Self { is_external, provider_id: flags.provider_id.clone(), node_ips: flags.fixed_node_ips() }
     }
 
     /// Adds the provider ID, the taint that the controller removes, and the `--node-ip` that it must respect.

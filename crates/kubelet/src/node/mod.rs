@@ -66,6 +66,7 @@ pub struct Identity {
     taints: Vec<Taint>,
     /// The addresses given with `--node-ip`; without them the address is detected.
     fixed_addresses: Option<Vec<IpAddr>>,
+    prefers_ipv6: bool,
     port: u16,
     max_pods: u32,
     cloud: cloud_provider::CloudProvider,
@@ -106,7 +107,8 @@ impl Identity {
             name: name.to_owned(),
             labels,
             taints,
-            fixed_addresses: (!flags.node_ip.is_empty()).then(|| addresses.to_vec()),
+            fixed_addresses: (!flags.fixed_node_ips().is_empty()).then(|| addresses.to_vec()),
+            prefers_ipv6: flags.prefers_ipv6(),
             port: flags.port,
             max_pods: flags.max_pods,
             cloud: cloud_provider::CloudProvider::of(flags),
@@ -456,7 +458,8 @@ impl Reporter {
             return fixed.clone();
         }
         let known = self.pods.tools().node_addresses().first().copied();
-        if let Some(address) = uplink::detect(known).filter(|address| Some(*address) != known) {
+        let detected = uplink::detect(known, self.identity.prefers_ipv6);
+        if let Some(address) = detected.filter(|address| Some(*address) != known) {
             tracing::info!(node = self.identity.name, %address, "node address changed");
             self.pods.change_node_address(address);
         }

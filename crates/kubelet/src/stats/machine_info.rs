@@ -68,7 +68,7 @@ pub fn machine(cgroups: &Cgroups, root: &Path) -> HostInfo {
 /// The machine's own addresses: that of the default route.
 #[must_use]
 pub fn addresses() -> Vec<std::net::IpAddr> {
-    crate::network::uplink::detect(None).into_iter().collect()
+    crate::network::uplink::detect(None, false).into_iter().collect()
 }
 
 /// How many processes the machine may have.
