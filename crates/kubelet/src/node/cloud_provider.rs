@@ -15,12 +15,19 @@ pub(super) struct CloudProvider {
     is_external: bool,
     provider_id: Option<String>,
     node_ips: Vec<IpAddr>,
+    /// `--node-ip` is given, if only as `0.0.0.0` or `::`.
+    has_node_ip: bool,
 }
 
 impl CloudProvider {
     pub(super) fn of(flags: &Flags) -> Self {
         let is_external = flags.cloud_provider.as_deref() == Some("external");
-        Self { is_external, provider_id: flags.provider_id.clone(), node_ips: flags.fixed_node_ips() }
+        Self {
+            is_external,
+            provider_id: flags.provider_id.clone(),
+            node_ips: flags.fixed_node_ips(),
+            has_node_ip: !flags.node_ip.is_empty(),
+        }
     }
 
     /// Adds the provider ID, the taint that the controller removes, and the `--node-ip` that it must respect.
@@ -49,10 +56,17 @@ impl CloudProvider {
     }
 
     /// The kubelet reports addresses only until the Node has any; they then belong to the controller.
+    /// Without `--node-ip` it reports only the host name, because the controller may choose another IP
+    /// than the detected one, which others would have used by then.
     pub(super) fn keep_addresses(&self, node: &Node, status: &mut Value) {
         let known = node.status.as_ref().and_then(|status| status.addresses.as_ref());
         if self.is_external && known.is_some_and(|addresses| !addresses.is_empty()) {
             status["addresses"] = json!(known);
+        } else if self.is_external
+            && !self.has_node_ip
+            && let Some(addresses) = status["addresses"].as_array_mut()
+        {
+            addresses.retain(|address| address["type"] == "Hostname");
         }
     }
 }
@@ -80,6 +94,28 @@ mod tests {
                 [spec.taints.is_some(), node.metadata.annotations.is_some(), status == reported],
                 [is_external; 3]
             );
+        }
+    }
+
+    #[test]
+    fn an_external_provider_gets_an_initial_ip_only_with_node_ip() {
+        let (ip, name) = (
+            json!({"type": "InternalIP", "address": "10.0.0.1"}),
+            json!({"type": "Hostname", "address": "a"}),
+        );
+        for (flags, expected, is_annotated) in [
+            ("--cloud-provider=external", json!([name]), false),
+            ("--cloud-provider=external --node-ip=0.0.0.0", json!([ip, name]), false),
+            ("--cloud-provider=external --node-ip=10.0.0.1", json!([ip, name]), true),
+            ("--cloud-provider=", json!([ip, name]), false),
+        ] {
+            let arguments = ["kubelet", "--pod-manifest-path=/m"].into_iter().chain(flags.split(' '));
+            let provider = CloudProvider::of(&Flags::parse_from(arguments));
+            let (mut node, mut status) = (Node::default(), json!({"addresses": [ip, name]}));
+            provider.prepare(&mut node);
+            provider.keep_addresses(&node, &mut status);
+            assert_eq!(status["addresses"], expected, "{flags}");
+            assert_eq!(node.metadata.annotations.is_some(), is_annotated, "{flags}");
         }
     }
 }
