@@ -15,6 +15,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
+use crate::cluster::EventMessage;
 use crate::pods::worker::manager::PodManager;
 use crate::verdict::Verdict;
 
@@ -150,6 +151,14 @@ async fn wait(
 fn set(pods: &PodManager, is_ending: &watch::Sender<bool>, value: bool) {
     pods.tools().allocations.change_node(|node| node.is_shutting_down = value);
     is_ending.send_replace(value);
+    pods.tools().cluster.tell_node(&pods.tools().allocations.node().name, event(value));
+}
+
+/// The Node's Event for a shutdown or its cancellation.
+fn event(is_shutting_down: bool) -> EventMessage {
+    let change = if is_shutting_down { "event" } else { "cancellation" };
+    let message = format!("Shutdown manager detected shutdown {change}");
+    EventMessage { is_warning: false, ..EventMessage::warning("Shutdown", message) }
 }
 
 /// Stops all pods, turn by turn.
@@ -216,5 +225,14 @@ mod tests {
         assert_eq!(begins(&line("PrepareForShutdown", false)), Some(false));
         assert_eq!(begins(&line("PrepareForSleep", true)), None);
         assert_eq!(begins("Monitoring bus message stream."), None);
+    }
+
+    #[test]
+    fn a_shutdown_and_its_cancellation_are_normal_events() {
+        for (is_shutting_down, ending) in [(true, "shutdown event"), (false, "shutdown cancellation")] {
+            let EventMessage { is_warning, reason, message, .. } = event(is_shutting_down);
+            assert_eq!((is_warning, &*reason), (false, "Shutdown"));
+            assert!(message.ends_with(ending), "{message}");
+        }
     }
 }
