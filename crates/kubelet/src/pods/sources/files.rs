@@ -6,7 +6,7 @@
 //! gone ends its pod.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,8 @@ use crate::host::inotify::{next_event, watch_directory};
 const AT_LEAST_EVERY: Duration = Duration::from_secs(20);
 /// How often a directory that cannot be watched is looked at.
 const UNWATCHED_EVERY: Duration = Duration::from_secs(1);
+/// Size limit of a manifest (upstream's), so that a stray archive or log is not read into memory.
+const MAX_MANIFEST_BYTES: u64 = 10 << 20;
 
 /// The manifests below a path, as last read.
 pub struct Files {
@@ -68,7 +70,7 @@ impl Files {
     }
 
     fn read_one(&self, file: &Path, before: Option<&Arc<Pod>>, now: Timestamp) -> Option<Arc<Pod>> {
-        let text = match std::fs::read_to_string(file) {
+        let text = match read_manifest(file) {
             Ok(text) => text,
             Err(error) => {
                 tracing::error!(file = %file.display(), error = %error, "cannot read a static Pod manifest");
@@ -88,6 +90,16 @@ impl Files {
             }
         }
     }
+}
+
+fn read_manifest(path: &Path) -> io::Result<String> {
+    let mut limited = std::fs::File::open(path)?.take(MAX_MANIFEST_BYTES + 1);
+    let mut text = String::new();
+    limited.read_to_string(&mut text)?;
+    if limited.limit() == 0 {
+        return Err(io::Error::other("the file is larger than 10 MiB"));
+    }
+    Ok(text)
 }
 
 fn is_same(old: &Pod, new: &Pod) -> bool {
@@ -244,5 +256,15 @@ mod tests {
         assert_eq!((next().await, next().await), ("-a-n".to_owned(), "+a-n".to_owned()));
         std::fs::remove_file(path.join("a.yaml")).expect("remove");
         assert_eq!(next().await, "-a-n");
+    }
+
+    #[test]
+    fn an_oversized_manifest_is_skipped() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let padded = manifest("large", "i") + "# " + &"x".repeat(10 << 20);
+        std::fs::write(dir.path().join("large.yaml"), padded).expect("write");
+        std::fs::write(dir.path().join("small.yaml"), manifest("small", "i")).expect("write");
+        let mut files = Files::new(dir.path().to_owned(), Decoder::new("n"));
+        assert_eq!(seen(files.read(Timestamp::UNIX_EPOCH).expect("reads")), ["+small-n"]);
     }
 }
