@@ -250,8 +250,19 @@ pub async fn secret_texts<M: FromIterator<(String, String)>>(
     name: &str,
 ) -> Result<M, ClusterError> {
     let secret = cluster.secret(namespace, name).await?;
-    let text = |value: &Vec<u8>| String::from_utf8_lossy(value).into_owned();
-    Ok(secret.data.iter().flatten().map(|(key, value)| (key.clone(), text(&value.0))).collect())
+    Ok(secret.data.iter().flatten().map(|(key, value)| (key.clone(), secret_text(&value.0))).collect())
+}
+
+/// A Secret's value as text. An OCI spec is JSON, so a container's environment cannot hold other bytes
+/// than UTF-8. Go's encoder in containerd writes one U+FFFD for each invalid byte, where
+/// [`String::from_utf8_lossy`] writes one for a whole truncated sequence.
+pub(crate) fn secret_text(value: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in value.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+    }
+    text
 }
 
 /// Reads the objects of a kind that match a label selector.

@@ -15,7 +15,7 @@ use container_runtime::pod;
 use container_runtime::pod::expansion::Budget;
 use container_runtime::pod::resources::Amounts;
 
-use crate::cluster::{Cluster, ClusterError, secret_texts};
+use crate::cluster::{Cluster, ClusterError, secret_text, secret_texts};
 pub use crate::downward_api::{field, resource};
 use crate::volumes::Ready;
 
@@ -173,7 +173,7 @@ async fn reference(
         let secret = cluster.secret(namespace, &wanted.name).await;
         let found = secret.map(|secret| {
             let value = secret.data.as_ref().and_then(|data| data.get(&wanted.key));
-            value.map(|value| String::from_utf8_lossy(&value.0).into_owned())
+            value.map(|value| secret_text(&value.0))
         });
         (found, &wanted.key, wanted.optional, format!("Secret {namespace}/{}", wanted.name))
     } else {

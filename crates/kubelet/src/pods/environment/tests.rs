@@ -45,6 +45,11 @@ fn objects() -> Objects {
     let map =
         json!({"metadata": {"namespace": "one", "name": "map"}, "data": {"FROM": "map", "TWICE": "map"}});
     objects.put("configmaps", map);
+    // The bytes 61 E2 82 62 FF.
+    objects.put(
+        "secrets",
+        json!({"metadata": {"namespace": "one", "name": "binary"}, "data": {"ALL": "YeKCYv8="}}),
+    );
     objects
 }
 
@@ -158,4 +163,12 @@ async fn variables_that_double_each_other_are_bounded() {
         let environment = of(&pod, &pod::spec(&pod).containers[0], around, &Objects::default()).await;
         assert_eq!(environment.is_ok(), fits, "{count} variables");
     }
+}
+
+#[tokio::test]
+async fn each_invalid_byte_of_a_secret_is_replaced() {
+    let container = json!({"name": "c", "envFrom": [{"secretRef": {"name": "binary"}}],
+        "env": [{"name": "ONE", "valueFrom": {"secretKeyRef": {"name": "binary", "key": "ALL"}}}]});
+    let all = variables("one", false, container).await.expect("the container starts");
+    assert_eq!(all[1..], ["ALL=a\u{fffd}\u{fffd}b\u{fffd}", "ONE=a\u{fffd}\u{fffd}b\u{fffd}"]);
 }
