@@ -79,6 +79,10 @@ impl Document {
         {
             settings.push(("nodeStatusReportFrequency".to_owned(), update));
         }
+        // Only the file's own address is dropped: kubeadm passes one as a flag, and waits for it.
+        if self.body["healthzPort"] == 0 {
+            settings.retain(|(name, _)| name != "healthzBindAddress");
+        }
         // Its presence is the setting.
         if self.body["controlPlane"].is_object() {
             settings.push(("--control-plane".to_owned(), "true".to_owned()));

@@ -62,6 +62,9 @@ pub fn translate(
     if let Some(path) = translator.command_line(&words[arguments.len()..]) {
         translator.config_file(&path).with_context(|| format!("configuration {path}"))?;
     }
+    if translator.is_healthz_off {
+        translator.remove("--healthz-bind-address");
+    }
     ensure!(translator.refused.is_empty(), "unsupported settings:\n  {}", translator.refused.join("\n  "));
     translator.accepted.iter().for_each(|notice| eprintln!("notice: {notice}"));
     translator.ignored.iter().for_each(|warning| eprintln!("warning: {warning}"));
@@ -77,6 +80,8 @@ struct Translator<'a> {
     accepted: Vec<String>,
     ignored: Vec<String>,
     refused: Vec<String>,
+    /// The kubelet got `--healthz-port=0`.
+    is_healthz_off: bool,
 }
 
 impl<'a> Translator<'a> {
@@ -89,6 +94,7 @@ impl<'a> Translator<'a> {
             accepted: Vec::new(),
             ignored: Vec::new(),
             refused: Vec::new(),
+            is_healthz_off: false,
         }
     }
 
@@ -178,6 +184,10 @@ impl<'a> Translator<'a> {
         if self.own_flag(name).is_some() {
             return self.emit(name, value);
         }
+        if (self.program, name, value) == ("kubelet", "--healthz-port", "0") {
+            self.is_healthz_off = true;
+            return;
+        }
         let is_map = matches!(name, "--feature-gates" | "--runtime-config");
         if value.contains(',') && (is_map || self.table.has_prefix(&format!("{name}="))) {
             return value.split(',').for_each(|item| self.setting(name, item.trim()));
@@ -243,6 +253,15 @@ impl<'a> Translator<'a> {
 
     fn ignore(&mut self, setting: &str, reason: &str) {
         self.ignored.push(format!("{} is ignored: {reason}", setting.escape_debug()));
+    }
+
+    /// Removes a flag from the output, with its value, which may be the next word.
+    fn remove(&mut self, name: &str) {
+        let mut is_value = false;
+        self.output.retain(|word| {
+            let was_value = std::mem::replace(&mut is_value, word == name);
+            !was_value && word.split('=').next() != Some(name)
+        });
     }
 
     fn emit(&mut self, name: &str, value: &str) {

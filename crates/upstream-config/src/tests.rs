@@ -144,3 +144,20 @@ fn an_empty_resolv_conf_is_not_the_default() {
     assert_eq!(of("resolvConf: ''"), "--resolv-conf=");
     assert_eq!(of("resolvConf: null"), "");
 }
+
+#[test]
+fn a_healthz_port_of_zero_turns_the_endpoint_off() {
+    for (flags, fields, expected) in [
+        ("--healthz-port=0 --healthz-bind-address=127.0.0.1", "", ""),
+        ("--healthz-bind-address 127.0.0.1:1 --max-pods=5 --healthz-port 0", "", "--max-pods=5"),
+        ("--config=FILE --healthz-port=0", "healthzBindAddress: 127.0.0.1", ""),
+        ("--config=FILE", "healthzBindAddress: 127.0.0.1\nhealthzPort: 0", ""),
+        (
+            "--config=FILE --healthz-bind-address=127.0.0.1:1",
+            "healthzPort: 0",
+            "--healthz-bind-address=127.0.0.1:1",
+        ),
+    ] {
+        assert_eq!(translated("kubelet", flags, &format!("{KUBELET}{fields}")).unwrap(), expected, "{flags}");
+    }
+}
