@@ -326,7 +326,7 @@ impl Kubeconfig {
     /// The session of a context, or of the current one.
     ///
     /// # Errors
-    /// A name that is not there, or data that cannot be read.
+    /// A name that is not there, data that cannot be read, or a user with only a credential plugin.
     pub fn session(&self, context: Option<&str>) -> Result<Session, KubeconfigError> {
         let name = context.unwrap_or(&self.current_context);
         let missing = |what, name: &str| KubeconfigError::Missing { what, name: name.to_owned() };
@@ -348,7 +348,13 @@ impl Kubeconfig {
             None if context.user.is_empty() => &anonymous,
             None => return Err(missing("user", &context.user)),
         };
-        let identity = user.identity()?;
+        let (identity, token) = (user.identity()?, user.bearer_token());
+        // A session runs no plugins, and would be anonymous.
+        let plugin = ["exec", "auth-provider"].into_iter().find(|field| user.other.contains_key(*field));
+        if let Some(field) = plugin.filter(|_| identity.is_none() && token.is_none()) {
+            let why = "only kubectl runs credential plugins; use a client certificate, token or tokenFile";
+            return Err(KubeconfigError::Field { field, why: why.to_owned() });
+        }
         Ok(Session {
             server: cluster.server.clone(),
             servers_file: crate::server_list::file(cluster.other.get("extensions")),
@@ -356,7 +362,7 @@ impl Kubeconfig {
             trust: cluster.trust()?,
             server_name: cluster.tls_server_name.clone(),
             identity,
-            token: user.bearer_token(),
+            token,
             impersonation: user.impersonation.clone(),
             namespace: if context.namespace.is_empty() {
                 "default".into()
@@ -476,5 +482,19 @@ mod tests {
         let both = serde_json::json!({"insecure-skip-tls-verify": true, "certificate-authority": "ca.crt"});
         assert!(trust(both).is_err());
         assert!(matches!(trust(serde_json::json!({})), Ok(Trust::System)));
+    }
+
+    #[test]
+    fn a_user_with_only_a_credential_plugin_is_refused() {
+        let session = |user: Value| {
+            let config = serde_json::json!({"clusters": [{"name": "c"}], "users": [{"name": "u", "user": user}],
+                "contexts": [{"name": "", "context": {"cluster": "c", "user": "u"}}]});
+            serde_json::from_value::<Kubeconfig>(config).expect("a kubeconfig").session(None)
+        };
+        for field in ["exec", "auth-provider"] {
+            let refused = session(serde_json::json!({field: {}}));
+            assert!(matches!(refused, Err(KubeconfigError::Field { field: named, .. }) if named == field));
+            assert!(session(serde_json::json!({field: {}, "token": "t"})).is_ok());
+        }
     }
 }

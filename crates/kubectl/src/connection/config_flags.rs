@@ -123,6 +123,8 @@ impl ConfigFlags {
             user = User { impersonation: user.impersonation, ..User::default() };
         }
         let source = self.source(&context.user, &user, &cluster)?;
+        // `source` runs the credential plugin, which a session would refuse.
+        user.other.clear();
         let failover =
             Failover::of(&cluster, std::env::home_dir().as_deref()).filter(|_| self.server.is_none());
         let selected = Kubeconfig {
