@@ -59,6 +59,7 @@ pub(crate) fn selectors_narrow_files(kubectl: &Kubectl) {
         "delete cm db --all",
         "delete cm --all -l tier=db",
         "get cm db -l a",
+        "label cm db tier=db --resource-version=1",
         "taint nodes node1 -l kubernetes.io/os a=b:PreferNoSchedule",
     ] {
         kubectl.try_run(&words(line)).expect_err(line);

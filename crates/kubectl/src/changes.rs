@@ -101,6 +101,9 @@ pub(crate) struct WriteFlags {
     /// No server is asked: the object in the file is changed, and printed.
     #[arg(skip)]
     pub(crate) is_local: bool,
+    /// The resourceVersion that a changed object must have; empty for any.
+    #[arg(skip)]
+    pub(crate) required_version: String,
 }
 
 impl WriteFlags {
@@ -152,6 +155,7 @@ impl WriteFlags {
             return Ok(after);
         }
         let patch = between(kube, &info.resource, before, &after).await?;
+        let patch = with_precondition(patch, &self.required_version);
         kube.patch(info.target(), &patch, &self.dry_run()?.options()).await
     }
 
@@ -302,6 +306,17 @@ pub(crate) fn annotated(wanted: &Object) -> Object {
     noted
 }
 
+/// Adds a resourceVersion to a merge patch. A difference lacks it if the object had it when it was read,
+/// and would then overwrite a concurrent change.
+fn with_precondition(mut patch: Patch, version: &str) -> Patch {
+    if let Patch::Merge(body) | Patch::Strategic(body) = &mut patch
+        && !version.is_empty()
+    {
+        body["metadata"]["resourceVersion"] = version.into();
+    }
+    patch
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -327,5 +342,13 @@ mod tests {
         assert_eq!(DryRun::parse("server").expect("read").suffix(), " (server dry run)");
         assert_eq!(DryRun::parse("client").expect("read").suffix(), " (dry run)");
         assert!(DryRun::parse("yes").is_err());
+    }
+
+    #[test]
+    fn a_required_version_is_always_sent() {
+        for (version, expected) in [("7", json!({"metadata": {"resourceVersion": "7"}})), ("", json!({}))] {
+            let patch = with_precondition(Patch::Strategic(json!({})), version);
+            assert!(matches!(patch, Patch::Strategic(body) if body == expected), "{version}");
+        }
     }
 }

@@ -112,6 +112,9 @@ pub(super) async fn change(
     } else {
         resource_builder::resolve(kube, &selection).await?
     };
+    if infos.len() > 1 && !args.resource_version.is_empty() {
+        return Err(Error::message("--resource-version may only be used with a single resource"));
+    }
     for info in &infos {
         let current = match args.how.current(kube, info).await {
             Ok(current) => current,
@@ -156,7 +159,8 @@ async fn written(
     mut current: Object,
     (field, patch): (&str, Map<String, Value>),
 ) -> Result<Object, Error> {
-    if patch.is_empty() {
+    // Only the server checks `--resource-version`, so it gets an empty patch too.
+    if patch.is_empty() && (args.resource_version.is_empty() || args.list) {
         return Ok(current);
     }
     if args.how.is_client_side()? {

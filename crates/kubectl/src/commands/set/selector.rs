@@ -28,7 +28,9 @@ impl SetSelector {
         };
         let labels = pods::pairs(pairs)?;
         let infos = self.targets.infos(kube, &words).await?;
-        changes::change_each(kube, &infos, &self.targets.how(), |object, info| {
+        let how =
+            changes::WriteFlags { required_version: self.resource_version.clone(), ..self.targets.how() };
+        changes::change_each(kube, &infos, &how, |object, info| {
             if info.resource.kind != "Service" {
                 return Err(Error::message(format!(
                     "setting a selector is only supported for Services, not for {}",
