@@ -244,6 +244,12 @@ fn validate(document: Value) -> Result<Object, String> {
     if object.api_version().is_empty() {
         return Err("error validating data: apiVersion not set".into());
     }
+    // Adding the last-applied annotation or a label would silently replace a list.
+    for field in ["annotations", "labels"] {
+        if object.at(&["metadata", field]).is_some_and(|value| !value.is_object() && !value.is_null()) {
+            return Err(format!("metadata.{field} must be a map of keys to strings"));
+        }
+    }
     // An unquoted `namespace: 123` must not fall back to the default namespace.
     let is_mistyped = |field: &&str| {
         object.at(&["metadata", field]).is_some_and(|value| !value.is_string() && !value.is_null())
@@ -267,5 +273,19 @@ mod tests {
             .map(|manifest| manifest.as_ref().map_or("error", |(_, object)| object.kind()))
             .collect();
         assert_eq!(kinds, ["A", "B", "error", "error", "D"]);
+    }
+
+    #[test]
+    fn annotations_and_labels_must_be_maps() {
+        for (metadata, is_valid) in [
+            ("{annotations: [{a: b}]}", false),
+            ("{labels: a=b}", false),
+            ("{annotations: null, labels: {a: b}}", true),
+        ] {
+            let (text, mut manifests) =
+                (format!("apiVersion: v1\nkind: A\nmetadata: {metadata}"), Vec::new());
+            super::parse("file", text.as_bytes(), &mut manifests);
+            assert_eq!(manifests[0].is_ok(), is_valid, "{metadata}");
+        }
     }
 }
