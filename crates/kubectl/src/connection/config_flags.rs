@@ -82,6 +82,9 @@ impl ConfigFlags {
                     config.api_version
                 )));
             }
+            for duplicate in duplicate_names(&config) {
+                eprintln!("Warning: {} has more than one {duplicate}; the first is used", path.display());
+            }
             if merged.current_context.is_empty() {
                 merged.current_context = config.current_context;
             }
@@ -239,6 +242,16 @@ impl ConfigFlags {
     }
 }
 
+/// Entries of one file that an earlier one hides. Upstream refuses such a file; earlier releases took it.
+fn duplicate_names(config: &Kubeconfig) -> Vec<String> {
+    let clusters = config.clusters.iter().map(|entry| ("cluster", &entry.name));
+    let users = config.users.iter().map(|entry| ("user", &entry.name));
+    let contexts = config.contexts.iter().map(|entry| ("context", &entry.name));
+    let mut seen = std::collections::HashSet::new();
+    let duplicates = clusters.chain(users).chain(contexts).filter(|entry| !seen.insert(*entry));
+    duplicates.map(|(kind, name)| format!("{kind} named {name:?}")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,5 +261,6 @@ mod tests {
         let merged = "current-context: a\ncontexts: [{name: a, context: {cluster: one}}, {name: a, context: {cluster: two}}]";
         let config = api::yaml::from_value(api::yaml::parse(merged).expect("YAML")).expect("a kubeconfig");
         assert_eq!(ConfigFlags::default().context(&config).expect("a context").cluster, "one");
+        assert_eq!(duplicate_names(&config), ["context named \"a\""]);
     }
 }
