@@ -1,8 +1,10 @@
 //! Whether the keys of an EncryptionConfiguration decrypt the objects of a backup.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
+use anyhow::Context as _;
 use aws_lc_rs::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::cipher::{self, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -30,12 +32,28 @@ pub(super) fn missing_keys(objects: &Objects, configurations: &[&str]) -> Vec<St
 }
 
 /// Whether the host's API server is given another file than kubeadm's, which no backup holds.
-pub(super) fn is_overridden(host: &Host) -> bool {
-    let drop_ins = fs::read_dir(host.units.join("kube-apiserver.service.d")).into_iter().flatten().flatten();
-    let files = [host.units.join("kube-apiserver.service"), "/etc/default/kube-apiserver".into()];
-    let mut texts =
-        drop_ins.map(|entry| entry.path()).chain(files).filter_map(|file| fs::read_to_string(file).ok());
-    texts.any(|text| names_another_file(&text, &host.pki.join(ENCRYPTION_FILE)))
+pub(super) fn is_overridden(host: &Host) -> anyhow::Result<bool> {
+    let mut files = vec![host.units.join("kube-apiserver.service"), "/etc/default/kube-apiserver".into()];
+    let drop_ins = host.units.join("kube-apiserver.service.d");
+    let unreadable = |path: &Path| format!("cannot read {}", path.display());
+    match fs::read_dir(&drop_ins) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        entries => {
+            for entry in entries.with_context(|| unreadable(&drop_ins))? {
+                files.push(entry.with_context(|| unreadable(&drop_ins))?.path());
+            }
+        }
+    }
+    for file in files {
+        let bytes = match fs::read(&file) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => continue,
+            read => read.with_context(|| unreadable(&file))?,
+        };
+        if names_another_file(&String::from_utf8_lossy(&bytes), &host.pki.join(ENCRYPTION_FILE)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn names_another_file(text: &str, own: &Path) -> bool {
@@ -135,5 +153,18 @@ mod tests {
         ] {
             assert_eq!(names_another_file(text, Path::new("/pki/e.yaml")), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_drop_in_that_cannot_be_read_is_not_taken_for_absent() {
+        let root = tempfile::tempdir().unwrap();
+        let host = crate::fixtures::host(root.path());
+        let file = host.units.join("kube-apiserver.service.d/own.conf");
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, b"# \xe9\nARGS=--encryption-provider-config=/own.yaml").unwrap();
+        assert!(is_overridden(&host).unwrap(), "a comment in Latin-1");
+        fs::remove_file(&file).unwrap();
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        assert!(is_overridden(&host).is_err());
     }
 }

@@ -87,7 +87,7 @@ impl Manifest {
         let names = names.iter().copied().chain(needs_encryption_file(host)?.then_some(ENCRYPTION_FILE));
         let pki =
             names.map(|name| Ok((name.to_owned(), read_pki(host, name)?))).collect::<anyhow::Result<_>>()?;
-        Ok(Self { pki, overrides_encryption: encryption::is_overridden(host), ..Self::default() })
+        Ok(Self { pki, overrides_encryption: encryption::is_overridden(host)?, ..Self::default() })
     }
 
     /// Reads the keys and the settings as the rebuild of a control plane does.
@@ -134,7 +134,7 @@ impl Manifest {
         let own = self.pki.get(ENCRYPTION_FILE).map(String::as_str).unwrap_or_default();
         let missing = encryption::missing_keys(objects, &[own, &of_host]);
         ensure!(
-            missing.is_empty() || self.has_foreign_keys() || encryption::is_overridden(host),
+            missing.is_empty() || self.has_foreign_keys() || encryption::is_overridden(host)?,
             "its objects are encrypted with a key that neither it nor {} has: {}. Add that key there, or restore \
              another backup",
             host.pki.join(ENCRYPTION_FILE).display(),

@@ -16,7 +16,7 @@ pub(super) fn check(host: &Host, directory: &Path, last: Option<&Success>) -> an
     ensure!(
         backup.parent() != Some(directory)
             || backup.exists()
-            || mount_point(directory).starts_with(mount)
+            || mount_point(directory)?.starts_with(mount)
             // The store runs, so this host has another layout than the one that it replaced.
             || host.data.starts_with(mount) && mount != &host.data,
         "{} is not mounted, but the last backup was written there; mount it, or schedule another --dir",
@@ -35,27 +35,33 @@ pub(super) fn read_fstab() -> anyhow::Result<String> {
 
 /// Fails if `fstab` places the path on a disk that is not mounted.
 pub(super) fn check_fstab(fstab: &str, path: &Path) -> anyhow::Result<()> {
-    let Some(point) = unmounted(fstab, path) else { return Ok(()) };
+    let Some(point) = unmounted(fstab, path)? else { return Ok(()) };
     bail!(
         "{} is in /etc/fstab, but is not mounted; mount it, or remove its line if the disk is gone for good",
         point.display()
     )
 }
 
-/// The mount point of the file system that has `path`, or would have it. Empty if that cannot be found out.
-pub(super) fn mount_point(path: &Path) -> PathBuf {
-    let path = resolve(path);
+/// The mount point of the file system that has `path`, or would have it. Empty in a chroot that has no mount for it.
+pub(super) fn mount_point(path: &Path) -> anyhow::Result<PathBuf> {
     // A bind mount has the device of its source, so only this table shows it.
-    let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    column(&table, 4).filter(|point| path.starts_with(point)).max().unwrap_or_default()
+    mount_point_in(Path::new("/proc/self/mountinfo"), path)
 }
 
-fn unmounted(fstab: &str, directory: &Path) -> Option<PathBuf> {
-    let (mounted, directory) = (mount_point(directory), resolve(directory));
+fn mount_point_in(table: &Path, path: &Path) -> anyhow::Result<PathBuf> {
+    let path = resolve(path);
+    let bytes = fs::read(table).with_context(|| format!("cannot read {}", table.display()))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let point = column(&text, 4).filter(|point| path.starts_with(point)).max();
+    Ok(point.unwrap_or_default())
+}
+
+fn unmounted(fstab: &str, directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let (mounted, directory) = (mount_point(directory)?, resolve(directory));
     let points = column(fstab, 1).filter(|point| point.is_absolute()).map(|point| resolve(&point));
-    points
+    Ok(points
         .filter(|point| directory.starts_with(point) && mounted.is_absolute() && !mounted.starts_with(point))
-        .max()
+        .max())
 }
 
 fn column(table: &str, index: usize) -> impl Iterator<Item = PathBuf> {
@@ -83,14 +89,23 @@ mod tests {
             let last = Success { time: crate::fixtures::NOW, backup, bytes: 1, mount: Some(mount) };
             check(&host, directory_now, Some(&last)).is_ok()
         };
-        assert!(accepts(&directory, mount_point(&directory)), "its backups were deleted");
+        assert!(accepts(&directory, mount_point(&directory).unwrap()), "its backups were deleted");
         assert!(!accepts(&directory, root.path().join("disk")));
         assert!(accepts(root.path(), root.path().join("disk")), "the schedule has changed");
 
         let disk = resolve(&root.path().join("disk"));
         let fstab = format!("/dev/a / ext4\n/dev/b none swap\nnas:/b\t{} nfs nofail\n", disk.display());
-        assert_eq!(unmounted(&fstab, &directory), Some(disk));
-        assert_eq!(unmounted(&fstab, root.path()), None);
-        assert_eq!(unmounted(&fstab.replace("nas", "# nas"), &directory), None);
+        assert_eq!(unmounted(&fstab, &directory).unwrap(), Some(disk));
+        assert_eq!(unmounted(&fstab, root.path()).unwrap(), None);
+        assert_eq!(unmounted(&fstab.replace("nas", "# nas"), &directory).unwrap(), None);
+    }
+
+    #[test]
+    fn a_mount_table_that_cannot_be_read_is_an_error() {
+        let root = tempfile::tempdir().unwrap();
+        let table = root.path().join("mountinfo");
+        assert!(mount_point_in(&table, root.path()).is_err());
+        fs::write(&table, b"1 0 8:1 / / rw\n2 1 8:2 / /caf\xe9 rw\n").unwrap();
+        assert_eq!(mount_point_in(&table, root.path()).unwrap(), Path::new("/"));
     }
 }

@@ -128,8 +128,10 @@ impl Runner<'_> {
             Location::Local(path) => Some(path),
             _ => None,
         };
+        let mut mount = None;
         let outcome = async {
             local.map_or(Ok(()), |path| mounts::check(self.host, path, run.last_success.as_ref()))?;
+            mount = local.filter(|_| schedule.is_some()).map(|path| mounts::mount_point(path)).transpose()?;
             let keys = self.keys(&options, schedule.is_some()).await?;
             let stored = keys.as_ref().and_then(|keys| keys.s3.as_ref());
             let destination = (directory != Location::Stream)
@@ -161,7 +163,6 @@ impl Runner<'_> {
         let now = self.clock.now();
         match &outcome {
             Ok(Saved { name, bytes, .. }) => {
-                let mount = local.filter(|_| schedule.is_some()).map(|path| mounts::mount_point(path));
                 let success =
                     Success { time: now, backup: directory.join(name).to_string(), bytes: *bytes, mount };
                 (run.finished, run.error, run.last_success) = (Some(now), None, Some(success));
