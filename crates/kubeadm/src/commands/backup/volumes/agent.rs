@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use super::export::{self, EXPORT};
 use super::restic::{Repository, Snapshot};
-use super::task::{Action, HEARTBEAT, OUTCOME_KEY, Outcome, TASK, TASK_KEY, Task};
+use super::task::{Action, HEARTBEAT, OUTCOME_KEY, Outcome, STAGING, TASK, TASK_KEY, Task};
 use crate::cluster::backup::{NAMESPACE, decode, encode};
 use crate::commands::backup::mounts;
 use crate::commands::join;
@@ -27,6 +27,7 @@ use crate::os::files;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPTS: u32 = 60;
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Performs this node's tasks until the process ends. It reconnects when the node's kubeconfig changes.
 pub(in crate::commands::backup) async fn serve(host: &Host, say: &dyn Fn(&str)) {
@@ -128,7 +129,11 @@ async fn perform(host: &Host, json: &[u8]) -> anyhow::Result<Outcome> {
 /// What lies in the mount point of a disk that is not mounted is not the volume, whatever it holds.
 async fn perform_action(host: &Host, action: Action, fstab: &str) -> anyhow::Result<Outcome> {
     let check_mounted = |path: &str| mounts::check_fstab(fstab, Path::new(path));
-    if let Action::Save { path, .. } | Action::Restore { path, .. } | Action::SetAside { path } = &action {
+    if let Action::Save { path, .. }
+    | Action::Restore { path, .. }
+    | Action::Refill { path, .. }
+    | Action::SetAside { path } = &action
+    {
         check_mounted(path)?;
     }
     let mut outcome = Outcome::default();
@@ -143,6 +148,8 @@ async fn perform_action(host: &Host, action: Action, fstab: &str) -> anyhow::Res
                 // A link to a disk that is not mounted, or a stale mount, is no more present than nothing.
                 if fs::metadata(&path).is_err() || check_mounted(&path).is_err() {
                     outcome.missing.push(path);
+                } else if is_empty(Path::new(&path)).is_ok_and(|is_empty| is_empty) {
+                    outcome.empty.push(path);
                 } else if reads_exports && let Some(found) = export::fingerprint(Path::new(&path)).await? {
                     outcome.exports.insert(path, found);
                 }
@@ -157,8 +164,7 @@ async fn perform_action(host: &Host, action: Action, fstab: &str) -> anyhow::Res
             let directory = directory_to_save(&path, has_hook, old_export).await?;
             let secrets = [host.configuration.clone(), host.data.clone()];
             check_not_system(Path::new(&directory), &secrets)?;
-            let mut entries = fs::read_dir(&directory).with_context(|| format!("cannot read {directory}"))?;
-            if entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
+            if is_empty(Path::new(&directory))? {
                 tags.push("empty=true".to_owned());
             }
             repository.back_up(host, &directory, &tags).await?;
@@ -171,6 +177,9 @@ async fn perform_action(host: &Host, action: Action, fstab: &str) -> anyhow::Res
         Action::Restore { repository, path, snapshot } => {
             restore(host, &repository, Path::new(&path), &snapshot).await?;
             outcome.missing.push(path);
+        }
+        Action::Refill { repository, path, snapshot } => {
+            refill(host, &repository, Path::new(&path), &snapshot).await?;
         }
         Action::SetAside { path } => {
             let aside = files::archive_path(Path::new(&path), SystemClock.now())?;
@@ -210,6 +219,18 @@ fn is_missing(path: &str) -> bool {
     fs::symlink_metadata(path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
+/// A new file system has `lost+found`, and an interrupted [`refill`] leaves its staging directory.
+fn is_empty(directory: &Path) -> anyhow::Result<bool> {
+    let unreadable = || format!("cannot read {}", directory.display());
+    for entry in fs::read_dir(directory).with_context(unreadable)? {
+        let name = entry.with_context(unreadable)?.file_name();
+        if name != LOST_AND_FOUND && name != STAGING {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 /// An export stands for its volume only if the hook has just written to it.
 async fn directory_to_save(
     volume: &str,
@@ -247,27 +268,84 @@ async fn restore(
     path: &Path,
     snapshot: &Snapshot,
 ) -> anyhow::Result<()> {
-    let volume =
-        snapshot.tag("volume").filter(|name| !name.contains('/')).context("the snapshot names no volume")?;
-    let staging = path.with_file_name(format!("{volume}.corten-restoring"));
-    if staging.exists() {
-        tokio::fs::remove_dir_all(&staging)
-            .await
-            .with_context(|| format!("cannot remove {}", staging.display()))?;
-    }
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(&staging);
-    created.with_context(|| format!("cannot create {}", staging.display()))?;
-    let target = staging.display().to_string();
-    repository.run(host, &["restore", "--no-lock", "--verify", "--target", &target, &snapshot.id]).await?;
-    let restored = find_restored(&staging, snapshot)?;
-    let synced = Command::new("sync").arg("--file-system").arg(&staging).status().await;
-    ensure!(synced.context("cannot run sync")?.success(), "cannot write {target} to disk");
+    let staging = staging_beside(path, snapshot)?;
+    let restored = download(host, repository, &staging, snapshot).await?;
+    // A rename would replace an empty directory, and a Pod that has mounted that would never see the data.
+    ensure!(
+        is_missing(&path.to_string_lossy()),
+        "{} was created during the restore, and stays as it is",
+        path.display()
+    );
     fs::rename(&restored, path)
         .and_then(|()| files::sync_parent(path))
         .with_context(|| format!("cannot create {}", path.display()))?;
-    // Only empty directories are left.
-    let _ = fs::remove_dir_all(&staging);
-    Ok(())
+    remove_staging(&staging).await
+}
+
+/// The directory may be a mount point, so the files are staged inside it.
+async fn refill(
+    host: &Host,
+    repository: &Repository,
+    path: &Path,
+    snapshot: &Snapshot,
+) -> anyhow::Result<()> {
+    let volume = fs::canonicalize(path).with_context(|| format!("cannot find {}", path.display()))?;
+    check_not_system(&volume, &[host.configuration.clone(), host.data.clone()])?;
+    ensure!(is_empty(&volume)?, "{} is not empty, and stays as it is", path.display());
+    let staging = volume.join(STAGING);
+    let restored = download(host, repository, &staging, snapshot).await?;
+    move_into_empty(&restored, &volume).with_context(|| format!("cannot fill {}", path.display()))?;
+    remove_staging(&staging_beside(path, snapshot)?).await?;
+    remove_staging(&staging).await
+}
+
+fn move_into_empty(restored: &Path, volume: &Path) -> anyhow::Result<()> {
+    ensure!(is_empty(volume)?, "something has written to it during the restore");
+    for entry in fs::read_dir(restored)?.collect::<std::io::Result<Vec<_>>>()? {
+        let name = entry.file_name();
+        let target = volume.join(&name);
+        if name != STAGING && !(name == LOST_AND_FOUND && target.exists()) {
+            fs::rename(entry.path(), target)?;
+        }
+    }
+    let saved = fs::metadata(restored)?;
+    std::os::unix::fs::chown(volume, Some(saved.uid()), Some(saved.gid()))?;
+    fs::set_permissions(volume, saved.permissions())?;
+    Ok(fs::File::open(volume)?.sync_all()?)
+}
+
+fn staging_beside(path: &Path, snapshot: &Snapshot) -> anyhow::Result<PathBuf> {
+    let volume =
+        snapshot.tag("volume").filter(|name| !name.contains('/')).context("the snapshot names no volume")?;
+    Ok(path.with_file_name(format!("{volume}{STAGING}")))
+}
+
+/// Returns the volume's directory in `staging`, verified and on disk.
+async fn download(
+    host: &Host,
+    repository: &Repository,
+    staging: &Path,
+    snapshot: &Snapshot,
+) -> anyhow::Result<PathBuf> {
+    remove_staging(staging).await?;
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(staging);
+    created.with_context(|| format!("cannot create {}", staging.display()))?;
+    let target = staging.display().to_string();
+    repository.run(host, &["restore", "--no-lock", "--verify", "--target", &target, &snapshot.id]).await?;
+    let restored = find_restored(staging, snapshot)?;
+    let synced = Command::new("sync").arg("--file-system").arg(staging).status().await;
+    ensure!(synced.context("cannot run sync")?.success(), "cannot write {target} to disk");
+    Ok(restored)
+}
+
+/// A staging directory that came back after a power cut would mark the volume's restore as interrupted.
+async fn remove_staging(staging: &Path) -> anyhow::Result<()> {
+    match tokio::fs::remove_dir_all(staging).await {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| files::sync_parent(staging))
+            .with_context(|| format!("cannot remove {}", staging.display())),
+    }
 }
 
 /// restic restores a directory below its original path. An export gets the owner and mode of its volume.
@@ -432,5 +510,21 @@ mod tests {
             let error = perform_action(&host, action, &fstab).await.err().unwrap();
             assert!(error.to_string().contains("is not mounted"), "{error}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_empty_directory_is_named_and_only_an_empty_one_is_filled() {
+        let root = tempfile::tempdir().unwrap();
+        let (host, disk) = (crate::fixtures::host(root.path()), root.path().join("disk"));
+        let (path, restored) = (disk.display().to_string(), disk.join(STAGING).join("srv/db"));
+        files::write(&restored.join("rows"), "saved", 0o600).unwrap();
+        fs::create_dir(disk.join(LOST_AND_FOUND)).unwrap();
+        let find = || Action::FindMissing { paths: vec![path.clone()], reads_exports: false };
+        assert_eq!(perform_action(&host, find(), "").await.unwrap().empty, [path.as_str()]);
+        move_into_empty(&restored, &disk).unwrap();
+        assert!(perform_action(&host, find(), "").await.unwrap().empty.is_empty());
+        files::write(&restored.join("rows"), "older", 0o600).unwrap();
+        assert!(move_into_empty(&restored, &disk).is_err());
+        assert_eq!(fs::read_to_string(disk.join("rows")).unwrap(), "saved");
     }
 }

@@ -9,7 +9,7 @@ use client::{Client, ListOptions};
 use futures::{StreamExt as _, stream};
 
 use super::restic::Snapshot;
-use super::task::{self, Action, Wait};
+use super::task::{self, Action, Outcome, STAGING, Wait};
 
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The annotation of a PersistentVolume that backups leave out.
@@ -29,6 +29,8 @@ pub(super) struct Volume {
     pub(super) state: State,
     /// Whether the directory exists only once a Pod has mounted it, as with `DirectoryOrCreate`.
     pub(super) is_created_on_mount: bool,
+    /// Whether the directory exists and holds nothing, as on a replaced disk.
+    pub(super) is_empty: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +38,8 @@ pub(super) enum State {
     Present,
     /// The node lacks the directory.
     Missing,
+    /// The directory exists, and so does this staging directory of a restore that did not finish.
+    Interrupted(String),
     NodeDeleted,
     /// The node did not answer, for this reason.
     Unknown(String),
@@ -66,6 +70,7 @@ impl Volume {
                 path: path.clone(),
                 node: node.clone(),
                 state: State::NodeDeleted,
+                is_empty: false,
                 is_created_on_mount: spec.host_path.as_ref().and_then(|source| source.type_.as_deref())
                     == Some("DirectoryOrCreate"),
             })
@@ -105,6 +110,14 @@ impl Volume {
             && snapshots.iter().all(|snapshot| snapshot.tag("volume") != Some(&self.name))
     }
 
+    /// Whether the directory is empty, although a snapshot of it has data.
+    pub(super) fn has_become_empty(&self, snapshots: &[Snapshot]) -> bool {
+        let has_data = |snapshot: &Snapshot| {
+            snapshot.tag("volume") == Some(&self.name) && snapshot.tag("empty").is_none()
+        };
+        self.is_empty && snapshots.iter().any(has_data)
+    }
+
     /// A sentence about a volume that [`Self::is_unused`].
     pub(super) fn describe_unused(&self) -> String {
         let Self { name, node, path, .. } = self;
@@ -123,12 +136,39 @@ impl Volume {
     pub(super) fn describe(&self) -> String {
         let Self { node, path, .. } = self;
         let state = match &self.state {
+            State::Present if self.is_empty => format!(
+                "is an empty directory on {node}. If it had data, mount its disk, or stop its Pods and run: kubeadm \
+                 restore --volumes --claim {}",
+                self.label()
+            ),
             State::Present => format!("is on {node}"),
+            State::Interrupted(staging) => format!(
+                "may lack its data: a restore on {node} did not finish. Stop its Pods, move all out of {path}, and \
+                 restore it again; or, to keep it as it is, delete {staging}"
+            ),
             State::Missing => format!("is missing: {node} has no {path}, or its disk is not mounted"),
             State::NodeDeleted => format!("is missing: its Node {node} was deleted"),
             State::Unknown(reason) => format!("may be missing: {reason}"),
         };
         format!("{} {state}", self.label())
+    }
+
+    /// Where a restore stages the files: beside a missing directory, and inside an empty one.
+    fn staging_paths(&self) -> [String; 2] {
+        let path = Path::new(&self.path);
+        [path.with_file_name(format!("{}{STAGING}", self.name)), path.join(STAGING)]
+            .map(|staging| staging.display().to_string())
+    }
+
+    /// Takes the state from its node's answer about the directory and [`Self::staging_paths`].
+    fn observe(&mut self, answer: &Outcome) {
+        let staging = self.staging_paths().into_iter().find(|staging| !answer.missing.contains(staging));
+        self.is_empty = answer.empty.contains(&self.path);
+        self.state = if answer.missing.contains(&self.path) {
+            State::Missing
+        } else {
+            staging.map_or(State::Present, State::Interrupted)
+        };
     }
 
     /// The Pods that mount the claim.
@@ -288,17 +328,15 @@ async fn inspect_node(
     wait: Wait,
 ) -> Vec<Volume> {
     let Some(node) = node else { return volumes };
-    let paths = volumes.iter().map(|volume| volume.path.clone()).collect();
-    let missing = task::run(client, node, Action::FindMissing { paths, reads_exports: false }, wait)
-        .await
-        .map(|outcome| outcome.missing);
+    let directories = volumes.iter().map(|volume| volume.path.clone());
+    let paths = directories.chain(volumes.iter().flat_map(Volume::staging_paths)).collect();
+    let answer = task::run(client, node, Action::FindMissing { paths, reads_exports: false }, wait).await;
     for volume in &mut volumes {
         node.clone_into(&mut volume.node);
-        volume.state = match &missing {
-            Ok(missing) if missing.contains(&volume.path) => State::Missing,
-            Ok(_) => State::Present,
-            Err(error) => State::Unknown(format!("{error:#}")),
-        };
+        match &answer {
+            Ok(answer) => volume.observe(answer),
+            Err(error) => volume.state = State::Unknown(format!("{error:#}")),
+        }
     }
     volumes
 }
@@ -308,7 +346,7 @@ impl Volume {
     /// The volume `disk` of the claim `shop/db` on the Node `old`.
     pub(super) fn fixture(state: State) -> Self {
         let [name, namespace, claim, path, node] = ["disk", "shop", "db", "/disk", "old"].map(str::to_owned);
-        Self { name, namespace, claim, path, node, state, is_created_on_mount: false }
+        Self { name, namespace, claim, path, node, state, is_created_on_mount: false, is_empty: false }
     }
 }
 
@@ -437,6 +475,21 @@ mod tests {
                 is_shared,
                 "{path} {host}"
             );
+        }
+    }
+
+    #[test]
+    fn a_directory_with_an_unfinished_restore_is_not_present() {
+        let (beside, inside) = ("/disk.corten-restoring", "/disk/.corten-restoring");
+        for (missing, expected) in [
+            ([beside, inside], State::Present),
+            (["/disk", inside], State::Missing),
+            (["/other", inside], State::Interrupted(beside.to_owned())),
+            (["/other", beside], State::Interrupted(inside.to_owned())),
+        ] {
+            let mut volume = Volume::fixture(State::NodeDeleted);
+            volume.observe(&Outcome { missing: missing.map(str::to_owned).into(), ..Outcome::default() });
+            assert_eq!(volume.state, expected);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Lists the volumes that are missing, and brings them back. It never overwrites a directory.
+//! Lists the volumes that are missing, and brings them back. It never overwrites a file.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -73,7 +73,11 @@ pub(in crate::commands::backup) async fn restore(
         }
         let volumes = select(client, options, say).await?;
         let total = volumes.len();
-        let wanted: Vec<Volume> = volumes.into_iter().filter(|volume| needs_work(volume, options)).collect();
+        let (wanted, others): (Vec<Volume>, Vec<Volume>) =
+            volumes.into_iter().partition(|volume| needs_work(volume, options));
+        for volume in others.iter().filter(|volume| volume.is_empty) {
+            say(&format!("\t[WARNING Volumes]: {}", volume.describe()));
+        }
         if wanted.is_empty() {
             say(&format!("[volumes] No local volume is missing ({total} checked)"));
             return anyhow::Ok(());
@@ -136,7 +140,18 @@ async fn select(client: &Client, options: &VolumeOptions, say: &dyn Fn(&str)) ->
 fn needs_work(volume: &Volume, options: &VolumeOptions) -> bool {
     let is_wanted_elsewhere = options.node.as_ref().is_some_and(|node| *node != volume.node);
     volume.state != State::Present
+        || needs_refill(volume, options)
         || (is_wanted_elsewhere || options.snapshot.is_some()) && !options.claims.is_empty()
+}
+
+/// A workload may have emptied its volume on purpose, so only `--claim` or an unfinished restore fills it.
+fn needs_refill(volume: &Volume, options: &VolumeOptions) -> bool {
+    let is_wanted = if options.claims.is_empty() {
+        matches!(volume.state, State::Interrupted(_))
+    } else {
+        options.node.as_ref().is_none_or(|node| *node == volume.node)
+    };
+    volume.is_empty && is_wanted
 }
 
 /// Ties a volume to a node that has its directory already, as one does that joined again under another name.
@@ -204,6 +219,9 @@ impl Restorer<'_> {
             (self.say)(&format!("\t[WARNING Volumes]: not restored, because {}", volume.describe_unused()));
             return Ok(());
         }
+        if needs_refill(volume, self.options) {
+            return self.refill(volume).await;
+        }
         let (node, label) = (target_node(volume, self.options)?, volume.label());
         if volume.state == State::Present {
             self.copy(volume, node).await?;
@@ -219,6 +237,10 @@ impl Restorer<'_> {
                      this again",
                     volume.path
                 ),
+                false if volume.state == State::Missing => bail!(
+                    "{} has appeared on {node} meanwhile, and nothing was restored; check what it holds",
+                    volume.path
+                ),
                 false => format!("[volumes] {node} has the directory of {label} already; it stays as it is"),
             });
         }
@@ -227,6 +249,25 @@ impl Restorer<'_> {
             relocate::relocate(self.client, &volume.name, new_node).await?;
             (self.say)(&format!("[volumes] Moved {label} from {} to {node}", volume.node));
         }
+        Ok(())
+    }
+
+    /// Restores into an empty directory. Backups may have saved it in that state since it lost its data.
+    async fn refill(&self, volume: &Volume) -> anyhow::Result<()> {
+        let (label, mut snapshots) = (volume.label(), self.snapshots.clone());
+        snapshots.retain(|snapshot| snapshot.tag("empty").is_none());
+        let selector = Selector::new(&snapshots, self.store, self.restored.as_ref());
+        let chosen = selector.choose(&volume.name, Some(&label), self.options.snapshot.as_deref());
+        let snapshot = chosen.context("it is empty, and only snapshots with data count")?;
+        self.require_no_pods(volume).await?;
+        let (repository, path) = (self.repository.clone(), volume.path.clone());
+        let action = Action::Refill { repository, path, snapshot: snapshot.clone() };
+        task::run(self.client, &volume.node, action, Wait::LONG).await?;
+        (self.say)(&format!(
+            "[volumes] Restored {label} on {} from {}",
+            volume.node,
+            selector.explain(snapshot)
+        ));
         Ok(())
     }
 
@@ -313,6 +354,7 @@ fn target_node<'a>(volume: &'a Volume, options: &'a VolumeOptions) -> anyhow::Re
     let (old, new) = (volume.node.as_str(), options.node.as_deref());
     match &volume.state {
         State::Missing => Ok(new.filter(|_| !options.claims.is_empty()).unwrap_or(old)),
+        State::Interrupted(_) => bail!("{}", volume.describe()),
         State::NodeDeleted => new.with_context(|| {
             format!("its Node {old} was deleted; join a host of that name, or give --to-node")
         }),
@@ -373,5 +415,23 @@ mod tests {
             snapshots.each_ref().map(|saved| has_lost_its_data(saved, &snapshots)),
             [false, true, false]
         );
+    }
+
+    #[test]
+    fn an_empty_volume_is_filled_only_on_request_or_to_finish_a_restore() {
+        let interrupted = || State::Interrupted(String::new());
+        for (state, is_empty, is_named, expected) in [
+            (State::Present, true, true, true),
+            (State::Present, true, false, false),
+            (State::Present, false, true, false),
+            (interrupted(), true, false, true),
+            (interrupted(), false, true, false),
+        ] {
+            let volume = Volume { is_empty, ..Volume::fixture(state) };
+            let claims = Vec::from_iter(is_named.then(|| volume.label()));
+            let options = VolumeOptions { claims, ..VolumeOptions::default() };
+            assert_eq!(needs_refill(&volume, &options), expected, "{volume:?}");
+        }
+        assert!(target_node(&Volume::fixture(interrupted()), &VolumeOptions::default()).is_err());
     }
 }

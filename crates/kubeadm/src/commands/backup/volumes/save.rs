@@ -98,6 +98,9 @@ pub(in crate::commands::backup) async fn save(
             volumes.into_iter().partition(|volume| volume.is_unused(&saver.earlier));
         *skipped = inventory.skipped.into_iter().chain(unused.iter().map(Volume::describe_unused)).collect();
         skipped.iter().for_each(|text| (console.warn)(text));
+        for volume in volumes.iter().filter(|volume| volume.has_become_empty(&saver.earlier)) {
+            (console.warn)(&volume.describe());
+        }
         let keyed =
             task::until(limits.deadline, password::ensure_passphrase(run.host, &saver.repository)).await;
         let mut nodes = Vec::new();

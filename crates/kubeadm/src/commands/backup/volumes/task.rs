@@ -27,6 +27,8 @@ use crate::cluster::backup::{NAMESPACE, decode, encode, metadata};
 pub(super) const TASK: &str = "corten.dev/volume-task";
 pub(super) const TASK_KEY: &str = "task";
 pub(super) const OUTCOME_KEY: &str = "outcome";
+/// The end of the name of a restore's staging directory, which exists until the restore has finished.
+pub(super) const STAGING: &str = ".corten-restoring";
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
 pub(super) const TOO_LATE: &str = "the run exceeded the schedule's --volumes-timeout";
 const LEASE: &str = "corten-backup-volumes";
@@ -66,6 +68,12 @@ pub(super) enum Action {
         path: String,
         snapshot: Snapshot,
     },
+    /// Like `Restore`, into a directory that exists and is empty.
+    Refill {
+        repository: Repository,
+        path: String,
+        snapshot: Snapshot,
+    },
     SetAside {
         path: String,
     },
@@ -76,6 +84,9 @@ pub(super) struct Outcome {
     pub(super) error: Option<String>,
     /// The task's paths that did not exist when it started, or could not be reached.
     pub(super) missing: Vec<String>,
+    /// The task's paths that are empty directories. Nodes of earlier releases name none.
+    #[serde(default)]
+    pub(super) empty: Vec<String>,
     /// The directories of local-path volumes in the task's roots, or the new name of one that was set aside.
     #[serde(default)]
     pub(super) found: Vec<String>,
