@@ -13,6 +13,7 @@ const HELLO: u8 = 5;
 const FULL: u8 = 6;
 const RESIGNED: u8 = 7;
 const REVERTED: u8 = 8;
+const DIVERGED: u8 = 9;
 
 /// A message between members.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,6 +34,9 @@ pub(crate) enum PeerMessage {
     Resigned,
     /// The sender's log ends at `last`, before entries that it has acknowledged: its disk was reverted.
     Reverted { last: u64 },
+    /// The sender leads a quorum that lacks the receiver's committed entry `index`. It only answers a
+    /// fingerprint, because earlier releases close the connection on a message that they do not know.
+    Diverged { index: u64 },
 }
 
 impl PeerMessage {
@@ -67,6 +71,10 @@ impl PeerMessage {
                 data.u8(REVERTED);
                 data.u64(*last);
             }
+            Self::Diverged { index } => {
+                data.u8(DIVERGED);
+                data.u64(*index);
+            }
         }
         data.into()
     }
@@ -82,6 +90,7 @@ impl PeerMessage {
             FULL => Self::Full,
             RESIGNED => Self::Resigned,
             REVERTED => Self::Reverted { last: reader.u64()? },
+            DIVERGED => Self::Diverged { index: reader.u64()? },
             _ => return None,
         })
     }
@@ -103,9 +112,10 @@ mod tests {
             PeerMessage::Full,
             PeerMessage::Resigned,
             PeerMessage::Reverted { last: 1 },
+            PeerMessage::Diverged { index: 1 },
         ] {
             assert_eq!(PeerMessage::decode(letter.encode()), Some(letter));
         }
-        assert_eq!(PeerMessage::decode(Bytes::from_static(b"\x09")), None);
+        assert_eq!(PeerMessage::decode(Bytes::from_static(b"\xff")), None);
     }
 }

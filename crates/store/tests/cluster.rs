@@ -342,3 +342,47 @@ async fn a_member_whose_disk_was_reverted_catches_up() {
         put_patiently(&*cluster.get(reverted), "after", "1").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_writes_that_a_reverted_majority_lacks_stops_and_keeps_them() {
+    let mut cluster = Cluster::start().await;
+    let root = cluster.dir.path().to_owned();
+    put_patiently(&*cluster.get(3), "before", "1").await;
+    for member in 1..=3 {
+        cluster.stop(member);
+    }
+    for member in 1..=2 {
+        let paths = [root.join(member.to_string()), root.join(format!("image-{member}"))];
+        assert!(std::process::Command::new("cp").arg("-a").args(paths).status().unwrap().success());
+    }
+    for member in 1..=3 {
+        cluster.open(member).await;
+    }
+    for number in 0..5 {
+        put_patiently(&*cluster.get(3), &format!("k/{number}"), "acknowledged").await;
+    }
+    cluster.get(3).close().await.unwrap();
+    for member in 1..=3 {
+        cluster.stop(member);
+    }
+    for member in 1..=2 {
+        std::fs::remove_dir_all(root.join(member.to_string())).unwrap();
+        std::fs::rename(root.join(format!("image-{member}")), root.join(member.to_string())).unwrap();
+        cluster.open(member).await;
+    }
+    put_patiently(&*cluster.get(1), "other", "1").await;
+
+    cluster.open(3).await;
+    let failure = tokio::time::timeout(PATIENCE, cluster.get(3).failure()).await.unwrap();
+    assert!(format!("{failure:?}").contains("has diverged"), "{failure:?}");
+    cluster.stop(3);
+    put_patiently(&*cluster.get(1), "after", "1").await;
+    let transport = cluster.network.transport(3);
+    assert!(Embedded::open_with(config(&root, 3), SystemClock::shared(), transport).await.is_err());
+    cluster.stop(1);
+    cluster.stop(2);
+    std::fs::write(root.join("3/recover"), "").unwrap();
+    cluster.open(3).await;
+    assert_eq!(read_patiently(&*cluster.get(3), RangeRequest::prefix("k/")).await.count, 5);
+    assert!(!root.join("3/diverged").exists());
+}

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// Without the extensions that they have while they are replaced.
-const STORE: [&str; 15] = [
+const STORE: [&str; 16] = [
     "state",
     "raft",
     "history",
@@ -14,6 +14,7 @@ const STORE: [&str; 15] = [
     "identity",
     "membership.json",
     "duplicate-of",
+    "diverged",
     "recover",
     "recovering",
     "restored",

@@ -22,6 +22,7 @@
 //! it takes effect once.
 
 mod commit;
+pub(crate) mod divergence;
 mod housekeeping;
 mod leadership;
 mod membership;
@@ -44,6 +45,7 @@ use crate::snapshot::{self, Descriptor};
 use crate::status::Status;
 use crate::transport::Transport;
 use crate::{Config, MemberId, StoreError};
+use divergence::Divergence;
 use membership::Changes;
 use pace::Pace;
 use parking_lot::Mutex;
@@ -94,6 +96,7 @@ pub(crate) struct Driver {
     heard: BTreeMap<MemberId, u64>,
     /// Whether it has been logged that this member's log lacks acknowledged entries.
     has_logged_revert: bool,
+    divergence: Divergence,
 }
 
 /// A turn that has begun.
@@ -170,6 +173,7 @@ impl Driver {
             ticks: 0,
             heard: BTreeMap::new(),
             has_logged_revert: false,
+            divergence: Divergence::default(),
             members,
             parts,
         };
@@ -240,6 +244,7 @@ impl Driver {
         for input in inputs.drain(..) {
             self.take(input, now)?;
         }
+        self.stop_if_diverged()?;
         if now >= self.next_tick {
             self.tick(now)?;
         }
@@ -310,6 +315,7 @@ impl Driver {
             }
             PeerMessage::Resigned => return self.doubt_leader(from),
             PeerMessage::Reverted { last } => return self.replicate_again(from, last),
+            PeerMessage::Diverged { index } => return self.note_divergence(index),
             letter => {
                 if let PeerMessage::Ask { .. } = letter {
                     self.receivers.insert(from, now);
@@ -319,6 +325,9 @@ impl Driver {
                 return;
             }
         };
+        if !self.compare_logs(&mut message) {
+            return;
+        }
         match message.get_msg_type() {
             MessageType::MsgPropose if self.is_leader() => {
                 if message.entries.iter().any(|entry| self.removes_leader(entry)) {
@@ -459,7 +468,7 @@ impl Driver {
                     self.receivers.insert(message.to, now);
                 }
                 MessageType::MsgReadIndexResp => self.answer_leases(&mut message),
-                _ => {}
+                _ => self.attach_fingerprint(&mut message),
             }
             let to = message.to;
             self.parts.transport.send(to, PeerMessage::Raft(Box::new(message)).encode());

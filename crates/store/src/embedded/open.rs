@@ -2,6 +2,7 @@
 
 use crate::apply::Shared;
 use crate::config::Config;
+use crate::driver::divergence;
 use crate::engine::{Batch, Engine};
 use crate::host::Host;
 use crate::identity::Identity;
@@ -72,6 +73,10 @@ pub(super) fn identify(config: &mut Config, host: &Host) -> Result<(), StoreErro
 /// Opens what is on disk, or begins with nothing.
 pub(super) fn open_files(config: &Config, host: &Host) -> Result<Opened, StoreError> {
     let dir = &config.data_dir;
+    let is_diverged = divergence::is_marked(&*host.disk, dir)?;
+    if is_diverged && host.disk.open(&recovery_file(dir)).is_err() {
+        return Err(divergence::refusal(dir));
+    }
     let state = dir.join("state");
     let engine = (host.engine)(&state, config.page_cache)?;
     let log_dir = dir.join("raft");
@@ -101,6 +106,10 @@ pub(super) fn open_files(config: &Config, host: &Host) -> Result<Opened, StoreEr
             tracing::error!("not recovering: this member was still joining, and has no data");
         } else {
             recover(config, host, &mut log, (&engine, meta))?;
+        }
+        if is_diverged {
+            let marker = dir.join(divergence::MARKER);
+            host.disk.remove(&marker).map_err(|source| StoreError::io("remove", &marker, source))?;
         }
         let removed = host.disk.remove(&recovery);
         removed.map_err(|source| StoreError::io("remove", &recovery, source))?;

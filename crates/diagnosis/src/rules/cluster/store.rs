@@ -182,7 +182,8 @@ impl Store {
         let remedy = match self.fault_tolerance() {
             None => RECOVERY.to_owned(),
             Some(_) => format!(
-                "start the host, or run there: systemctl restart kube-apiserver. If it is lost for good, delete its \
+                "start the host, or run there: systemctl restart kube-apiserver. If it does not stay up, as when its \
+                 store has diverged, see there: journalctl -u kube-apiserver. If it is lost for good, delete its \
                  Node, or run on another control plane: kubeadm members remove {}",
                 member.label()
             ),

@@ -139,7 +139,8 @@ impl Saver {
             | PeerMessage::Hello
             | PeerMessage::Full
             | PeerMessage::Resigned
-            | PeerMessage::Reverted { .. } => {}
+            | PeerMessage::Reverted { .. }
+            | PeerMessage::Diverged { .. } => {}
         }
     }
 
