@@ -128,14 +128,21 @@ async fn a_member_that_was_left_behind_follows_the_recovered_one() -> anyhow::Re
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_missed_a_rotation_does_not_join_the_successor() -> anyhow::Result<()> {
+    joins_only_with_the_successors_keys(false).await?;
+    joins_only_with_the_successors_keys(true).await
+}
+
+/// The member that was left behind either lacks a key, or still has one that was retired.
+async fn joins_only_with_the_successors_keys(has_retired_key: bool) -> anyhow::Result<()> {
     let mut first = named("first", None).await?;
     let mut second = named("second", Some(&first)).await?;
     have_voters(&second, 2).await?;
     has_recorded_its_peer(&first).await?;
     first.stop().await?;
-    let keys = std::fs::read_to_string(first.folder().join("pki/sa.pub"))?
-        + &rcgen::KeyPair::generate()?.public_key_pem();
-    std::fs::write(first.folder().join("pki/sa.pub"), &keys)?;
+    let changed = if has_retired_key { &second } else { &first }.folder().join("pki/sa.pub");
+    let both = std::fs::read_to_string(&changed)? + &rcgen::KeyPair::generate()?.public_key_pem();
+    std::fs::write(&changed, both)?;
+    let keys = std::fs::read_to_string(first.folder().join("pki/sa.pub"))?;
     std::fs::write(first.folder().join("store/recover"), "")?;
     first.restart().await?;
     is_superseded(&second).await?;
@@ -146,7 +153,7 @@ async fn a_member_that_missed_a_rotation_does_not_join_the_successor() -> anyhow
             .await?;
         // Two attempts to join.
         tokio::time::sleep(Duration::from_secs(2)).await;
-        ensure!(client.members().await?.len() == 1, "it joined without the new key");
+        ensure!(client.members().await?.len() == 1, "it joined with other keys");
         Ok(std::fs::write(folder.join("pki/sa.pub"), &keys)?)
     };
     tokio::try_join!(copy_keys_later, second.restart())?;

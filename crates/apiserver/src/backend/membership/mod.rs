@@ -224,7 +224,8 @@ impl Membership {
     /// Returns whether this member's cluster is a successor that may claim its Nodes.
     pub(super) async fn announce(&self, cache: &Arc<WatchCache>) -> anyhow::Result<bool> {
         self.cache.get_or_init(|| Arc::downgrade(cache));
-        self.probe_all().await;
+        let (has_current_keys, ()) = tokio::join!(self.check_service_account_keys(), self.probe_all());
+        has_current_keys?;
         self.save_or_warn().await;
         ensure!(
             !self.is_superseded(),

@@ -89,6 +89,16 @@ impl Membership {
             "{address} has an encryption or ServiceAccount key that this host lacks, as after a rotation; run \
              kubeadm reset here, and join again"
         );
+        ensure!(
+            other.key_digests.is_empty()
+                || self
+                    .keys
+                    .service_account_digests()
+                    .iter()
+                    .all(|digest| other.key_digests.contains(digest)),
+            "this host accepts a ServiceAccount key that {address} does not, as after a rotation; run kubeadm reset \
+             here, and join again"
+        );
         Ok(())
     }
 }
