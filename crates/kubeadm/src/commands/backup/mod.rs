@@ -27,6 +27,7 @@ mod s3;
 mod s3_options;
 mod scheduler;
 mod source;
+mod stale_keys;
 mod status;
 mod swap;
 mod trailer;

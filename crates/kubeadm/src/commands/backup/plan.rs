@@ -60,6 +60,12 @@ impl Plan {
         if self.until != *revision {
             say(&format!("[plan] It is restored as of revision {}", self.until));
         }
+        if !has_cluster {
+            say(
+                "[plan] This host gets the keys that the backup has. A CA or ServiceAccount key that was retired \
+                 since is valid again; then repeat: kubeadm certs rotate",
+            );
+        }
         let compared = match has_cluster {
             true => self.compare(host, say).await.map_err(|error| format!("{error:#}")),
             false => Err("this host has no cluster to compare it with".to_owned()),

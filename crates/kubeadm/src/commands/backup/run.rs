@@ -21,7 +21,8 @@ use super::record::{Backup, Record, is_timestamped};
 use super::s3_options::S3Options;
 use super::status::{self, Run, Success};
 use super::{
-    Contents, check_own_cluster, fill, has_pki, host_passphrase, mounts, retention, rotation, verify, volumes,
+    Contents, check_own_cluster, fill, has_pki, host_passphrase, mounts, retention, rotation, stale_keys,
+    verify, volumes,
 };
 use crate::cluster::backup::{self as settings, Keys, Schedule};
 use crate::host::{self, Host, node};
@@ -243,6 +244,7 @@ impl Runner<'_> {
         if self.has_pki && options.keep.is_some() {
             check_own_cluster(self.host, self.session)?;
             Manifest::minimal(self.host)?;
+            stale_keys::check(self.host).await?;
         }
         let passphrase = match (&options.passphrase_file, keys) {
             (Some(file), _) => Some(Passphrase::read(file)?),
