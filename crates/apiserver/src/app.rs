@@ -182,7 +182,7 @@ async fn start_controllers(
         tracing::warn!(%error, "cannot register the local APIServices; will retry");
     }
     aggregation::start(aggregation, api_service, shell.shutdown.clone());
-    backend.start_alarms(api_service, shell.shutdown.clone());
+    backend.start_alarms(api_service, flags, shell.shutdown.clone());
     if let Some(directory) = &flags.addons_dir {
         let host =
             flags.store.store_member_name.clone().unwrap_or_else(|| flags.advertise_address.to_string());

@@ -1,9 +1,12 @@
-//! Store alarms (full disk, exceeded quota, unreachable member), reported as Events.
+//! Store alarms (full disk, exceeded quota, unreachable member, replaced rival), reported as Events.
 //!
 //! The member that leads tells of the others, each tells of its own disk; what has not changed is not
 //! told again.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +20,10 @@ use crate::storage::quota::StoreQuota;
 
 /// How often the store is looked at.
 const EVERY: Duration = Duration::from_secs(10);
+/// The file of a data directory that says where the store of a replaced rival is kept.
+const RIVAL_FILE: &str = "rival";
+/// That alarm is repeated every half hour, because Events expire.
+const RIVAL_PASSES: u32 = 180;
 
 /// What is known of the store's health.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,14 +102,53 @@ impl Seen {
     }
 }
 
+/// The message about a member's store that gave way to a separate recovery of its cluster.
+pub(super) fn describe_rival(kept: &Path) -> String {
+    format!(
+        "two control planes were recovered or restored separately, and the later one has won; the writes that this \
+         one acknowledged meanwhile are only in {}",
+        kept.display()
+    )
+}
+
+/// Raises the alarm until the operator deletes `kept`.
+pub(super) fn remember_rival(data_dir: &Path, kept: &Path) {
+    let file = data_dir.join(RIVAL_FILE);
+    if let Err(error) = atomic_file::replace(&file, kept.to_string_lossy().as_bytes(), 0o600) {
+        tracing::warn!(%error, file = RIVAL_FILE, "cannot write a file of the store");
+    }
+}
+
+fn rival_alarm(data_dir: &Path, host: &str) -> Option<Alarm> {
+    let kept = match fs::read_to_string(data_dir.join(RIVAL_FILE)) {
+        Ok(text) => PathBuf::from(text),
+        Err(error) if error.kind() == ErrorKind::NotFound => return None,
+        Err(error) => {
+            tracing::warn!(%error, file = RIVAL_FILE, "cannot read a file of the store");
+            return None;
+        }
+    };
+    kept.try_exists().unwrap_or(true).then(|| Alarm {
+        host: host.to_owned(),
+        is_warning: true,
+        reason: "StoreRivalReplaced",
+        message: describe_rival(&kept),
+    })
+}
+
 /// Tells of changes until shutdown.
-pub(crate) fn start(api_service: &Arc<ApiService>, store: Arc<Embedded>, shutdown: Shutdown) {
+pub(crate) fn start(
+    api_service: &Arc<ApiService>,
+    store: Arc<Embedded>,
+    data_dir: PathBuf,
+    shutdown: Shutdown,
+) {
     let api_service = Arc::clone(api_service);
     tasks::spawn("store-alarms", async move {
         let quota = api_service.registry().store_quota();
         // Without the quota, so that a server that starts full raises the alarm.
         let mut before = Seen::of(&store, None);
-        loop {
+        for pass in (0..RIVAL_PASSES).cycle() {
             tokio::select! {
                 () = shutdown.begun() => return,
                 () = tokio::time::sleep(EVERY) => {}
@@ -111,7 +157,11 @@ pub(crate) fn start(api_service: &Arc<ApiService>, store: Arc<Embedded>, shutdow
                 quota.follow_memory_limit();
             }
             let seen = Seen::of(&store, quota);
-            for Alarm { host, is_warning, reason, message } in seen.since(&before) {
+            let mut alarms = seen.since(&before);
+            if pass == 0 {
+                alarms.extend(rival_alarm(&data_dir, &seen.own));
+            }
+            for Alarm { host, is_warning, reason, message } in alarms {
                 let host = if host.is_empty() { "unknown" } else { &host };
                 let object = json!({"kind": "Node", "name": host, "uid": host, "apiVersion": "v1"});
                 ServerEvent { object, host, is_warning, reason, message: &message }
@@ -152,5 +202,17 @@ mod tests {
             let told: Vec<_> = after.since(&before).iter().map(|alarm| alarm.reason).collect();
             assert_eq!(told, reasons);
         }
+    }
+
+    #[test]
+    fn a_replaced_rival_is_reported_until_its_store_is_deleted() {
+        let data = tempfile::tempdir().unwrap();
+        let kept = data.path().join("before-1");
+        assert_eq!(rival_alarm(data.path(), "cp1"), None);
+        fs::create_dir(&kept).unwrap();
+        remember_rival(data.path(), &kept);
+        assert!(rival_alarm(data.path(), "cp1").unwrap().message.ends_with("before-1"));
+        fs::remove_dir(&kept).unwrap();
+        assert_eq!(rival_alarm(data.path(), "cp1"), None);
     }
 }

@@ -162,9 +162,9 @@ impl StorageBackend {
     }
 
     /// Tells of what is wrong with it, until shutdown.
-    pub(crate) fn start_alarms(&self, api_service: &Arc<ApiService>, shutdown: Shutdown) {
+    pub(crate) fn start_alarms(&self, api_service: &Arc<ApiService>, flags: &Flags, shutdown: Shutdown) {
         if let Self::Embedded(store) = self {
-            alarms::start(api_service, Arc::clone(store), shutdown);
+            alarms::start(api_service, Arc::clone(store), flags.data_dir.clone(), shutdown);
         }
     }
 

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// Without the extensions that they have while they are replaced.
-const STORE: [&str; 16] = [
+const STORE: [&str; 17] = [
     "state",
     "raft",
     "history",
@@ -15,6 +15,7 @@ const STORE: [&str; 16] = [
     "membership.json",
     "duplicate-of",
     "diverged",
+    "rival",
     "recover",
     "recovering",
     "restored",

@@ -12,8 +12,8 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use client::membership::{self, Answer, MemberFile};
 use jiff::Timestamp;
 
-use super::{Membership, PROBE_TIMEOUT};
-use crate::backend::join;
+use super::{Membership, PROBE_TIMEOUT, view};
+use crate::backend::{alarms, join};
 
 const RETRY: Duration = Duration::from_secs(1);
 /// The start of the name of data that was moved aside.
@@ -30,10 +30,16 @@ impl Membership {
     ) -> anyhow::Result<()> {
         let old = self.file.lock().clone();
         let Some(successor) = old.successor.clone() else { return Ok(()) };
+        let mut rival_store = None;
         if old.cluster.id != successor.id {
+            let is_rival = view::is_rival(&old.cluster, &successor);
             let kept = move_aside(&self.data_dir, old, successor.epoch)
                 .with_context(|| format!("cannot move the data in {} aside", self.data_dir.display()))?;
             tracing::warn!(kept = %kept.display(), "moved the data of the replaced cluster aside");
+            if is_rival {
+                tracing::error!("{}", alarms::describe_rival(&kept));
+                rival_store = Some(kept);
+            }
             *self.file.lock() = MemberFile {
                 cluster: successor.clone(),
                 successor: Some(successor),
@@ -49,6 +55,9 @@ impl Membership {
                 logged = error;
             }
             tokio::time::sleep(RETRY).await;
+        }
+        if let Some(kept) = rival_store {
+            alarms::remember_rival(&self.data_dir, &kept);
         }
         if self.met_successor.has_begun() {
             bail!("the successor has been replaced too; the next start joins the latest");

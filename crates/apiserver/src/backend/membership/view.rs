@@ -23,7 +23,8 @@ pub(super) fn follow(file: &mut MemberFile, id: u64, members: Vec<StoreMember>, 
         let before = std::mem::replace(&mut file.cluster, new);
         file.members_with_node.clear();
         if file.is_founding && !members.is_empty() {
-            file.cluster.epoch = now.max(before.epoch.saturating_add(1));
+            // Two founders whose clocks are behind must not get one epoch, or neither would yield. IDs are random.
+            file.cluster.epoch = now.max(before.epoch.saturating_add(1 + (id & 0xffff)));
             remember(&mut file.cluster.former_addresses, before.addresses());
         }
     }
@@ -63,6 +64,11 @@ pub(super) fn merge(file: &mut MemberFile, other: &Report) -> Relation {
         remember_former(own, other.cluster.addresses().chain([&other.address]));
     }
     relation
+}
+
+/// Whether both clusters continue the same predecessor, so that each may have acknowledged writes since.
+pub(super) fn is_rival(own: &StoreCluster, successor: &StoreCluster) -> bool {
+    own.epoch > 0 && successor.members.iter().any(|member| own.former_addresses.contains(&member.address))
 }
 
 fn remember_former<'a>(cluster: &mut StoreCluster, addresses: impl Iterator<Item = &'a String>) {
@@ -123,7 +129,7 @@ mod tests {
         follow(&mut founder, 2, members(&[1]), 100);
         assert_eq!(
             (founder.cluster.epoch, founder.is_founding),
-            (501, false),
+            (503, false),
             "despite a clock that is behind"
         );
         assert_eq!(founder.cluster.former_addresses, ["a2", "a3"]);
@@ -131,7 +137,7 @@ mod tests {
         assert_eq!(founder.cluster.former_addresses, ["a2"]);
         follow(&mut founder, 2, members(&[1]), 900);
         assert_eq!(founder.cluster.removed_names, ["cp3"]);
-        assert_eq!(founder.cluster.epoch, 501);
+        assert_eq!(founder.cluster.epoch, 503);
     }
 
     #[test]
@@ -184,5 +190,17 @@ mod tests {
             merge(&mut own, &report(id, epoch, true));
         }
         assert_eq!(own.successor.map(|successor| successor.id), Some(3));
+    }
+
+    #[test]
+    fn one_of_two_separate_recoveries_yields_and_knows_its_rival() {
+        let before = file(1, 500, &[1, 2, 3]);
+        let [one, other] = [(7, 1), (8, 2)].map(|(id, member)| {
+            let mut founder = MemberFile { is_founding: true, ..before.clone() };
+            follow(&mut founder, id, members(&[member]), 100);
+            founder.cluster
+        });
+        assert!(other.succeeds(&one), "despite two clocks that are behind");
+        assert!(is_rival(&one, &other) && !is_rival(&before.cluster, &other));
     }
 }

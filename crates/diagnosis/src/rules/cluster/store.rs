@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::metav1::ObjectMeta;
 use api::types::core::v1::Node;
 use serde::Deserialize;
 
@@ -43,6 +44,8 @@ struct Quota {
 #[serde(default)]
 pub(super) struct Members {
     pub(super) members: Vec<Member>,
+    /// 0 unless a restore or a recovery founded the cluster.
+    epoch: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -227,7 +230,23 @@ pub(super) fn faults(snapshot: &Snapshot) -> Vec<Link> {
 pub(super) fn member_faults(snapshot: &Snapshot, is_wanted: impl Fn(&Member) -> bool) -> Vec<Link> {
     let Some(store) = Store::read(snapshot) else { return Vec::new() };
     let members = store.cluster.members.iter().filter(|member| is_wanted(member));
-    members.filter_map(|member| store.member_fault(member)).collect()
+    let rival =
+        |member: &Member| if store.cluster.epoch > 0 { replaced_rival(snapshot, member) } else { None };
+    members.flat_map(|member| [store.member_fault(member), rival(member)]).flatten().collect()
+}
+
+/// An API server's Events about its host have the Node's name as their UID.
+fn replaced_rival(snapshot: &Snapshot, member: &Member) -> Option<Link> {
+    let (namespace, uid) = (Some("default".to_owned()), Some(member.name.clone()));
+    let host = ObjectMeta { namespace, uid, ..ObjectMeta::default() };
+    let message = snapshot.warning(&host, &["StoreRivalReplaced"])?;
+    let finding = Finding::failing(Reason::StoreRivalReplaced, "has a store whose writes the cluster lacks")
+        .details(Some(message.to_owned()))
+        .remedy(
+            "if you do not need those writes, delete that directory. To go back to them, stop kube-apiserver on all \
+             control planes, put that directory in the place of the store, and run there: kubeadm members recover",
+        );
+    Some(finding.about(member.node()))
 }
 
 /// The full disks that make writes fail: the leader's, and that of the server that answers.

@@ -142,6 +142,19 @@ async fn dead_members_use_up_the_fault_tolerance() {
 }
 
 #[tokio::test]
+async fn the_writes_of_a_replaced_rival_are_named() {
+    let mut members = store(&["Healthy"]);
+    members["cluster"]["epoch"] = json!(5);
+    let event = json!({
+        "metadata": {"name": "host1.1", "namespace": "default"}, "type": "Warning", "reason": "StoreRivalReplaced",
+        "involvedObject": {"kind": "Node", "name": "host1", "uid": "host1"}, "message": "only in store.before-1",
+    });
+    let events = "/api/v1/events?fieldSelector=type%3DWarning";
+    let report = Server::new().with(MEMBERS, members).with(events, json!({"items": [event]})).scan().await;
+    assert_eq!(reasons(&report), "StoreRivalReplaced");
+}
+
+#[tokio::test]
 async fn missing_evidence_is_named_and_is_no_fault() {
     let backups = format!("{MAPS}/corten-backup");
     for (server, gap) in [

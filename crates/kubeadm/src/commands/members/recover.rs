@@ -149,5 +149,6 @@ mod tests {
         }
         let text = question(&survey(5, &[(1, Some(0)), (2, Some(0))])).unwrap().text;
         assert!(text.contains("Newer writes are on cp2") && text.contains("No answer from cp3"), "{text}");
+        assert!(text.contains("if one of them was recovered or restored too"), "{text}");
     }
 }

@@ -110,7 +110,9 @@ impl Survey {
         (!silent.is_empty()).then(|| {
             format!(
                 "No answer from {}. A member that returns moves its data aside and joins this host; one of \
-                 release 0.2 or earlier must be reset before it returns.",
+                 release 0.2 or earlier must be reset before it returns. Do not go on if one of them was recovered \
+                 or restored too: both would accept writes until they meet, and the one that was first by its own \
+                 clock would then lose them.",
                 silent.join(", ")
             )
         })
