@@ -75,7 +75,12 @@ impl Evaluation {
             Step::Recursive => values.for_each(|value| self.descend(value, next)),
             Step::Slice(start, end, stride) => {
                 for items in values.filter_map(|value| self.array(value)) {
-                    self.push(self.slice(items, *start, *end).iter().step_by(*stride), next);
+                    let items = self.slice(items, *start, *end);
+                    if *stride > 0 {
+                        self.push(items.iter().step_by(*stride), next);
+                    } else if !items.is_empty() {
+                        self.fail("step must be > 0".to_owned());
+                    }
                 }
             }
             Step::Filter(left, comparison) => {

@@ -159,8 +159,10 @@ mod tests {
 
     #[test]
     fn execution_reports_upstreams_errors() {
-        let root = json!({"items": [], "kind": "List"});
+        let root = json!({"items": [], "kind": "List", "one": [1]});
         for (template, expected) in [
+            ("{.one[::0]}", "step must be > 0"),
+            ("{.one[::-1]}", "step must be > 0"),
             ("{.items[0].a}", "array index out of bounds: index 0, length 0"),
             ("{.items[-1]}", "array index out of bounds: index -1, length 0"),
             ("{.kind[0]}", "string is not array or slice"),

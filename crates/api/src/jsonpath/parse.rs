@@ -256,9 +256,8 @@ fn bracket(inner: &str, depth: u32) -> Result<Step, BadPath> {
     match parts[1..] {
         [] => Ok(Step::Slice(start, start.checked_add(1).filter(|end| *end != 0), 1)),
         [end] => Ok(Step::Slice(start, end, 1)),
-        [end, stride] => {
-            Ok(Step::Slice(start, end, usize::try_from(stride.unwrap_or(1)).unwrap_or(1).max(1)))
-        }
+        // A negative stride becomes 0, which fails at evaluation, as upstream's does.
+        [end, stride] => Ok(Step::Slice(start, end, usize::try_from(stride.unwrap_or(1)).unwrap_or(0))),
         _ => Err(invalid()),
     }
 }
