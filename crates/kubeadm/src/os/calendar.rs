@@ -12,13 +12,12 @@ pub(crate) fn next_elapse(expression: &str) -> anyhow::Result<Timestamp> {
     parse(&output).with_context(|| format!("the calendar expression {expression:?} has no future time"))
 }
 
+/// systemd omits the line in UTC only if local time equals UTC all year, whatever the zone is called.
 fn parse(output: &str) -> Option<Timestamp> {
-    output.lines().find_map(|line| {
-        let (label, time) = line.trim().split_once(": ")?;
-        let (_weekday, time) = time.strip_suffix(" UTC")?.split_once(' ')?;
-        let is_elapse = matches!(label, "Next elapse" | "(in UTC)");
-        format!("{}Z", time.replace(' ', "T")).parse().ok().filter(|_| is_elapse)
-    })
+    let field = |label: &str| output.lines().find_map(|line| line.trim().strip_prefix(label));
+    let mut words = field("(in UTC):").or_else(|| field("Next elapse:"))?.split_whitespace().skip(1);
+    let (date, time) = (words.next()?, words.next()?);
+    format!("{date}T{time}Z").parse().ok()
 }
 
 #[cfg(test)]
@@ -35,6 +34,7 @@ mod tests {
                 "    Next elapse: Mon 2026-12-28 03:00:00 CET\n   (in UTC): Mon 2026-12-28 02:00:00 UTC\n",
                 expected,
             ),
+            ("    Next elapse: Mon 2026-12-28 02:00:00 GMT\n       From now: 7h left\n", expected),
             ("    Next elapse: never\n", None),
         ] {
             assert_eq!(parse(&format!("{form}{elapse}")), expected, "{elapse}");
