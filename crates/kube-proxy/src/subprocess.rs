@@ -17,7 +17,9 @@ pub(crate) async fn run(program: &str, arguments: &[&str], input: &str) -> io::R
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Starts a program in the C locale, because callers match its error messages.
 pub(crate) fn spawn(command: &mut Command) -> io::Result<Child> {
+    command.env("LC_ALL", "C");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()
 }
 
@@ -28,4 +30,14 @@ pub(crate) async fn communicate(mut child: Child, input: &str) -> io::Result<Out
     let (written, output) = tokio::join!(write, child.wait_with_output());
     // A failed child's own message says more than a broken pipe.
     output.and_then(|output| if output.status.success() { written.map(|()| output) } else { Ok(output) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn programs_run_in_the_c_locale() {
+        assert_eq!(run("printenv", &["LC_ALL"], "").await.unwrap(), "C\n");
+    }
 }
