@@ -43,10 +43,11 @@ pub fn machine(cgroups: &Cgroups, root: &Path) -> HostInfo {
         .filter(|(bit, _)| mask & (1 << bit) != 0)
         .map(|(_, name)| *name)
         .collect();
-    // Without the capability a process can only be made more willing to die.
     let own =
         std::fs::read_to_string("/proc/self/oom_score_adj").ok().and_then(|text| text.trim().parse().ok());
-    let lowest = if capabilities.contains(&"CAP_SYS_RESOURCE") { -1000 } else { own.unwrap_or(0) };
+    // A kernel without user namespaces has no such file.
+    let uid_map = std::fs::read_to_string("/proc/self/uid_map").ok();
+    let lowest = lowest_oom_score_adj(&capabilities, uid_map.as_deref(), own.unwrap_or(0));
     let pages = huge_pages();
     let sizes = pages.iter().map(|(size, _)| *size);
     HostInfo {
@@ -63,6 +64,13 @@ pub fn machine(cgroups: &Cgroups, root: &Path) -> HostInfo {
             .unwrap_or_default(),
         confinement: SecurityModules::detect(),
     }
+}
+
+/// Lowering an OOM score needs `CAP_SYS_RESOURCE` in the initial user namespace. Root in a system
+/// container has the capability only in its own namespace.
+fn lowest_oom_score_adj(capabilities: &[&str], uid_map: Option<&str>, own: i64) -> i64 {
+    let is_initial = uid_map.is_none_or(|map| map.split_whitespace().eq(["0", "0", "4294967295"]));
+    if is_initial && capabilities.contains(&"CAP_SYS_RESOURCE") { -1000 } else { own }
 }
 
 /// The machine's own addresses: that of the default route.
@@ -136,4 +144,22 @@ pub fn node_info(containerd: &str) -> serde_json::Value {
         "swap": (swap > 0).then(|| serde_json::json!({"capacity": swap})),
         "systemUUID": if uuid.is_empty() { machine } else { uuid },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oom_scores_are_lowered_only_in_the_initial_user_namespace() {
+        let initial = Some("         0          0 4294967295\n");
+        for (capability, uid_map, expected) in [
+            ("CAP_SYS_RESOURCE", initial, -1000),
+            ("CAP_SYS_RESOURCE", None, -1000),
+            ("CAP_SYS_RESOURCE", Some("         0     100000      65536\n"), 100),
+            ("CAP_CHOWN", initial, 100),
+        ] {
+            assert_eq!(lowest_oom_score_adj(&[capability], uid_map, 100), expected, "{uid_map:?}");
+        }
+    }
 }
