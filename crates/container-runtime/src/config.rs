@@ -12,14 +12,8 @@ use toml_edit::{DocumentMut, Item};
 const SECTIONS: [&str; 4] =
     ["cri", "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime", "io.containerd.cri.v1.images"];
 /// Settings without effect. Setting one causes a warning.
-const UNSUPPORTED: [&str; 6] = [
-    "/registry/mirrors",
-    "/registry/configs",
-    "/registry/auths",
-    "/registry/headers",
-    "/disable_apparmor",
-    "/disable_proc_mount",
-];
+const UNSUPPORTED: [&str; 5] =
+    ["/registry/mirrors", "/registry/configs", "/registry/auths", "/registry/headers", "/disable_proc_mount"];
 
 /// Settings of containerd's CRI plugin, under their names in `config.toml`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -31,6 +25,7 @@ pub struct CriConfig {
     pub(crate) ignore_image_defined_volumes: bool,
     pub(crate) device_ownership_from_security_context: bool,
     enable_selinux: bool,
+    disable_apparmor: bool,
     pub(crate) cdi_spec_dirs: Vec<PathBuf>,
     snapshotter: Option<String>,
     registry: RegistrySection,
@@ -114,6 +109,12 @@ impl CriConfig {
         self.enable_selinux
     }
 
+    /// Whether `disable_apparmor` is set.
+    #[must_use]
+    pub const fn disables_apparmor(&self) -> bool {
+        self.disable_apparmor
+    }
+
     /// Whether a runtime sets `SystemdCgroup`.
     #[must_use]
     pub fn wants_systemd_cgroup(&self) -> bool {
@@ -195,6 +196,17 @@ mod tests {
             std::fs::write(&file, format!("[plugins.'{section}']\nenable_selinux = true")).expect("write");
             assert!(CriConfig::read(&file).expect("valid").enables_selinux(), "{section}");
         }
+    }
+
+    #[test]
+    fn disable_apparmor_is_read() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let file = dir.path().join("config.toml");
+        assert!(!CriConfig::read(&file).expect("no file").disables_apparmor());
+        std::fs::write(&file, "[plugins.'io.containerd.grpc.v1.cri']\ndisable_apparmor = true")
+            .expect("write");
+        let config = CriConfig::read(&file).expect("valid");
+        assert!(config.disables_apparmor() && config.ignored.is_empty(), "{config:?}");
     }
 
     #[test]

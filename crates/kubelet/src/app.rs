@@ -487,9 +487,9 @@ fn machine(flags: &Flags, cgroups: &Cgroups, config: &CriConfig) -> container_ru
         tracing::warn!("SELinux does not confine containers, because containerd's enable_selinux is off");
         machine.confinement.selinux = false;
     }
-    if let Err(error) = machine.confinement.load_default_profile() {
-        tracing::warn!(%error, "cannot load the default AppArmor profile");
-    }
+    let loaded = machine.confinement.load_default_profile();
+    machine.confinement.apparmor =
+        machine.confinement.apparmor && machine_info::keeps_apparmor(loaded, config.disables_apparmor());
     machine
 }
 

@@ -41,6 +41,10 @@ pub(super) fn start_error(
             .details([message])
             .with_message(message)
             .details(hook);
+    // runc's message names the file `attr/exec`, so it would pass for a missing executable below.
+    if let Some(advice) = apparmor_advice(message) {
+        return finding.remedy(advice);
+    }
     let (advice, patch, fields): (_, _, &[&str]) = if reason == Reason::PostStartHookError {
         ("correct or remove the postStart hook", json!({"lifecycle": {"postStart": null}}), &["lifecycle"])
     } else if mentions(message, &["runasnonroot", "non-root policy"]) {
@@ -77,6 +81,13 @@ pub(super) fn start_error(
         return configuration(snapshot, container.pod, container.template, finding, message);
     };
     container.template.blame(finding.remedy(advice).choice(container.patch(patch)), fields)
+}
+
+fn apparmor_advice(message: &str) -> Option<&'static str> {
+    message.contains("apply apparmor profile").then_some(
+        "load the AppArmor profile on the Node; if the host cannot load profiles, as in a system container, \
+         set disable_apparmor = true in containerd's configuration and restart the kubelet",
+    )
 }
 
 /// The command that was meant, if its first item is a whole command line.
@@ -249,4 +260,16 @@ fn key_not_found(snapshot: &Snapshot, object: &ObjectRef, key: &str) -> Option<L
         .remedy(advice)
         .choice(Script::patch(object, &json!({field: {key: "<value>"}})));
     Some(finding.suspect(object.clone(), &["data"]).about(object.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_apparmor_profile_is_not_a_missing_executable() {
+        let message = "unable to apply apparmor profile: write /proc/self/attr/exec: invalid argument";
+        assert!(apparmor_advice(message).is_some_and(|advice| advice.contains("disable_apparmor")));
+        assert_eq!(apparmor_advice("exec: \"app\": executable file not found in $PATH"), None);
+    }
 }

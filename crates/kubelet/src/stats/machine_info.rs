@@ -73,6 +73,26 @@ fn lowest_oom_score_adj(capabilities: &[&str], uid_map: Option<&str>, own: i64) 
     if is_initial && capabilities.contains(&"CAP_SYS_RESOURCE") { -1000 } else { own }
 }
 
+/// Whether containers get AppArmor profiles, given the result of loading the default one. They run
+/// unconfined only if that failed and the operator set `disable_apparmor`, so that neither a failure
+/// nor a setting that earlier releases ignored removes the protection by itself.
+pub(crate) fn keeps_apparmor(loaded: std::io::Result<()>, is_disabled: bool) -> bool {
+    match loaded {
+        Ok(()) if is_disabled => {
+            tracing::warn!("ignoring disable_apparmor, because AppArmor works on this host")
+        }
+        Ok(()) => {}
+        Err(error) if is_disabled => {
+            tracing::warn!(%error, "AppArmor does not confine containers: profiles cannot be loaded, and disable_apparmor is set");
+            return false;
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot load the default AppArmor profile; to run containers unconfined, set containerd's disable_apparmor");
+        }
+    }
+    true
+}
+
 /// The machine's own addresses: that of the default route.
 #[must_use]
 pub fn addresses() -> Vec<std::net::IpAddr> {
@@ -149,6 +169,16 @@ pub fn node_info(containerd: &str) -> serde_json::Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn apparmor_is_dropped_only_if_it_fails_and_is_disabled() {
+        for (loads, is_disabled, expected) in
+            [(true, false, true), (true, true, true), (false, false, true), (false, true, false)]
+        {
+            let loaded = if loads { Ok(()) } else { Err(std::io::Error::other("denied")) };
+            assert_eq!(keeps_apparmor(loaded, is_disabled), expected, "{loads} {is_disabled}");
+        }
+    }
 
     #[test]
     fn oom_scores_are_lowered_only_in_the_initial_user_namespace() {

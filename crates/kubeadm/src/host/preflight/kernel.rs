@@ -53,6 +53,12 @@ pub(super) fn check(root: &Path, findings: &mut Findings) {
             "AppArmor",
             "apparmor_parser is missing, so containers run unconfined; on Debian: apt-get install apparmor",
         );
+    } else if has_apparmor && !root.join("sys/kernel/security/apparmor").exists() {
+        findings.warning(
+            "AppArmor",
+            "AppArmor is on, but this host cannot load profiles, so containers will not start; to run them \
+             unconfined, set disable_apparmor = true in the CRI section of /etc/containerd/config.toml",
+        );
     }
 }
 
