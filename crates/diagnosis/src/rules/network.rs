@@ -23,7 +23,12 @@ const POLICY_ENGINES: [(&str, &str); 3] =
 
 /// The remedy for a kubelet's message about kube-proxy or a CNI plugin.
 pub(super) fn advice(message: &str, node: &str) -> Option<String> {
-    Some(if message.contains("kube-proxy cannot program its rules") {
+    Some(if message.contains("CONFIG_NF_TABLES_BRIDGE") {
+        format!(
+            "use a kernel with CONFIG_NF_TABLES_BRIDGE; or, to let Pods send from any address, on Node {node}, \
+             run: kubeadm reconfigure --kube-proxy-arg check-source-addresses=false"
+        )
+    } else if message.contains("kube-proxy cannot program its rules") {
         format!(
             "correct what nft reports on Node {node}: kube-proxy needs nft 1.0.2 or later and the kernel's \
              nft_* modules, and retries by itself"
@@ -153,4 +158,18 @@ fn has_port(rule: &NetworkPolicyEgressRule, number: i32) -> bool {
 
 fn allows_everything(rule: &NetworkPolicyEgressRule) -> bool {
     is_empty(at!(rule.to)) && is_empty(at!(rule.ports))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_source_address_check_names_the_flag() {
+        let refused = "kube-proxy cannot program its rules: nft failed: Operation not supported";
+        let names_flag =
+            |message: &str| advice(message, "a").unwrap().contains("check-source-addresses=false");
+        assert!(names_flag(&format!("{refused}; the source address check needs CONFIG_NF_TABLES_BRIDGE")));
+        assert!(!names_flag(refused));
+    }
 }

@@ -65,10 +65,22 @@ impl SourceCheck {
             let rules = difference_in(TABLE, &Rules::default(), desired);
             self.nft
                 .send(&format!("add table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{{BASE}}}\n{rules}"))
-                .await?;
+                .await
+                .map_err(with_remedy)?;
         }
         self.programmed = Some(desired.clone());
         Ok(())
+    }
+}
+
+/// Adds the remedy to a refusal, which reaches the Node's Ready condition. The check is never
+/// dropped automatically, because NetworkPolicy relies on it.
+fn with_remedy(error: KernelError) -> KernelError {
+    match error {
+        KernelError::Refused(why) => KernelError::Refused(format!(
+            "{why}; the source address check needs CONFIG_NF_TABLES_BRIDGE, or set --check-source-addresses=false"
+        )),
+        other => other,
     }
 }
 
@@ -138,6 +150,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_refusal_names_the_flag() {
+        let error = with_remedy(KernelError::Refused("Operation not supported".to_owned())).to_string();
+        assert!(error.starts_with("nft failed: Operation not supported; "), "{error}");
+        assert!(error.ends_with("--check-source-addresses=false"), "{error}");
+    }
 
     #[test]
     fn only_a_well_formed_port_of_the_built_in_network_gets_rules() {

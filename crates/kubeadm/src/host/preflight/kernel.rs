@@ -44,6 +44,14 @@ pub(super) fn check(root: &Path, findings: &mut Findings) {
                 "Linux {release} has no module {module}; install your distribution's generic kernel or its extra modules"
             ));
         }
+        // A warning, because the backend of a joining host is not known yet.
+        if !index.contains("/vxlan.ko") {
+            findings.warning("KernelModules", format!(
+                "Linux {release} has no module vxlan, which the default pod network needs; install your distribution's \
+                 extra modules (Ubuntu on a Raspberry Pi: linux-modules-extra-raspi), or create the cluster with \
+                 --pod-network-backend=host-gw"
+            ));
+        }
     }
 
     let has_apparmor =
@@ -85,5 +93,6 @@ mod tests {
             "{findings:?}"
         );
         assert!(findings.warnings[0].contains("5.10 or later"), "{findings:?}");
+        assert!(findings.warnings[1].contains("no module vxlan"), "{findings:?}");
     }
 }

@@ -16,6 +16,9 @@ use crate::os::program;
 /// The static part of kube-proxy's table, which has every kind of expression that its rules use.
 const PROXY_TABLE: &str = include_str!("../../../../kube-proxy/src/nftables/base.nft");
 
+/// The hook of kube-proxy's source address check.
+const BRIDGE_CHAIN: &str = "chain prerouting { type filter hook prerouting priority -300; }\n";
+
 /// Checks that this host can join a cluster's network, and returns the settings with the host's
 /// address of the second family, which is detected unless given.
 ///
@@ -60,17 +63,24 @@ pub(crate) fn check_backend(network: &NetworkConfig) -> anyhow::Result<()> {
 
 /// Has nft and the kernel check kube-proxy's rules, without installing them.
 pub(super) fn check_nftables(nft: &str, findings: &mut Findings) {
-    let check = || {
+    let check = |family: &str, rules: &str| {
         let script = tempfile::NamedTempFile::new()?;
-        std::fs::write(script.path(), format!("table inet corten-preflight {{\n{PROXY_TABLE}}}\n"))?;
+        std::fs::write(script.path(), format!("table {family} corten-preflight {{\n{rules}}}\n"))?;
         program::run(nft, &["--check", "--file", &script.path().to_string_lossy()])
     };
-    if let Err(error) = check() {
+    if let Err(error) = check("inet", PROXY_TABLE) {
         let cause = Vec::from_iter(format!("{error:#}").lines().take(2).map(|line| line.trim().to_owned()))
             .join("; ");
         findings.error("Nftables", format!(
             "this host rejects kube-proxy's rules, which need nft 1.0.2 or later and the kernel's nft_* modules: {cause}"
         ));
+    } else if check("bridge", BRIDGE_CHAIN).is_err() {
+        // A warning, because the cluster may have the source address check off.
+        findings.warning(
+            "NftablesBridge",
+            "the kernel lacks CONFIG_NF_TABLES_BRIDGE, as on WSL2, so the Node stays NotReady if kube-proxy checks \
+             Pods' source addresses; to run without that protection, add --kube-proxy-arg check-source-addresses=false",
+        );
     }
 }
 
@@ -147,6 +157,20 @@ mod tests {
         assert!(findings.errors.is_empty(), "{findings:?}");
         check_nftables("false", &mut findings);
         assert!(findings.errors[0].starts_with("[ERROR Nftables]"), "{findings:?}");
+    }
+
+    #[test]
+    fn a_kernel_without_the_bridge_family_gets_the_remedy() {
+        let directory = tempfile::tempdir().unwrap();
+        let nft = directory.path().join("nft").to_string_lossy().into_owned();
+        // A child writes the script: a descriptor of this process could leak into a fork and cause ETXTBSY.
+        let script = "#!/bin/sh\n! grep -q '^table bridge' \"$3\"\n";
+        program::run("sh", &["-c", r#"printf %s "$1" > "$0" && chmod +x "$0""#, &nft, script]).unwrap();
+        let mut findings = Findings::default();
+        check_nftables("true", &mut findings);
+        check_nftables(&nft, &mut findings);
+        let ([], [warning]) = (&findings.errors[..], &findings.warnings[..]) else { panic!("{findings:?}") };
+        assert!(warning.contains("check-source-addresses=false"), "{warning}");
     }
 
     #[test]
