@@ -17,6 +17,7 @@ pub(super) struct ImageFiles(File);
 impl ImageFiles {
     /// Mounts the snapshot below `scratch` if necessary. Only the descriptor keeps that mount alive.
     pub(super) fn open(mounts: &[Mount], scratch: &Path) -> io::Result<Self> {
+        check_supported(mounts)?;
         if let [only] = mounts
             && let Some(directory) = single_directory(only)
         {
@@ -58,6 +59,7 @@ impl ImageFiles {
 
 /// Mounts a snapshot so that nothing in it can be written or executed.
 pub(super) fn mount_read_only(mounts: &[Mount], target: &Path) -> io::Result<()> {
+    check_supported(mounts)?;
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOEXEC | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     for snapshot in mounts {
         if let Some(directory) = single_directory(snapshot) {
@@ -89,6 +91,16 @@ pub(super) fn mount_read_only(mounts: &[Mount], target: &Path) -> io::Result<()>
         }
     }
     Ok(())
+}
+
+/// A type such as `format/mkdir/overlay` is a template for containerd's mount manager, not for the kernel.
+fn check_supported(mounts: &[Mount]) -> io::Result<()> {
+    let Some(template) = mounts.iter().find(|snapshot| snapshot.r#type.contains('/')) else { return Ok(()) };
+    let message = format!(
+        "the snapshotter's mount type {} is not supported; set snapshotter = \"overlayfs\" in containerd's configuration",
+        template.r#type
+    );
+    Err(io::Error::new(io::ErrorKind::Unsupported, message))
 }
 
 fn lower_layers(snapshot: &Mount) -> Option<&str> {
@@ -126,6 +138,18 @@ fn mount_overlay(layers: &str, target: &Path, flags: MsFlags) -> io::Result<()> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mount_template_is_refused_with_the_remedy() {
+        let directory = tempfile::tempdir().expect("temp dir");
+        let template = Mount {
+            r#type: "format/mkdir/overlay".to_owned(),
+            options: vec!["lowerdir={{ overlay 0 1 }}".to_owned()],
+            ..Mount::default()
+        };
+        let Err(error) = ImageFiles::open(&[template], directory.path()) else { panic!("it opened") };
+        assert!(error.to_string().contains("set snapshotter = \"overlayfs\""), "{error}");
+    }
 
     #[test]
     fn an_image_volume_copies_nothing_from_the_host() {
