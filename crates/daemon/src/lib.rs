@@ -2,8 +2,8 @@
 //! logging, health and metrics port, TLS files with live reload, clock, tasks,
 //! shutdown, and the word to systemd that it is ready.
 //!
-//! Layers, lowest first: `clock`, `coalesce`, `config`, `cpus`, `logging`, `metrics`, `panics`, `health`, `stall`,
-//! `tasks`, `closable`, `shutdown`, `systemd`, `tls`, `server`, `shell`, `secure_serving`.
+//! Layers, lowest first: `clock`, `coalesce`, `config`, `cpus`, `default_route`, `logging`, `metrics`, `panics`,
+//! `health`, `stall`, `tasks`, `closable`, `shutdown`, `systemd`, `tls`, `server`, `shell`, `secure_serving`.
 //!
 //! It knows nothing of Kubernetes. Start reading in [`shell`], which runs a
 //! daemon from its first line to its last.
@@ -13,6 +13,7 @@ mod closable;
 mod coalesce;
 pub mod config;
 pub mod cpus;
+pub mod default_route;
 pub mod health;
 pub mod logging;
 pub mod metrics;

@@ -139,13 +139,10 @@ pub fn address_of_family(is_ipv6: bool) -> Option<IpAddr> {
     after(&stable, "inet6")?.split('/').next()?.parse().ok()
 }
 
-/// The source address of the IPv4 default route.
+/// The source address of the IPv4 default route in the main routing table.
 #[must_use]
 pub fn default_route_address() -> Option<IpAddr> {
-    let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
-    // Nothing is sent: connecting only asks for the route.
-    socket.connect("192.0.2.1:9").ok()?;
-    let IpAddr::V4(address) = socket.local_addr().ok()?.ip() else { return None };
+    let IpAddr::V4(address) = daemon::default_route::ipv4_source()? else { return None };
     (!address.is_unspecified() && !address.is_loopback() && !address.is_link_local())
         .then_some(address.into())
 }

@@ -1,7 +1,8 @@
 //! The node's own address, and the MTU of its interface.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 
+use daemon::default_route;
 use ipnet::IpNet;
 use nix::sys::socket::SockaddrStorage;
 
@@ -10,19 +11,14 @@ use super::netlink::Netlink;
 /// Name prefixes of interfaces whose addresses no other host reaches.
 const HOST_ONLY: [&str; 6] = ["lo", "cni", "docker", "veth", "virbr", "br-"];
 
-/// The node's address: the source of the default route. While there is no such route the
+/// The node's address: the source of the main table's default route. While there is no default route the
 /// `current` address stays as long as it is assigned, or nothing else is.
 pub(crate) fn detect(current: Option<IpAddr>, prefers_ipv6: bool) -> Option<IpAddr> {
-    // Connecting a datagram socket sends nothing; it only chooses a route.
-    let source = |from: &str, to: &str| {
-        let socket = UdpSocket::bind(from).ok()?;
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    let mut routed = [source("0.0.0.0:0", "192.0.2.1:9"), source("[::]:0", "[2001:db8::1]:9")];
-    if prefers_ipv6 {
-        routed.reverse();
-    }
+    // The other family counts only without a preferred address, and looking up IPv6 starts a process.
+    let source =
+        |is_ipv6: bool| if is_ipv6 { default_route::ipv6_source() } else { default_route::ipv4_source() };
+    let preferred = source(prefers_ipv6);
+    let routed = [preferred, preferred.or_else(|| source(!prefers_ipv6))];
     choose(current, routed, &assigned())
 }
 
