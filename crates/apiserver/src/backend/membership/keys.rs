@@ -14,15 +14,23 @@ use sha2::{Digest as _, Sha256};
 use super::{Membership, PROBE_TIMEOUT};
 use crate::flags::Flags;
 
+/// The file that `kubeadm certs rotate` replaces. As the first of the `key_digests` of a request, it asks for the
+/// digests of that file alone, and the response repeats it. Earlier releases send all their digests, without it.
+const ROTATED_FILE: &str = "sa.pub";
+
 /// The files with the keys.
 pub(in crate::backend) struct KeyFiles {
     encryption: Option<PathBuf>,
     service_account: Vec<PathBuf>,
+    /// kubeadm's file among `service_account`. An operator's own files may differ from host to host on purpose.
+    rotated: Option<PathBuf>,
 }
 
 impl KeyFiles {
     pub(in crate::backend) fn of(flags: &Flags) -> Self {
+        let rotated = flags.client_ca_file.with_file_name(ROTATED_FILE);
         Self {
+            rotated: flags.service_account_key_file.contains(&rotated).then_some(rotated),
             encryption: flags.encryption_provider_config.clone(),
             service_account: flags.service_account_key_file.clone(),
         }
@@ -35,27 +43,30 @@ impl KeyFiles {
         {
             collect_secrets(&configuration, &mut keys);
         }
-        keys.iter().map(String::as_str).map(digest).chain(self.service_account_digests()).collect()
+        let public = self.service_account.iter().map(PathBuf::as_path).flat_map(pem_digests);
+        keys.iter().map(String::as_str).map(digest).chain(public).collect()
     }
 
-    /// The part of [`Self::digests`] that verifies tokens.
-    pub(super) fn service_account_digests(&self) -> Vec<String> {
-        let mut digests = Vec::new();
-        for pem in self.service_account.iter().map(PathBuf::as_path).map(read) {
-            // The pieces of a block are a gap, its BEGIN line, its body and its END line.
-            for body in pem.split("-----").skip(2).step_by(4) {
-                digests.push(digest(&body.split_whitespace().collect::<String>()));
-            }
+    /// The part of [`Self::digests`] that a rotation of the ServiceAccount key replaces.
+    pub(super) fn rotated_digests(&self) -> Vec<String> {
+        self.rotated.as_deref().map(pem_digests).unwrap_or_default()
+    }
+
+    /// The `key_digests` of the response to a request with the `key_digests` `asked`.
+    pub(super) fn answer(&self, asked: &[String]) -> Vec<String> {
+        match rotated_part(asked) {
+            Some(_) => [vec![ROTATED_FILE.to_owned()], self.rotated_digests()].concat(),
+            None => self.digests(),
         }
-        digests
     }
 }
 
 impl Membership {
-    /// Fails if most voters accept none of this server's ServiceAccount keys, as after a revert of its disk. In
+    /// Fails if most voters have replaced all keys of this server's `sa.pub`, as after a revert of its disk. In
     /// every phase of a rotation, any two members share a key.
     pub(super) async fn check_service_account_keys(&self) -> anyhow::Result<()> {
-        let (own, question) = (self.report(), Report::default());
+        let own = self.report();
+        let question = Report { key_digests: vec![ROTATED_FILE.to_owned()], ..Report::default() };
         let mut asking = Vec::new();
         for voter in own.cluster.voters().filter(|voter| voter.id != own.member) {
             asking.push(membership::exchange(&voter.address, &self.files, &question, PROBE_TIMEOUT));
@@ -65,21 +76,37 @@ impl Membership {
             if let Ok(Answer::Report(other)) = answer
                 && other.cluster.id == own.cluster.id
             {
-                others.push(other.key_digests);
+                others.extend(rotated_part(&other.key_digests).map(<[String]>::to_vec));
             }
         }
         ensure!(
-            !is_retired(&self.keys.service_account_digests(), &others, own.cluster.voters().count()),
+            !is_retired(&self.keys.rotated_digests(), &others, own.cluster.voters().count()),
             "most control planes accept none of this host's ServiceAccount keys, as after a rotation that its disk \
-             has missed; run kubeadm reset here, and join again"
+             has missed; run kubeadm reset here, and join again. If you are replacing sa.pub by hand, first add the \
+             new key to that file on every control plane"
         );
         Ok(())
     }
 }
 
+/// The digests after [`ROTATED_FILE`]; `None` if the list does not begin with it.
+fn rotated_part(digests: &[String]) -> Option<&[String]> {
+    let (first, rest) = digests.split_first()?;
+    (first == ROTATED_FILE).then_some(rest)
+}
+
+/// The majority must agree on a key, or members that each have their own would all refuse to start.
 fn is_retired(own: &[String], others: &[Vec<String>], voters: usize) -> bool {
-    let refusing = others.iter().filter(|keys| !keys.is_empty() && own.iter().all(|key| !keys.contains(key)));
-    !own.is_empty() && refusing.count() * 2 > voters
+    let refusing = || others.iter().filter(|keys| own.iter().all(|key| !keys.contains(key)));
+    let has_majority = |key: &String| refusing().filter(|keys| keys.contains(key)).count() * 2 > voters;
+    !own.is_empty() && refusing().flatten().any(has_majority)
+}
+
+fn pem_digests(path: &Path) -> Vec<String> {
+    let pem = read(path);
+    // The pieces of a block are a gap, its BEGIN line, its body and its END line.
+    let bodies = pem.split("-----").skip(2).step_by(4);
+    bodies.map(|body| digest(&body.split_whitespace().collect::<String>())).collect()
 }
 
 fn read(path: &Path) -> String {
@@ -112,8 +139,23 @@ mod tests {
             ("new", ["old", "new"], false),
             ("new", ["old", ""], false),
             ("", ["new", "new"], false),
+            ("one", ["two", "three"], false),
         ] {
             assert_eq!(is_retired(&keys(own), &others.map(keys), 3), expected, "{own} among {others:?}");
         }
+    }
+
+    #[test]
+    fn an_operators_own_key_file_is_not_compared() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("key");
+        fs::write(&file, "-----BEGIN PUBLIC KEY-----\nbody\n-----END PUBLIC KEY-----\n").unwrap();
+        let (asked, digests) = ([ROTATED_FILE.to_owned()], [digest("body")]);
+        let own = KeyFiles { encryption: None, service_account: vec![file.clone()], rotated: None };
+        assert_eq!(own.answer(&asked), asked);
+        assert_eq!(own.answer(&[]), digests);
+        assert_eq!(rotated_part(&digests), None, "the response of an earlier release");
+        let kubeadms = KeyFiles { rotated: Some(file), ..own };
+        assert_eq!(rotated_part(&kubeadms.answer(&asked)), Some(digests.as_slice()));
     }
 }

@@ -249,7 +249,7 @@ impl Membership {
             }
             view::Relation::Behind | view::Relation::Other => {}
         }
-        let key_digests = if other.member == 0 { self.keys.digests() } else { Vec::new() };
+        let key_digests = if other.member == 0 { self.keys.answer(&other.key_digests) } else { Vec::new() };
         Report { key_digests, ..self.report() }
     }
 

@@ -100,11 +100,7 @@ impl Membership {
         );
         ensure!(
             other.key_digests.is_empty()
-                || self
-                    .keys
-                    .service_account_digests()
-                    .iter()
-                    .all(|digest| other.key_digests.contains(digest)),
+                || self.keys.rotated_digests().iter().all(|digest| other.key_digests.contains(digest)),
             "this host accepts a ServiceAccount key that {address} does not, as after a rotation; run kubeadm reset \
              here, and join again"
         );
