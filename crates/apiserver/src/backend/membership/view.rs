@@ -24,7 +24,8 @@ pub(super) fn follow(file: &mut MemberFile, id: u64, members: Vec<StoreMember>, 
         file.members_with_node.clear();
         if file.is_founding && !members.is_empty() {
             // Two founders whose clocks are behind must not get one epoch, or neither would yield. IDs are random.
-            file.cluster.epoch = now.max(before.epoch.saturating_add(1 + (id & 0xffff)));
+            let without_clock = before.epoch.saturating_add(1 + (id & 0xffff));
+            file.cluster.epoch = if now > before.epoch { now } else { without_clock };
             remember(&mut file.cluster.former_addresses, before.addresses());
         }
     }
@@ -68,7 +69,11 @@ pub(super) fn merge(file: &mut MemberFile, other: &Report) -> Relation {
 
 /// Whether both clusters continue the same predecessor, so that each may have acknowledged writes since.
 pub(super) fn is_rival(own: &StoreCluster, successor: &StoreCluster) -> bool {
-    own.epoch > 0 && successor.members.iter().any(|member| own.former_addresses.contains(&member.address))
+    let has = |address: &String| successor.members.iter().any(|member| member.address == *address);
+    // A successor with one of this cluster's members may have been founded from it.
+    own.epoch > 0
+        && own.former_addresses.iter().any(has)
+        && !own.members.iter().any(|member| has(&member.address))
 }
 
 fn remember_former<'a>(cluster: &mut StoreCluster, addresses: impl Iterator<Item = &'a String>) {
@@ -202,5 +207,23 @@ mod tests {
         });
         assert!(other.succeeds(&one), "despite two clocks that are behind");
         assert!(is_rival(&one, &other) && !is_rival(&before.cluster, &other));
+    }
+
+    #[test]
+    fn the_later_of_two_recoveries_wins_soon_after_their_predecessor() {
+        let [earlier, later] = [(900, 600), (2, 700)].map(|(id, now)| {
+            let mut founder = MemberFile { is_founding: true, ..file(1, 500, &[1, 2, 3]) };
+            follow(&mut founder, id, members(&[1]), now);
+            founder.cluster.epoch
+        });
+        assert_eq!((earlier, later), (600, 700));
+    }
+
+    #[test]
+    fn a_successor_that_a_fellow_member_founded_is_no_rival() {
+        let mut away = file(2, 500, &[1, 2]).cluster;
+        away.former_addresses = vec!["a3".to_owned()];
+        assert!(!is_rival(&away, &file(3, 900, &[1, 3]).cluster));
+        assert!(is_rival(&away, &file(3, 900, &[3]).cluster));
     }
 }
