@@ -221,6 +221,8 @@ reasons! {
             join a third control plane.",
         NoQuorum: "Too few voters can be reached, or they have no leader; start the others, or run `kubeadm \
             members recover`.",
+        StoreMemberDiverged: "A member of the store has stopped, because it has writes that most members lack; \
+            recover on it, or reset it.",
         StoreRivalReplaced: "Two control planes were recovered or restored separately, and one has set its \
             writes aside; go back to that store, or delete it.",
         StoreDiskFull: "A member of the store has less than 64 MiB free.",

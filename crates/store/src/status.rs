@@ -2,6 +2,7 @@
 
 use crate::MemberId;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Numbers that several threads share; each has one writer.
@@ -18,6 +19,8 @@ pub(crate) struct Status {
     steps: AtomicU64,
     /// What the leader knows of each member: entries that it lacks, and whether it was heard lately.
     progress: Mutex<Vec<(MemberId, u64, bool)>>,
+    /// The members that this one, as their leader, has told that they have diverged.
+    diverged: Mutex<BTreeSet<MemberId>>,
     /// This member is the only one, leads, and has applied everything that was acknowledged.
     alone: AtomicBool,
 }
@@ -80,6 +83,14 @@ impl Status {
 
     pub(crate) fn set_progress(&self, progress: Vec<(MemberId, u64, bool)>) {
         *self.progress.lock() = progress;
+    }
+
+    pub(crate) fn has_diverged(&self, member: MemberId) -> bool {
+        self.diverged.lock().contains(&member)
+    }
+
+    pub(crate) fn note_diverged(&self, member: MemberId) {
+        self.diverged.lock().insert(member);
     }
 
     pub(crate) fn is_alone(&self) -> bool {

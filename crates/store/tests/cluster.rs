@@ -375,6 +375,7 @@ async fn a_member_with_writes_that_a_reverted_majority_lacks_stops_and_keeps_the
     cluster.open(3).await;
     let failure = tokio::time::timeout(PATIENCE, cluster.get(3).failure()).await.unwrap();
     assert!(format!("{failure:?}").contains("has diverged"), "{failure:?}");
+    assert!(!cluster.get(1).has_diverged(2) && !cluster.get(2).has_diverged(1));
     cluster.stop(3);
     put_patiently(&*cluster.get(1), "after", "1").await;
     let transport = cluster.network.transport(3);

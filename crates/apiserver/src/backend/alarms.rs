@@ -1,4 +1,4 @@
-//! Store alarms (full disk, exceeded quota, unreachable member, replaced rival), reported as Events.
+//! Store alarms (full disk, exceeded quota, unreachable or diverged member, replaced rival), reported as Events.
 //!
 //! The member that leads tells of the others, each tells of its own disk; what has not changed is not
 //! told again.
@@ -22,8 +22,8 @@ use crate::storage::quota::StoreQuota;
 const EVERY: Duration = Duration::from_secs(10);
 /// The file of a data directory that says where the store of a replaced rival is kept.
 const RIVAL_FILE: &str = "rival";
-/// That alarm is repeated every half hour, because Events expire.
-const RIVAL_PASSES: u32 = 180;
+/// The alarms about a rival and a diverged member are repeated every half hour, because Events expire.
+const REPEAT_PASSES: u32 = 180;
 
 /// What is known of the store's health.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +33,8 @@ struct Seen {
     is_over_quota: bool,
     /// The others, by name, and whether they answer; none where another member leads.
     others: BTreeMap<MemberId, (String, bool)>,
+    /// Those of the others that were stopped as diverged, and have not come back.
+    diverged: Vec<MemberId>,
 }
 
 /// Something to tell.
@@ -48,12 +50,15 @@ impl Seen {
     fn of(store: &Embedded, quota: Option<&StoreQuota>) -> Self {
         let (status, members) = (store.status(), store.members());
         let name = |id| members.get(id).map(|member| member.name.clone()).unwrap_or_default();
-        let others = store.progress().into_iter().filter(|one| one.member != status.member);
+        let progress = store.progress();
+        let others = progress.iter().filter(|one| one.member != status.member);
+        let diverged = progress.iter().filter(|one| !one.is_active && store.has_diverged(one.member));
         Self {
             own: name(status.member),
             is_full: store.is_disk_full(),
             is_over_quota: quota.is_some_and(StoreQuota::is_exceeded),
             others: others.map(|one| (one.member, (name(one.member), one.is_active))).collect(),
+            diverged: diverged.map(|one| one.member).collect(),
         }
     }
 
@@ -90,7 +95,15 @@ impl Seen {
         }
         for (id, (name, answers)) in &self.others {
             let answered = before.others.get(id).is_none_or(|(_, answered)| *answered);
-            if answered && !answers {
+            if self.diverged.contains(id) {
+                // `kubectl why` looks for the ID, since a host that joins again keeps its name.
+                let message = format!(
+                    "the store member {id:x} has stopped, because it has acknowledged writes that most members \
+                     lack; see: kubectl why"
+                );
+                let is_new = !before.diverged.contains(id);
+                alarms.extend(is_new.then(|| alarm(name, true, "StoreMemberDiverged", message.as_str())));
+            } else if answered && !answers {
                 let message = "this control plane's store member is unreachable; if the host is lost, delete \
             its Node, or run: kubeadm members remove";
                 alarms.push(alarm(name, true, "StoreMemberLost", message));
@@ -148,7 +161,7 @@ pub(crate) fn start(
         let quota = api_service.registry().store_quota();
         // Without the quota, so that a server that starts full raises the alarm.
         let mut before = Seen::of(&store, None);
-        for pass in (0..RIVAL_PASSES).cycle() {
+        for pass in (0..REPEAT_PASSES).cycle() {
             tokio::select! {
                 () = shutdown.begun() => return,
                 () = tokio::time::sleep(EVERY) => {}
@@ -157,10 +170,12 @@ pub(crate) fn start(
                 quota.follow_memory_limit();
             }
             let seen = Seen::of(&store, quota);
-            let mut alarms = seen.since(&before);
+            let mut alarms = Vec::new();
             if pass == 0 {
+                before.diverged.clear();
                 alarms.extend(rival_alarm(&data_dir, &seen.own));
             }
+            alarms.extend(seen.since(&before));
             for Alarm { host, is_warning, reason, message } in alarms {
                 let host = if host.is_empty() { "unknown" } else { &host };
                 let object = json!({"kind": "Node", "name": host, "uid": host, "apiVersion": "v1"});
@@ -179,13 +194,16 @@ mod tests {
 
     fn seen(is_full: bool, others: &[(MemberId, bool)]) -> Seen {
         let others = others.iter().map(|(id, answers)| (*id, (format!("node-{id}"), *answers)));
-        Seen { own: "node-1".to_owned(), is_full, is_over_quota: false, others: others.collect() }
+        Seen { own: "node-1".to_owned(), is_full, others: others.collect(), ..Seen::default() }
     }
 
     #[test]
     fn only_changes_are_told() {
         let over_quota = || Seen { is_over_quota: true, ..seen(false, &[]) };
+        let diverged = || Seen { diverged: vec![2], ..seen(false, &[(2, false)]) };
         for (before, after, reasons) in [
+            (seen(false, &[(2, false)]), diverged(), vec!["StoreMemberDiverged"]),
+            (diverged(), diverged(), vec![]),
             (seen(false, &[]), over_quota(), vec!["StoreQuotaExceeded"]),
             (over_quota(), over_quota(), vec![]),
             (over_quota(), seen(false, &[]), vec!["StoreBelowQuota"]),

@@ -75,6 +75,7 @@ impl Driver {
         let is_contradicted = |id: &MemberId| self.divergence.followers.get(id).is_some_and(|known| known.1);
         let against = self.members.voters().filter(|voter| is_contradicted(&voter.id)).count();
         if self.raw.raft.commit_to_current_term() {
+            self.parts.status.note_diverged(message.from);
             self.parts.transport.send(message.from, PeerMessage::Diverged { index }.encode());
         } else if against * 2 > self.members.voters().count() {
             self.divergence.is_diverged = true;

@@ -68,6 +68,12 @@ impl Embedded {
         revision.filter(|revision| *revision >= shared.mvcc.compacted())
     }
 
+    /// Whether this member, as the leader, has stopped `member` for committed writes that the others lack. A
+    /// restart forgets it.
+    pub fn has_diverged(&self, member: MemberId) -> bool {
+        self.status.has_diverged(member)
+    }
+
     /// Whether changes are refused because the disk is full.
     pub fn is_disk_full(&self) -> bool {
         let free = (self.config.free_space)(&self.config.data_dir);

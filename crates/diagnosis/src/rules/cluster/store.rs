@@ -178,9 +178,12 @@ impl Store {
         Some(finding.about(reference()))
     }
 
-    fn member_fault(&self, member: &Member) -> Option<Link> {
+    fn member_fault(&self, snapshot: &Snapshot, member: &Member) -> Option<Link> {
         if !self.is_unreachable(member) {
             return self.is_full(member).then(|| full_disk().about(member.node()));
+        }
+        if let Some(link) = diverged(snapshot, member) {
+            return Some(link);
         }
         let remedy = match self.fault_tolerance() {
             None => RECOVERY.to_owned(),
@@ -232,14 +235,31 @@ pub(super) fn member_faults(snapshot: &Snapshot, is_wanted: impl Fn(&Member) -> 
     let members = store.cluster.members.iter().filter(|member| is_wanted(member));
     let rival =
         |member: &Member| if store.cluster.epoch > 0 { replaced_rival(snapshot, member) } else { None };
-    members.flat_map(|member| [store.member_fault(member), rival(member)]).flatten().collect()
+    members.flat_map(|member| [store.member_fault(snapshot, member), rival(member)]).flatten().collect()
 }
 
 /// An API server's Events about its host have the Node's name as their UID.
-fn replaced_rival(snapshot: &Snapshot, member: &Member) -> Option<Link> {
+fn host(member: &Member) -> ObjectMeta {
     let (namespace, uid) = (Some("default".to_owned()), Some(member.name.clone()));
-    let host = ObjectMeta { namespace, uid, ..ObjectMeta::default() };
-    let message = snapshot.warning(&host, &["StoreRivalReplaced"])?;
+    ObjectMeta { namespace, uid, ..ObjectMeta::default() }
+}
+
+/// The Event names the member's ID, which a host that has joined again no longer has.
+fn diverged(snapshot: &Snapshot, member: &Member) -> Option<Link> {
+    let id = format!("member {:x} ", member.id);
+    snapshot.warning(&host(member), &["StoreMemberDiverged"]).filter(|message| message.contains(&id))?;
+    let says =
+        "has a store member that has stopped, because it has acknowledged writes that most members lack";
+    let finding = Finding::failing(Reason::StoreMemberDiverged, says).remedy(
+        "to keep its writes and drop the others' new ones, stop kube-apiserver on the other control planes, run \
+         kubeadm members recover on this one, and start them again. To drop its writes, run kubeadm reset on it, \
+         and join it again",
+    );
+    Some(finding.about(member.node()))
+}
+
+fn replaced_rival(snapshot: &Snapshot, member: &Member) -> Option<Link> {
+    let message = snapshot.warning(&host(member), &["StoreRivalReplaced"])?;
     let finding = Finding::failing(Reason::StoreRivalReplaced, "has a store whose writes the cluster lacks")
         .details(Some(message.to_owned()))
         .remedy(

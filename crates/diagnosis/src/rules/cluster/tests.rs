@@ -155,6 +155,24 @@ async fn the_writes_of_a_replaced_rival_are_named() {
 }
 
 #[tokio::test]
+async fn a_diverged_member_is_named_only_while_it_is_that_member_and_stopped() {
+    for (id, health, expected) in [
+        (3, "Unreachable", "NoFaultTolerance StoreMemberDiverged"),
+        (33, "Unreachable", "NoFaultTolerance StoreMemberUnreachable"),
+        (3, "Healthy", ""),
+    ] {
+        let event = json!({
+            "metadata": {"name": "host3.1", "namespace": "default"}, "type": "Warning",
+            "reason": "StoreMemberDiverged", "message": format!("the store member {id} has stopped"),
+            "involvedObject": {"kind": "Node", "name": "host3", "uid": "host3"},
+        });
+        let server = Server::new().with(MEMBERS, store(&["Healthy", "Healthy", health]));
+        let server = server.with("/api/v1/events?fieldSelector=type%3DWarning", json!({"items": [event]}));
+        assert_eq!(reasons(&server.scan().await), expected, "{id} {health}");
+    }
+}
+
+#[tokio::test]
 async fn missing_evidence_is_named_and_is_no_fault() {
     let backups = format!("{MAPS}/corten-backup");
     for (server, gap) in [
