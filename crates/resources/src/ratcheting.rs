@@ -52,7 +52,9 @@ pub fn validate_import(strategy: &dyn Strategy, object: &Object) -> ErrorList {
 /// Drops the errors of a new object that come from the template of its stored `controller`.
 pub fn forgive_inherited(strategy: &dyn Strategy, controller: &Object, errors: &mut ErrorList) {
     if strategy.document().is_none() {
-        subtract(errors, &[strategy.validate(controller), strategy.validate_create(controller)].concat());
+        let stored = [strategy.validate(controller), strategy.validate_create(controller)].concat();
+        subtract(errors, &stored);
+        subtract(errors, &stored.iter().filter_map(of_defaulted_request).collect::<Vec<_>>());
         // This violation appears only in the Pod, whose `matchLabelKeys` are merged into its selectors.
         let affinity = controller.below(&["spec", "template", "spec", "affinity"]);
         errors.retain(|error| {
@@ -60,6 +62,15 @@ pub fn forgive_inherited(strategy: &dyn Strategy, controller: &Object, errors: &
             repeated.is_none_or(|key| !has_match_label_key(affinity, key))
         });
     }
+}
+
+/// A pod-level limit of huge pages that is too low is also the default of the Pod's request, which a template lacks.
+fn of_defaulted_request(error: &FieldError) -> Option<FieldError> {
+    error.detail.contains("aggregate container limits").then(|| FieldError {
+        field: error.field.replace(".limits[", ".requests["),
+        detail: error.detail.replace("limits", "requests"),
+        ..error.clone()
+    })
 }
 
 fn has_match_label_key(value: &Value, key: &Value) -> bool {
@@ -125,6 +136,27 @@ mod tests {
             let mut errors = strategy.validate(&named);
             forgive_inherited(strategy, owner, &mut errors);
             assert_eq!(count(errors), expected);
+        }
+    }
+
+    #[test]
+    fn a_template_with_too_few_pod_level_huge_pages_keeps_getting_pods() {
+        let catalogue = Catalogue::built_in();
+        let pods = &*catalogue.find("", "v1", "pods").expect("built in").strategy;
+        let sets = &*catalogue.find("apps", "v1", "replicasets").expect("built in").strategy;
+        let resources = json!({"limits": {"memory": "1Gi", "hugepages-2Mi": "2Mi"}});
+        let containers = ["a", "b"].map(|name| json!({"name": name, "image": "i", "resources": resources}));
+        let spec = json!({"resources": resources, "containers": containers});
+        let template = json!({"metadata": {"labels": {"app": "a"}}, "spec": spec});
+        let mut pod = Object::from_value(template.clone()).expect("an object");
+        pods.default(&mut pod);
+        for (template, expected) in [(json!({}), 2), (template, 0)] {
+            let spec = json!({"selector": {"matchLabels": {"app": "a"}}, "template": template});
+            let set = Object::from_value(json!({"spec": spec})).expect("an object");
+            let mut errors = pods.validate(&pod);
+            forgive_inherited(sets, &set, &mut errors);
+            errors.retain(|error| error.field.contains("hugepages-2Mi"));
+            assert_eq!(errors.len(), expected, "{errors:?}");
         }
     }
 
