@@ -132,11 +132,7 @@ fn rules(schema: &Value, (skips_any, skips_first): (bool, bool), path: &Path<'_>
     nested(schema.field("not"), false, &path.child("not"), errors);
     let pattern = schema.text("pattern");
     if let Err(error) = api::regexp::compile(pattern, api::regexp::SIZE_LIMIT) {
-        let error = error.to_string();
-        let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        let detail = format!(
-            "must be a valid regular expression, but isn't: error parsing regexp: {why}: `{pattern}`"
-        );
+        let detail = format!("must be a valid regular expression, but isn't: {error}: `{pattern}`");
         errors.invalid(&path.child("pattern"), pattern, detail);
     }
 }
@@ -221,5 +217,17 @@ fn nested_counterparts(rules: &Value, schema: &Value, at: (&Path<'_>, &Path<'_>)
     for (name, of) in rules.entries("properties") {
         let at = (&place.key(name), &from.key(name));
         nested_counterparts(of, schema.field("properties").field(name), at, errors);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_pattern_is_reported_once() {
+        let found = errors(&json!({"type": "object", "pattern": "+("}), &Path::new("schema"));
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert_eq!(found[0].detail.matches("error parsing regexp").count(), 1);
     }
 }
