@@ -104,6 +104,7 @@ impl Configuration {
             "PodTolerationRestriction" => self.tolerations = Tolerations::read(value)?,
             "MutatingAdmissionWebhook" => self.mutating_webhooks = webhook::config::read(value)?,
             "ValidatingAdmissionWebhook" => self.validating_webhooks = webhook::config::read(value)?,
+            "ResourceQuota" => bail!("takes no configuration, because limitedResources is not supported"),
             _ => bail!("takes no configuration"),
         }
         Ok(())
@@ -147,6 +148,7 @@ mod tests {
                 "- {name: PodNodeSelector, path: other.yaml, configuration: {}}",
                 "path and configuration are mutually exclusive",
             ),
+            ("- {name: ResourceQuota, configuration: {}}", "limitedResources is not supported"),
             ("- {name: PodNodeSelector, path: absent.yaml}", "absent.yaml"),
             ("- {name: PodSecurity, configuration: {kind: Other}}", "PodSecurityConfiguration"),
             ("- {nome: PodSecurity}", "unknown field `nome`"),
