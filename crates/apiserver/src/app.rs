@@ -14,7 +14,7 @@ use store::Store;
 use crate::admission::startup::with_built_in_plugins_only;
 use crate::admission::{Chain, Choice, Configuration, Dependencies};
 use crate::backend::StorageBackend;
-use crate::bootstrap::{self, Authentication, Endpoint, legacy_token_tracking};
+use crate::bootstrap::{self, Authentication, Endpoint, Servers, legacy_token_tracking};
 use crate::connect::Connector;
 use crate::conversion::Converter;
 use crate::egress::{EgressClient, Kubelets};
@@ -130,7 +130,7 @@ pub async fn assemble_with(flags: &Flags, options: &ServerOptions, shell: &Shell
         Rest::new(Arc::clone(&api_service), health, shutdown, connector, aggregation.clone(), advertised);
     let router = Router::new(Arc::clone(&api_service), Arc::new(rest), services);
 
-    let settings = (flags, options, address.port(), &backend);
+    let settings = (flags, options, backend.servers(advertised, &startup.peers), address.port(), &backend);
     with_built_in_plugins_only(start_controllers(&api_service, &aggregation, own_service, settings, shell))
         .await?;
     if let Some(flow) = &flow {
@@ -166,11 +166,10 @@ async fn start_controllers(
     api_service: &Arc<ApiService>,
     aggregation: &Arc<Aggregation>,
     service: IpAddr,
-    (flags, options, port, backend): (&Flags, &ServerOptions, u16, &StorageBackend),
+    (flags, options, servers, port, backend): (&Flags, &ServerOptions, Servers, u16, &StorageBackend),
     shell: &Shell,
 ) -> anyhow::Result<()> {
     let ranges = flags.service_cluster_ip_range.clone();
-    let servers = backend.servers(SocketAddr::new(flags.advertise_address, port));
     let endpoint = Endpoint { ranges, service, port, servers };
     crd::start(api_service, shell.shutdown.clone());
     let authentication = Authentication::read(flags)?;

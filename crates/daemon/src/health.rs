@@ -69,6 +69,13 @@ impl Health {
         self.0.ready.write().insert(name.to_owned(), Arc::new(check));
     }
 
+    /// Whether one check of `/readyz` fails. One that is not registered does not.
+    #[must_use]
+    pub fn fails(&self, name: &str) -> bool {
+        let check = self.0.ready.read().get(name).cloned();
+        check.is_some_and(|check| check().is_err())
+    }
+
     /// Serves a page of the daemon's own on the health port, in place of what is there.
     pub fn page(&self, path: &str, answer: impl Fn() -> (bool, String) + Send + Sync + 'static) {
         self.0.pages.write().insert(path.to_owned(), Arc::new(answer));

@@ -205,7 +205,9 @@ mod tests {
     #[test]
     fn nobody_is_ready_before_saying_so() {
         let shell = Shell::quiet();
+        assert!(!shell.health.fails(STARTED));
         shell.begins();
+        assert!(shell.health.fails(STARTED));
         assert_eq!(answer_health(&shell.health, "/readyz", None).status(), StatusCode::INTERNAL_SERVER_ERROR);
         assert_eq!(answer_health(&shell.health, "/livez", None).status(), StatusCode::OK);
         shell.ready();

@@ -188,11 +188,11 @@ impl StorageBackend {
 impl StorageBackend {
     /// Where the API servers are, as the member sees it that leads: it knows who lives. A server with
     /// an etcd of others knows only itself.
-    pub(crate) fn servers(&self, own: SocketAddr) -> Servers {
+    pub(crate) fn servers(&self, own: SocketAddr, peers: &PeerService) -> Servers {
         // An endpoint may not be on loopback.
         let alone = (!own.ip().is_loopback()).then(|| vec![own.ip()]);
         let Self::Embedded(store) = self else { return Arc::new(move || alone.clone()) };
-        let store = Arc::clone(store);
+        let (store, membership) = (Arc::clone(store), peers.membership());
         Arc::new(move || {
             let status = store.status();
             let members = store.members();
@@ -201,12 +201,22 @@ impl StorageBackend {
             }
             let living = store.progress().into_iter().filter(|progress| progress.is_active);
             let living: Vec<u64> = living.map(|progress| progress.member).chain([status.member]).collect();
-            let found = members.list.iter().filter(|member| living.contains(&member.id));
+            let unready = membership.as_ref().map(|membership| membership.unready(status.member));
+            let ready = prefer_ready(living, &unready.unwrap_or_default());
+            let found = members.list.iter().filter(|member| ready.contains(&member.id));
             let addresses = found.filter_map(|member| Some(member.address.parse::<SocketAddr>().ok()?.ip()));
             let addresses: Vec<_> = addresses.filter(|address| !address.is_loopback()).collect();
             (status.leader == status.member && !addresses.is_empty()).then_some(addresses)
         })
     }
+}
+
+/// Leaves out the members that are starting or stopping, unless no other is left to answer.
+fn prefer_ready(mut living: Vec<u64>, unready: &[u64]) -> Vec<u64> {
+    if living.iter().any(|member| !unready.contains(member)) {
+        living.retain(|member| !unready.contains(member));
+    }
+    living
 }
 
 fn store_config(flags: &Flags, port: u16) -> store::Config {
@@ -337,4 +347,16 @@ async fn serve_etcd(
     let front = Arc::new(EtcdHandler(EtcdServices::new(Arc::clone(store))));
     tasks::spawn("etcd face", serve(listener, tls, Limits::default(), front, shell.shutdown.clone()));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unready_servers_are_published_only_if_no_other_lives() {
+        assert_eq!(prefer_ready(vec![1, 2, 3], &[]), [1, 2, 3]);
+        assert_eq!(prefer_ready(vec![1, 2, 3], &[2, 4]), [1, 3]);
+        assert_eq!(prefer_ready(vec![1, 2], &[1, 2]), [1, 2]);
+    }
 }

@@ -62,6 +62,11 @@ impl PeerService {
         self.membership.get_or_init(|| membership);
     }
 
+    /// The membership, if the store is embedded.
+    pub(super) fn membership(&self) -> Option<Arc<Membership>> {
+        self.membership.get().cloned()
+    }
+
     /// See [`Membership::report_quota`].
     pub(super) fn report_quota(&self, quota: &Arc<StoreQuota>) {
         if let Some(membership) = self.membership.get() {

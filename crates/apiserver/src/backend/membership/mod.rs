@@ -24,7 +24,7 @@ use client::membership::{
     self, Answer, MemberFile, MemberHealth, MemberHost, REPORT_PATH, Report, StoreMember,
 };
 use daemon::metrics::{GIT_VERSION, Gauges};
-use daemon::{Clock, Shell, Shutdown, tasks};
+use daemon::{Clock, Health, Shell, Shutdown, tasks};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use store::{Embedded, MemberId, Members, Role};
@@ -67,6 +67,8 @@ struct Probe {
     host: Option<MemberHost>,
     /// Its last known store quota, which still applies while it restarts.
     quota: u64,
+    /// Whether its API server was starting or stopping when it last answered.
+    is_unready: bool,
     failing_since: Option<Instant>,
     /// Since when its open store has known no leader, while this member's has.
     leaderless_since: Option<Instant>,
@@ -111,6 +113,8 @@ pub(super) struct Membership {
     /// Begins when this process learns of a successor.
     met_successor: Shutdown,
     has_logged_removal: AtomicBool,
+    /// Whether SIGTERM has come, which is before `shutdown` begins if that is delayed.
+    is_draining: AtomicBool,
     shutdown: Shutdown,
 }
 
@@ -151,6 +155,7 @@ impl Membership {
             quota: OnceLock::new(),
             met_successor: Shutdown::new(),
             has_logged_removal: AtomicBool::new(false),
+            is_draining: AtomicBool::new(false),
             shutdown: shell.shutdown.clone(),
         });
         tasks::spawn("store-succession", Arc::clone(&this).stop_for_successor(shell.shutdown.clone()));
@@ -194,12 +199,12 @@ impl Membership {
             let report = Report { quota: this.quota().map(|quota| quota.usage()), ..this.report() };
             (true, serde_json::to_string(&report).unwrap_or_default())
         });
-        let (this, shutdown) = (Arc::clone(self), shell.shutdown.clone());
+        let (this, health, shutdown) = (Arc::clone(self), shell.health.clone(), shell.shutdown.clone());
         tasks::spawn("store-membership", async move {
             tokio::select! {
                 biased;
                 () = shutdown.begun() => {}
-                () = this.run() => {}
+                () = this.run(&health) => {}
             }
         });
     }
@@ -250,7 +255,20 @@ impl Membership {
             view::Relation::Behind | view::Relation::Other => {}
         }
         let key_digests = if other.member == 0 { self.keys.answer(&other.key_digests) } else { Vec::new() };
-        Report { key_digests, ..self.report() }
+        let report = self.report();
+        // Only in the response: by its requests, a successor that is stopping still ends its predecessors.
+        Report { key_digests, is_serving: report.is_serving && !self.is_stopping(), ..report }
+    }
+
+    /// The members whose API servers are starting or stopping. `own` is this member's ID.
+    pub(super) fn unready(&self, own: MemberId) -> Vec<MemberId> {
+        let own = self.is_stopping().then_some(own);
+        let probes = self.probes.lock();
+        probes.iter().filter(|(_, probe)| probe.is_unready).map(|(id, _)| *id).chain(own).collect()
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.shutdown.has_begun() || self.is_draining.load(Ordering::Relaxed)
     }
 
     fn store(&self) -> Option<Arc<Embedded>> {
@@ -302,8 +320,9 @@ impl Membership {
         }
     }
 
-    async fn run(&self) {
+    async fn run(&self, health: &Health) {
         loop {
+            self.is_draining.store(health.fails("shutdown"), Ordering::Relaxed);
             self.probe_all().await;
             self.save_or_warn().await;
             self.remove_member_of_deleted_node().await;
@@ -329,6 +348,11 @@ impl Membership {
     async fn probe(&self, own: &Report, address: &str, member: Option<MemberId>) {
         let answer = membership::exchange(address, &self.files, own, PROBE_TIMEOUT).await;
         let Some(id) = member else { return };
+        let is_unready = match &answer {
+            Ok(Answer::Report(other)) => Some(!other.is_serving),
+            Ok(Answer::EarlierRelease) => Some(false),
+            Err(_) => None,
+        };
         let mut lacks_leader = false;
         let (health, host) = match answer {
             Ok(Answer::EarlierRelease) => (Some(MemberHealth::Healthy), Some(MemberHost::default())),
@@ -346,6 +370,7 @@ impl Membership {
         let mut probes = self.probes.lock();
         let probe = probes.entry(id).or_default();
         probe.quota = host.as_ref().and_then(|host| host.quota).unwrap_or(probe.quota);
+        probe.is_unready = is_unready.unwrap_or(probe.is_unready);
         probe.host = host.or_else(|| probe.host.take());
         let is_cut_off = probe.is_cut_off(lacks_leader);
         probe.record(health.filter(|_| !is_cut_off));
