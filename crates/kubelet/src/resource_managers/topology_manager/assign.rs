@@ -228,7 +228,8 @@ impl Scene<'_> {
             let chosen = devices::choose((resource, *count), all, &free, &first, preferred, had.near)?;
             given.devices.insert(resource.clone(), chosen);
         }
-        if given.cpus.len() != wanted.cpus {
+        // An assignment outlives a reboot, after which the machine may have fewer CPUs.
+        if given.cpus.len() != wanted.cpus || !given.cpus.is_subset(&self.machine.topology.all()) {
             let (mut free, reusable) = self.cpus(siblings);
             free.extend(reusable);
             given.cpus = choose_near(

@@ -248,3 +248,18 @@ async fn cpu_manager_state_follows_the_assignments() {
     let state = state().expect("JSON");
     assert_eq!((&state["defaultCpuSet"], &state["entries"]), (&json!("0,4-7"), &json!({"p": {"c": "1-3"}})));
 }
+
+#[test]
+fn a_container_whose_cpus_are_gone_after_a_reboot_gets_others() {
+    let one = a_pod("p", Vec::new(), vec![container("c", "2", "1Gi", 0)]);
+    let all = TopologyManager::new(machine(Policy::None, Scope::Container)).expect("a machine");
+    all.admit(&one, &cards()).expect("admitted");
+    for (before, expected) in [("6-7", "6-7"), ("7-8", "1-2")] {
+        let mut stored = all.of_pod("p");
+        stored[0].cpus = parse(before).expect("a list");
+        all.adopt("p", stored);
+        let starting = (&one, Role::Main, &pod::spec(&one).containers[0]);
+        let (given, _) = all.begin(starting, &cards(), &BTreeMap::new()).expect("room");
+        assert_eq!(format(&given.cpus), expected);
+    }
+}
