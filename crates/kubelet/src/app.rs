@@ -490,6 +490,9 @@ fn machine(flags: &Flags, cgroups: &Cgroups, config: &CriConfig) -> container_ru
     let loaded = machine.confinement.load_default_profile();
     machine.confinement.apparmor =
         machine.confinement.apparmor && machine_info::keeps_apparmor(loaded, config.disables_apparmor());
+    if machine.confinement.selinux {
+        plugin_manager::label_directories(&flags.root_dir);
+    }
     machine
 }
 

@@ -33,7 +33,7 @@ mod orphaned_processes;
 mod orphans;
 mod processes;
 pub mod record;
-mod relabel;
+pub mod relabel;
 mod rootfs;
 pub mod sandbox;
 mod sandbox_container;

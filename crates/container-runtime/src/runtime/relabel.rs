@@ -1,4 +1,4 @@
-//! SELinux relabelling of a Pod's volumes.
+//! SELinux relabelling of a Pod's volumes and of the kubelet's plugin directories.
 
 use std::io;
 use std::path::Path;
@@ -10,6 +10,17 @@ use crate::fs::tree;
 
 /// The attribute that holds a file's label.
 const LABEL: &str = "security.selinux";
+/// The label without categories, which every container may use.
+const SHARED: &str = "system_u:object_r:container_file_t:s0";
+
+/// Creates a directory in which confined containers may create files. Existing files keep their labels.
+///
+/// # Errors
+/// When the directory cannot be created, or the kernel refuses the label.
+pub fn share_directory(path: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(path)?;
+    setxattr(path, LABEL, SHARED.as_bytes(), XattrFlags::empty()).map_err(io::Error::from)
+}
 
 /// Whether a file has a label; the kernel ends labels with a zero.
 fn has(path: &str, label: &str) -> bool {
@@ -38,6 +49,17 @@ pub(super) fn relabel(path: &Path, label: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_shared_directory_is_labelled_without_its_files() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let file = dir.path().join("staged");
+        std::fs::write(&file, "").expect("write");
+        share_directory(dir.path()).expect("labelled (needs root)");
+        assert!(has(&dir.path().display().to_string(), SHARED));
+        assert!(!has(&file.display().to_string(), SHARED));
+    }
 
     #[test]
     #[ignore = "needs root"]

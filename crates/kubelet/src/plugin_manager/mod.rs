@@ -109,6 +109,15 @@ where
     }
 }
 
+/// Lets unprivileged plugins create their sockets although SELinux confines them.
+pub(crate) fn label_directories(root: &Path) {
+    for path in ["plugins", "plugins_registry"].map(|name| root.join(name)) {
+        if let Err(error) = container_runtime::runtime::relabel::share_directory(&path) {
+            tracing::warn!(path = %path.display(), %error, "cannot set the SELinux label; unprivileged plugins may fail");
+        }
+    }
+}
+
 /// Follows the registry for ever.
 pub async fn follow(directory: PathBuf, registrars: Registrars) {
     let mut registered = Registered::new();
