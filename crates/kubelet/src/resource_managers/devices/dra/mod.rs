@@ -74,10 +74,10 @@ struct Assigned {
 
 impl Assigned {
     /// Whether it is there for a request, or for any where none is named. `a/b` is an
-    /// alternative of request `a`.
+    /// alternative of request `a`. A device without request names serves all requests.
     fn serves(&self, request: Option<&str>) -> bool {
         let request = request.and_then(|request| request.split('/').next()).unwrap_or_default();
-        request.is_empty() || self.requests.contains(request)
+        request.is_empty() || self.requests.is_empty() || self.requests.contains(request)
     }
 }
 
@@ -433,7 +433,9 @@ fn described(device: &Assigned) -> ClaimResource {
 /// The devices that were prepared for a request, or for all.
 fn devices_for(prepared: &Prepared, request: &str) -> BTreeSet<String> {
     let of = prepared.devices.iter().filter(|(name, _)| request.is_empty() || *name == request);
-    of.flat_map(|(_, devices)| devices.iter().cloned()).collect()
+    // `Prepared::devices` has no key for a device without request names, which serves all requests.
+    let common = prepared.assigned.iter().filter(|device| device.requests.is_empty());
+    of.flat_map(|(_, devices)| devices).chain(common.flat_map(|device| &device.names)).cloned().collect()
 }
 
 impl Registrar for DraManager {

@@ -212,3 +212,13 @@ fn devices_by_request() {
     assert_eq!(devices_for(&prepared, "a"), set(&["x=1"]));
     assert_eq!(devices_for(&prepared, ""), set(&["x=1", "x=2"]));
 }
+
+#[test]
+fn a_device_without_request_names_serves_all_requests() {
+    let device = Assigned { names: vec!["x=1".to_owned()], ..Assigned::default() };
+    assert!(device.serves(Some("a")));
+    let prepared = Prepared { assigned: vec![device], ..Prepared::default() };
+    for request in ["", "a"] {
+        assert_eq!(devices_for(&prepared, request), BTreeSet::from(["x=1".to_owned()]), "{request:?}");
+    }
+}
