@@ -5,6 +5,8 @@
 //! nothing else can undo it; a claim that another pod still has is left as it is.
 
 mod driver;
+#[cfg(test)]
+mod prepare_tests;
 mod requests;
 #[cfg(test)]
 mod tests;
@@ -58,6 +60,9 @@ struct Prepared {
     /// The same devices, as their drivers name them.
     #[serde(default)]
     assigned: Vec<Assigned>,
+    /// Not all drivers have confirmed NodePrepareResources, but each may have done part of it.
+    #[serde(default)]
+    is_pending: bool,
 }
 
 /// A device of a claim.
@@ -200,7 +205,7 @@ impl DraManager {
         let _alone = self.working.lock().await;
         let mut all = self.read(&id.uid);
         for name in wanted {
-            if all.iter().any(|done| done.name == name) {
+            if all.iter().any(|done| done.name == name && !done.is_pending) {
                 continue;
             }
             let Some(object) = object_of(pod, name)? else { continue };
@@ -226,17 +231,18 @@ impl DraManager {
                 drivers: drivers_of(&claim, pod)?,
                 devices: BTreeMap::new(),
                 assigned: Vec::new(),
+                is_pending: true,
             };
-            // Noted before it is done: what was begun is undone, too.
+            // Before the checkpoint, or a driver that never registers would block the Pod's deletion.
+            prepared.drivers.iter().try_for_each(|driver| self.driver(driver).map(drop))?;
+            // The checkpoint comes first, so that a failed or interrupted call is unprepared too.
+            all.retain(|earlier| earlier.name != name);
             all.push(prepared.clone());
             self.write(&id.uid, &all)?;
             for driver in prepared.drivers.clone() {
-                self.ask(&driver, &mut prepared).await.inspect_err(|_| {
-                    // It is tried again from the beginning; preparing twice is harmless.
-                    let rest: Vec<Prepared> = all.iter().filter(|done| done.name != name).cloned().collect();
-                    let _kept = self.write(&id.uid, &rest);
-                })?;
+                self.ask(&driver, &mut prepared).await?;
             }
+            prepared.is_pending = false;
             all.pop();
             all.push(prepared);
             self.write(&id.uid, &all)?;
@@ -410,10 +416,12 @@ impl DraManager {
             let answer = self.driver(driver)?.node_unprepare_resources(request).await;
             let answer =
                 answer.map_err(|status| format!("DRA driver {driver}: {}", status.message()))?.into_inner();
-            if let Some(error) =
-                answer.claims.get(&prepared.uid).map(|one| &one.error).filter(|error| !error.is_empty())
-            {
-                return Err(format!("DRA driver {driver}: {error}"));
+            let one = answer
+                .claims
+                .get(&prepared.uid)
+                .ok_or_else(|| format!("DRA driver {driver} returned no result for the ResourceClaim"))?;
+            if !one.error.is_empty() {
+                return Err(format!("DRA driver {driver}: {}", one.error));
             }
         }
         Ok(())
