@@ -7,8 +7,10 @@ use api::json::Fields as _;
 use api::{ErrorList, FieldError, Object, names};
 use serde_json::Value;
 
-use crate::kinds::pod::scheduling::KEY_IN_SELECTOR;
 use crate::{Part, Strategy};
+
+/// The message for a key of `matchLabelKeys` that the selector uses too.
+pub(crate) const KEY_IN_SELECTOR: &str = "exists in both matchLabelKeys and labelSelector";
 
 /// The errors of an update, without those that `old` already has.
 #[must_use]

@@ -6,7 +6,7 @@ use api::json::Fields;
 use serde_json::Value;
 
 /// The fields of a Pod's spec that hold containers.
-pub(crate) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
 /// What the rules for a pod's parts need to know of the whole.
 pub(super) struct Context<'a> {

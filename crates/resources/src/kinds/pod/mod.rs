@@ -7,7 +7,6 @@ mod apparmor;
 mod cells;
 mod containers;
 mod context;
-pub(crate) use context::CONTAINER_LISTS;
 pub(crate) mod defaults;
 mod env;
 mod extended_claim;

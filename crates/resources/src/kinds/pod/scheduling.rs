@@ -7,12 +7,10 @@ use api::{ErrorList, Path};
 use serde_json::Value;
 
 use crate::kinds::selectors::{label_selector, label_values, operator};
+use crate::ratcheting::KEY_IN_SELECTOR;
 use crate::report::Report;
 use api::json::Fields;
 use api::names;
-
-/// The message for a key of `matchLabelKeys` that the selector uses too.
-pub(crate) const KEY_IN_SELECTOR: &str = "exists in both matchLabelKeys and labelSelector";
 
 const POSITIVE: &str = "must be greater than zero";
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];

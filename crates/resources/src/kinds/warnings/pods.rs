@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use super::{
     Deprecated, addresses, files, labels, on_annotations, on_bytes, on_claim_spec, on_host_name, on_kinds,
 };
-use crate::kinds::pod::CONTAINER_LISTS;
 use api::json::Fields;
 
 const ANNOTATIONS: &Deprecated = &[
@@ -105,7 +104,7 @@ fn on_spec(meta: &Value, spec: &Value, at: &str) -> Vec<String> {
 
 /// All containers of a pod, with their paths.
 fn containers<'a>(spec: &'a Value, path: &str) -> Vec<(&'a Value, String)> {
-    let lists = CONTAINER_LISTS.into_iter();
+    let lists = ["initContainers", "containers", "ephemeralContainers"].into_iter();
     let of =
         |list: &'static str| spec.list(list).iter().enumerate().map(move |(index, one)| (list, index, one));
     lists.flat_map(of).map(|(list, index, one)| (one, format!("{path}.{list}[{index}]"))).collect()
