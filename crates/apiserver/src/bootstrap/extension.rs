@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use api::Object;
 use resources::Part;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Map, Value, json};
 
 use super::{ApiService, ensure};
@@ -48,7 +50,7 @@ impl Authentication {
             }
         }
         for (key, path) in &bundles {
-            data.insert((*key).to_owned(), text(path)?.into());
+            data.insert((*key).to_owned(), certificates(path)?.into());
         }
         Ok(Self { data, bundles })
     }
@@ -73,8 +75,7 @@ impl Authentication {
     fn reloaded(&self) -> Self {
         let mut reloaded = self.clone();
         for (key, path) in &self.bundles {
-            let is_complete = |pem: &String| pem.trim_end().ends_with("-----END CERTIFICATE-----");
-            if let Some(pem) = text(path).ok().filter(is_complete) {
+            if let Ok(pem) = certificates(path) {
                 reloaded.data.insert((*key).to_owned(), pem.into());
             }
         }
@@ -107,8 +108,16 @@ impl Authentication {
     }
 }
 
-fn text(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+/// The certificates of a PEM file. A key beside them must not reach the ConfigMap, which many may read.
+fn certificates(path: &Path) -> anyhow::Result<String> {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let failed = || format!("cannot read {}", path.display());
+    let text = std::fs::read_to_string(path).with_context(failed)?;
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    anyhow::ensure!(!parsed.with_context(failed)?.is_empty(), "{} has no certificate", path.display());
+    let bodies = text.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
+    Ok(bodies.flat_map(|body| [BEGIN, body, END, "\n"]).collect())
 }
 
 #[cfg(test)]
@@ -116,14 +125,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ca_file_is_reloaded_once_it_is_complete() {
+    fn a_ca_file_is_published_once_it_is_complete_and_without_its_key() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("ca.crt");
         let data = Map::from_iter([("ca".to_owned(), Value::from("old"))]);
         let published = Authentication { data, bundles: vec![("ca", path.clone())] };
         assert_eq!(published.reloaded().data["ca"], "old");
         let whole = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
-        for (written, expected) in [(&whole[..30], "old"), (whole, whole)] {
+        let with_key = format!("{}{whole}# a comment\n", whole.replace("CERTIFICATE", "PRIVATE KEY"));
+        let damaged = whole.replace("AA==", "!");
+        for (written, expected) in
+            [(&whole[..30], "old"), (&damaged, "old"), (whole, whole), (&with_key, whole)]
+        {
             std::fs::write(&path, written).expect("writes");
             assert_eq!(published.reloaded().data["ca"], expected);
         }
