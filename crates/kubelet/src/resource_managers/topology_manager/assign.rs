@@ -229,9 +229,14 @@ impl Scene<'_> {
             given.devices.insert(resource.clone(), chosen);
         }
         // An assignment outlives a reboot, after which the machine may have fewer CPUs.
-        if given.cpus.len() != wanted.cpus || !given.cpus.is_subset(&self.machine.topology.all()) {
+        let existing = self.machine.topology.all();
+        let has_lost_cpus = !given.cpus.is_subset(&existing);
+        if given.cpus.len() != wanted.cpus || has_lost_cpus {
             let (mut free, reusable) = self.cpus(siblings);
-            free.extend(reusable);
+            // Later containers keep theirs, so only an init container may share them.
+            if !has_lost_cpus || had.is_passing {
+                free.extend(reusable.intersection(&existing));
+            }
             given.cpus = choose_near(
                 &self.machine.topology,
                 &free,

@@ -263,3 +263,16 @@ fn a_container_whose_cpus_are_gone_after_a_reboot_gets_others() {
         assert_eq!(format(&given.cpus), expected);
     }
 }
+
+#[test]
+fn the_replacement_of_lost_cpus_takes_none_of_a_sibling() {
+    let one = a_pod("p", Vec::new(), vec![container("c", "2", "1Gi", 0), container("d", "2", "1Gi", 0)]);
+    let all = TopologyManager::new(machine(Policy::None, Scope::Container)).expect("a machine");
+    all.admit(&one, &cards()).expect("admitted");
+    let mut stored = all.of_pod("p");
+    (stored[0].cpus, stored[1].cpus) = (parse("7-8").expect("a list"), parse("1-2").expect("a list"));
+    all.adopt("p", stored.clone());
+    let starting = (&one, Role::Main, &pod::spec(&one).containers[0]);
+    let (given, _) = all.begin(starting, &cards(), &BTreeMap::new()).expect("room");
+    assert!(given.cpus.len() == 2 && given.cpus.is_disjoint(&stored[1].cpus), "{:?}", given.cpus);
+}
