@@ -22,6 +22,10 @@ kubectl. Nothing is started until "kubeadm init" or "kubeadm join" is run.
 %install
 cp -a "$STAGED"/. %{buildroot}
 
+%pre
+[ "$1" = 1 ] || set -- upgrade
+%include deploy/packaging/preinst
+
 %post
 set -- configure
 %include deploy/packaging/postinst

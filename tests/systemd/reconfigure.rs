@@ -11,6 +11,7 @@ pub(crate) fn has_defaults(cluster: &Cluster) -> anyhow::Result<()> {
         let uid = first.run(&format!("ps -o uid= -p {}", running(first, daemon)?))?;
         ensure!(uid.trim() != "0", "{daemon} runs as root");
     }
+    first.run("busybox wget -q -O - http://127.0.0.1:10247/metrics | grep ^kubeadm_monitor_errors_total")?;
     kubectl(first, "create secret generic audited --from-literal=a=never-in-plain-text")?;
     first.refused("grep -r bmV2ZXItaW4tcGxh /var/lib/corten/store /var/log/kubernetes")?;
     wait("the audit log names the Secret", || {

@@ -57,7 +57,12 @@ pub(crate) fn control_plane(host: &Host) -> Installation {
     daemon::tls::install_crypto();
     let options = options();
     init::make_credentials(host, &options, NOW, &|_| {}).unwrap();
-    options.installation(host, &Setup::default())
+    installation(host)
+}
+
+/// The installation of a control plane with [`options`].
+pub(crate) fn installation(host: &Host) -> Installation {
+    options().installation(host, &Setup::default())
 }
 
 /// An unencrypted backup that a release took.

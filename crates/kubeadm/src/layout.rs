@@ -14,7 +14,7 @@ pub(crate) const WORKER_DNS_KUBECONFIG: &str = "kube-dns-worker.conf";
 /// The programs of the .deb, and the .rpm's links to its programs. Units name this directory.
 pub const PACKAGE_DIRECTORY: &str = "/usr/lib/corten";
 /// The programs of the .rpm. SELinux labels them `bin_t`, which systemd may start as a service.
-const RPM_DIRECTORY: &str = "/usr/libexec/corten";
+pub(crate) const RPM_DIRECTORY: &str = "/usr/libexec/corten";
 /// The kubelet's `CacheDirectory=`. It holds the list of API servers, because daemons
 /// with users of their own cannot enter the kubelet's directory.
 pub const SHARED_CACHE: &str = "/var/cache/kubernetes";

@@ -28,7 +28,7 @@ enum Command {
     Reconfigure(cli::reconfigure::Flags),
     /// Follows this host's address and replaces invalid certificates; run by kubeadm-monitor.service.
     #[command(hide = true)]
-    Monitor,
+    Monitor(cli::monitor::Flags),
     /// Manage bootstrap tokens.
     #[command(subcommand)]
     Token(cli::token::Command),
@@ -66,24 +66,17 @@ enum Command {
     },
 }
 
-fn run() -> anyhow::Result<()> {
+fn run() -> anyhow::Result<ExitCode> {
     let command = cli::examples::add(Cli::command(), "kubeadm");
     let arguments = cli::config::arguments(&command)?;
     let cli = Cli::from_arg_matches(&cli::config::document(command).get_matches_from(arguments))?;
     daemon::tls::install_crypto();
-    match cli.command {
+    let outcome = match cli.command {
         Command::Init(flags) => cli::init::run(*flags),
         Command::Join(flags) => cli::join::run(flags),
         Command::Reset(flags) => cli::reset::run(flags),
         Command::Reconfigure(flags) => cli::reconfigure::run(flags),
-        Command::Monitor => cli::block_on(async {
-            let host = cli::HostFlags::default().host()?;
-            tokio::join!(
-                crate::commands::monitor::run(&host, &daemon::SystemClock, &cli::say),
-                crate::host::server_list::maintain(&host, &cli::say),
-            );
-            Ok(())
-        }),
+        Command::Monitor(flags) => cli::monitor::run(flags),
         Command::Completion { shell } => {
             let mut code = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "kubeadm", &mut code);
@@ -104,14 +97,15 @@ fn run() -> anyhow::Result<()> {
         Command::Upgrade(command) => cli::upgrade::run(command),
         Command::Certs(command) => cli::certs::run(command),
         Command::Dev(command) => cli::dev::run(command),
-    }
+    };
+    outcome.map(|()| ExitCode::SUCCESS)
 }
 
 /// Runs the command that the process's arguments name.
 #[expect(clippy::print_stderr, reason = "the edge prints the error once")]
 pub fn main() -> ExitCode {
     match run() {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
             ExitCode::FAILURE

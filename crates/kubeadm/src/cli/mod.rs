@@ -16,6 +16,7 @@ pub(crate) mod join;
 pub(crate) mod kubeconfig;
 pub(crate) mod members;
 pub(crate) mod migrate;
+pub(crate) mod monitor;
 pub(crate) mod reconfigure;
 pub(crate) mod reset;
 pub(crate) mod token;
@@ -88,8 +89,9 @@ impl NodeFlags {
     }
 }
 
+/// A command goes on when its SSH connection is lost, so that it can still roll back.
 pub(crate) fn say(line: &str) {
-    println!("{line}");
+    let _ = std::io::Write::write_all(&mut std::io::stdout(), format!("{line}\n").as_bytes());
 }
 
 pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

@@ -111,6 +111,21 @@ impl ExtraArgs {
         values.flat_map(|list| list.split(',')).filter_map(|address| address.parse().ok()).collect()
     }
 
+    /// The flags of one daemon, or of [`THIS_KUBELET`].
+    pub(crate) fn scope(&self, scope: &str) -> BTreeMap<String, Vec<String>> {
+        self.0.get(scope).cloned().unwrap_or_default()
+    }
+
+    /// The flags of each scope as arguments, with the daemon's name.
+    pub(crate) fn arguments_by_daemon(&self) -> impl Iterator<Item = (&str, Vec<String>)> {
+        self.0.iter().map(|(scope, flags)| {
+            let arguments = flags
+                .iter()
+                .flat_map(|(name, values)| values.iter().map(move |value| format!("--{name}={value}")));
+            (if scope == THIS_KUBELET { "kubelet" } else { scope.as_str() }, arguments.collect())
+        })
+    }
+
     pub(crate) fn from_config_map(map: &ConfigMap) -> anyhow::Result<Self> {
         let text = map.data.as_ref().and_then(|data| data.get(CONFIG_MAP_KEY));
         serde_json::from_str(text.map_or("{}", String::as_str))

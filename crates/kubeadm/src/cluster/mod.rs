@@ -11,4 +11,5 @@ pub mod discovery;
 pub mod extra_args;
 pub mod features;
 pub mod ingress;
+pub(crate) mod lock;
 pub mod network;

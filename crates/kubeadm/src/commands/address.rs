@@ -17,7 +17,16 @@ pub(crate) async fn move_control_plane(
     address: IpAddr,
     now: Timestamp,
 ) -> anyhow::Result<()> {
-    let Installation { host, control_plane: Some(plane), .. } = installation else { return Ok(()) };
+    let Some(old) = set_control_plane_address(installation, address)? else { return Ok(()) };
+    replace(installation, old, now).await
+}
+
+/// Gives the control plane, if the host has one, a new address, and returns the old one. No file changes.
+pub(crate) fn set_control_plane_address(
+    installation: &mut Installation,
+    address: IpAddr,
+) -> anyhow::Result<Option<IpAddr>> {
+    let Some(plane) = &mut installation.control_plane else { return Ok(None) };
     ensure!(
         address.is_ipv4() == plane.address.is_ipv4(),
         "{address} is of another IP family than {}",
@@ -26,14 +35,18 @@ pub(crate) async fn move_control_plane(
     for cidr in [&plane.pod_range, &plane.service_range] {
         ensure!(!cidr.parse::<IpNet>()?.contains(&address), "{address} is inside the cluster's CIDR {cidr}");
     }
-    let (old, new) = (SocketAddr::new(plane.address, plane.port), SocketAddr::new(address, plane.port));
-    change_server_names(host, &[old.ip().to_string()], &[address.to_string()], now).await?;
+    Ok(Some(std::mem::replace(&mut plane.address, address)))
+}
+
+/// Replaces `old` by the control plane's address, in its certificate and kubeconfigs.
+pub(crate) async fn replace(installation: &Installation, old: IpAddr, now: Timestamp) -> anyhow::Result<()> {
+    let Installation { host, control_plane: Some(plane), .. } = installation else { return Ok(()) };
+    let (old, new) = (SocketAddr::new(old, plane.port), SocketAddr::new(plane.address, plane.port));
+    change_server_names(host, &[old.ip().to_string()], &[new.ip().to_string()], now).await?;
     for file in ["admin.conf", "super-admin.conf"] {
         kubeconfigs::replace_server(&host.kubeconfig(file), Some(&old.to_string()), &new.to_string())?;
     }
-    kubeconfigs::use_local_server(host, new)?;
-    plane.address = address;
-    Ok(())
+    kubeconfigs::use_local_server(host, new)
 }
 
 /// Reissues the API server's certificate with other subject alternative names.

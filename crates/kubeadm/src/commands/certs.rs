@@ -14,7 +14,7 @@ use client::Kubeconfig;
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 
-use crate::commands::{join, token};
+use crate::commands::token;
 use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, node, proxy_identity, systemd};
 use crate::layout::WORKER_DNS_KUBECONFIG;
 use crate::pki::certificate::{self, CertificateInfo};
@@ -323,7 +323,7 @@ async fn ask(host: &Host, held: &ManagedCertificate) -> anyhow::Result<Pair> {
             subject.hosts.iter().filter_map(|host| host.parse::<IpAddr>().ok()).collect(),
         ),
     };
-    csr::obtain(&join::own_client(host)?, node, &wanted).await
+    csr::obtain(&node::own_client(host)?, node, &wanted).await
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub mod backup;
 pub mod certs;
+pub(crate) mod change;
 pub mod credentials;
 pub mod init;
 pub mod join;

@@ -3,9 +3,10 @@
 pub mod cleanup;
 pub(crate) mod entries;
 pub mod installation;
+pub(crate) mod journal;
 pub mod node;
 pub mod preflight;
-pub(crate) mod progress;
+pub(crate) mod programs;
 pub(crate) mod proxy_identity;
 pub mod server_list;
 pub(crate) mod static_pods;
@@ -25,11 +26,6 @@ pub use crate::layout::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, PACKA
 pub const CNI_PLUGINS: [&str; 3] = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"];
 /// What systemd-resolved knows, for pods: its own address is of no use to them.
 const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
-/// The file in the configuration directory that exists while `kubeadm restore` rebuilds a control plane.
-pub(crate) const REBUILDING_FILE: &str = "rebuilding";
-
-/// The file in the configuration directory that exists while `kubeadm reconfigure` restarts daemons.
-pub(crate) const RECONFIGURING_FILE: &str = "reconfiguring.json";
 
 impl Host {
     /// The control plane's daemons.

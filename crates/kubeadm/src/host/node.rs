@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use api::types::core::v1::Node;
-use client::{Client, cluster_id};
+use client::{Client, Session, cluster_id};
 
 use crate::cluster::daemons::Daemon;
 use crate::cluster::features::Feature;
 use crate::host::installation::Installation;
-use crate::host::{Host, SHARED_CACHE, installation, static_pods, systemd, units};
+use crate::host::{Host, SHARED_CACHE, installation, systemd, units};
 use crate::os::files;
 use crate::pki::kubeconfigs::{self, Server};
 use crate::pki::{Folder, Pair, write_secret};
@@ -82,10 +82,38 @@ pub(crate) fn is_duplicate(host: &Host) -> bool {
 /// It is none.
 pub fn installed_name(host: &Host) -> anyhow::Result<String> {
     let path = host.units.join("kubelet.service");
-    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let flags = units::read(&text).map(|(_, flags)| flags).unwrap_or_default();
-    let name = flags.into_iter().find(|(flag, _)| flag == "hostname-override");
-    name.map(|(_, name)| name).with_context(|| format!("{} names no node", path.display()))
+    let from_unit = || {
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let flags = units::read(&text).map(|(_, flags)| flags).unwrap_or_default();
+        let name = flags.into_iter().find(|(flag, _)| flag == "hostname-override");
+        name.map(|(_, name)| name).with_context(|| format!("{} names no node", path.display()))
+    };
+    installation::read_spec(host).ok().flatten().map_or_else(from_unit, |spec| Ok(spec.node_name))
+}
+
+/// A client with this node's credentials.
+///
+/// # Errors
+/// The host is no node.
+pub fn own_client(host: &Host) -> anyhow::Result<Client> {
+    let session =
+        Session::from_file(&host.kubeconfig("kubelet.conf")).context("cannot use this node's credentials")?;
+    Ok(Client::new(&session, "kubeadm")?)
+}
+
+/// A client that may do everything.
+///
+/// # Errors
+/// There is no kubeconfig of an administrator here.
+pub fn admin(host: &Host) -> anyhow::Result<Client> {
+    let session = Session::from_file(&host.kubeconfig("super-admin.conf"))?;
+    Ok(Client::new(&session, "kubeadm")?)
+}
+
+/// The strongest client that a host has.
+pub(crate) fn client(installation: &Installation) -> anyhow::Result<Client> {
+    let host = &installation.host;
+    if installation.control_plane.is_some() { admin(host) } else { own_client(host) }
 }
 
 /// Writes the units of a node and starts them.
@@ -101,11 +129,6 @@ pub async fn start(host: &Host, daemons: &[Daemon], say: &dyn Fn(&str)) -> anyho
     written.extend(units::renewal(&host.program("kubeadm")?, &host.pki));
     written.push(units::monitor(&host.program("kubeadm")?));
     systemd::write(&host.units, &written)?;
-    start_installed(daemons, say).await
-}
-
-/// Starts a node's daemons and the maintenance units, all of which are written already.
-async fn start_installed(daemons: &[Daemon], say: &dyn Fn(&str)) -> anyhow::Result<()> {
     for daemon in daemons {
         say(&format!("[kubelet-start] Starting {}", daemon.name));
         systemd::start(&daemon.unit(), PATIENCE).await?;
@@ -135,16 +158,9 @@ async fn wait_until_registered(client: &Client, name: &str, say: &dyn Fn(&str)) 
         .with_context(|| format!("the node {name} has not registered; see journalctl -u kubelet"))
 }
 
-/// Starts the node's daemons from their written units, and waits for its Node.
-pub(crate) async fn start_and_wait(
-    installation: &Installation,
-    client: &Client,
-    say: &dyn Fn(&str),
-) -> anyhow::Result<()> {
-    let mut daemons = installation.daemons();
-    daemons.retain(|daemon| ["kube-dns", "kubelet", "kube-proxy"].contains(&daemon.name));
-    static_pods::warn_if_ignored(&installation.host, &daemons, say);
-    start_installed(&daemons, say).await?;
+/// Waits for the Node of a host whose daemons run.
+pub(crate) async fn wait(installation: &Installation, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    let client = &client(installation)?;
     if installation.network.has(Feature::PodNetwork) {
         wait_until_ready(client, &installation.node.name, say).await
     } else {

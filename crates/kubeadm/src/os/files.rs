@@ -1,11 +1,12 @@
 //! Atomic, durable file writes: after a power cut a file has its old content or its new one.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 pub(crate) use atomic_file::sync_parent;
 use jiff::{SignedDuration, Timestamp};
+use serde::de::DeserializeOwned;
 
 /// Replaces a file, or creates it with its directory, with exactly the given mode.
 ///
@@ -36,4 +37,26 @@ pub(crate) fn archive_path(path: &Path, mut time: Timestamp) -> anyhow::Result<P
 /// Deletes a file, if it exists.
 pub(crate) fn remove(path: &Path) -> anyhow::Result<()> {
     atomic_file::remove(path).with_context(|| format!("cannot remove {}", path.display()))
+}
+
+/// The text of a file; `None` only if it does not exist.
+pub(crate) fn read(path: &Path) -> anyhow::Result<Option<String>> {
+    match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        text => text.map(Some).with_context(|| format!("cannot read {}", path.display())),
+    }
+}
+
+/// A JSON file whose field `version` is at most `newest`; `None` only if it does not exist.
+pub(crate) fn read_versioned<T: DeserializeOwned>(path: &Path, newest: u64) -> anyhow::Result<Option<T>> {
+    #[derive(serde::Deserialize)]
+    struct Versioned {
+        version: u64,
+    }
+    let parse = |text: String| {
+        let Versioned { version } = serde_json::from_str(&text)?;
+        ensure!(version <= newest, "its version {version} needs a newer kubeadm");
+        Ok(serde_json::from_str(&text)?)
+    };
+    read(path)?.map(parse).transpose().with_context(|| format!("cannot read {}", path.display()))
 }

@@ -39,8 +39,12 @@ impl Passphrase {
         Self::parse(bytes).with_context(|| format!("cannot use {}", path.display()))
     }
 
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.0
+    }
+
     /// Like [`Self::read`], for a file's content.
-    pub(super) fn parse(bytes: Vec<u8>) -> anyhow::Result<Self> {
+    pub(crate) fn parse(bytes: Vec<u8>) -> anyhow::Result<Self> {
         let mut bytes = decode_marked(&bytes).unwrap_or(bytes);
         while bytes.pop_if(|byte| b"\r\n".contains(byte)).is_some() {}
         ensure!(

@@ -28,10 +28,10 @@ use crate::commands::credentials::rotation;
 use crate::commands::init;
 use crate::commands::members::{Confirm, unattended};
 use crate::host::installation::{self, Installation};
+use crate::host::journal::{self, Journal};
 use crate::host::preflight::fit_network;
 use crate::host::{self, Host};
 use crate::host::{node, systemd};
-use crate::os::files;
 
 /// Up to which moment a backup is restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -125,7 +125,7 @@ pub async fn restore_confirmed(
         "this host has the CA of another cluster in {}; nothing was changed. Run kubeadm reset, then restore again",
         host.pki.display()
     );
-    let is_complete = is_installed && !rollback::rebuilding_file(host).exists();
+    let is_complete = is_installed && !Journal::read(host)?.is_rebuilding();
     check_keys(host, &manifest, &plan, is_complete)
         .context("the backup cannot be restored; nothing was changed")?;
     {
@@ -316,10 +316,10 @@ async fn rebuild(
     };
     let installation = options.installation(host, &setup);
     installation.check(&setup.extra_args)?;
-    let unfinished = rollback::rebuilding_file(host);
-    if !unfinished.exists() {
+    let mut change = init::open(host, "restore", &daemon::SystemClock, say)?;
+    if !change.journal().is_rebuilding() {
         init::check(host, &options, say)?;
-        files::write(&unfinished, "", 0o600)?;
+        change.begin_install(&[(journal::COMMAND, journal::RESTORE.to_owned())])?;
     } else if host.units.join(UNIT).exists() {
         systemd::systemctl(&["stop", UNIT])?;
     }
@@ -330,14 +330,16 @@ async fn rebuild(
         let _lock = installation::lock(host)?;
         swap_store(host, swap::stage(&host.data, store)?, now, say)?;
     }
-    init::start_control_plane(&installation, say).await?;
     let client = init::admin(host)?;
-    if is_separate {
-        scheduler::leave_destination(host, &client, say).await?;
-    }
-    init::ensure_roles(&client).await?;
-    init::start_node(&installation, &client, false, say).await?;
-    fs::remove_file(&unfinished).with_context(|| format!("cannot remove {}", unfinished.display()))?;
+    let seed = async || {
+        if is_separate {
+            scheduler::leave_destination(host, &client, say).await?;
+        }
+        init::ensure_roles(&client).await
+    };
+    change.install(&installation, seed).await?;
+    init::mark_control_plane(&installation, &client, false, say).await?;
+    change.finish_install()?;
     if options.address != lost.address {
         let by_hand = format!("kubeadm reconfigure --api-server {}", options.own_endpoint());
         let remedy = match options.cluster.shared_endpoint() {

@@ -4,7 +4,7 @@
 //! the cluster. Silence is no consent: an isolated trial sees the same as the recovery of a lost cluster.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -17,7 +17,7 @@ use crate::cluster::features::ENCRYPTION_FILE;
 use crate::commands::init;
 use crate::commands::members::survey::{self, Survey, label};
 use crate::commands::members::{Confirm, Question};
-use crate::host::{Host, REBUILDING_FILE, node, systemd};
+use crate::host::{Host, node, systemd};
 
 /// The start of the names of the directories in which backups are unpacked.
 pub(super) const STAGING_PREFIX: &str = "restoring-";
@@ -44,11 +44,6 @@ fn is_staging(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut entries| {
         entries.all(|entry| entry.is_ok_and(|entry| is_unpacked(&entry.file_name().to_string_lossy())))
     })
-}
-
-/// The file that exists while a control plane is being rebuilt on this host.
-pub(super) fn rebuilding_file(host: &Host) -> PathBuf {
-    host.configuration.join(REBUILDING_FILE)
 }
 
 /// A restore that the operator has confirmed.

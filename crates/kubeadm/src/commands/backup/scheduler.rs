@@ -25,9 +25,10 @@ use super::location::Location;
 use super::run::{BackupOptions, REQUEST_TIMEOUT, run};
 use super::s3_options::S3Options;
 use super::status::{self, Run};
-use super::{check_own_cluster, mounts, rollback, rotation, volumes};
+use super::{check_own_cluster, mounts, rotation, volumes};
 use crate::cluster::backup::{self as settings, Keys, NAME, NAMESPACE, Schedule, VolumeLimits};
 use crate::commands::init;
+use crate::host::journal::Journal;
 use crate::host::units::{self, BACKUP};
 use crate::host::{Host, installation, node, systemd};
 use crate::os::calendar;
@@ -172,7 +173,9 @@ pub(super) async fn follow(host: &Host, clock: &dyn Clock, say: &dyn Fn(&str)) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         // A restore or an upgrade is at work.
-        if installation::try_lock(host).is_none() || rollback::rebuilding_file(host).exists() {
+        if installation::try_lock(host).is_none()
+            || Journal::read(host).is_ok_and(|journal| journal.is_rebuilding())
+        {
             continue;
         }
         let failure = check(host, &mut installed, clock.now(), say).await.err();

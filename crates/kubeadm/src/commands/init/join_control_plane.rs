@@ -6,9 +6,7 @@ use client::Client;
 use daemon::Clock;
 
 use super::credentials;
-use super::{
-    CertificateKey, Options, Setup, admin, check_attempt, start_control_plane, start_node, upload_certs,
-};
+use super::{CertificateKey, Options, Setup, admin, check_attempt, mark_control_plane, open, upload_certs};
 use crate::cluster::cert_sans;
 use crate::cluster::configuration::CONFIG_MAP;
 use crate::cluster::extra_args::ExtraArgs;
@@ -17,9 +15,8 @@ use crate::cluster::network::NetworkConfig;
 use crate::commands::members::replace::{Joining, replace_dead_members};
 use crate::host::Host;
 use crate::host::preflight::fit_network;
-use crate::host::progress::{self, Progress};
 
-/// The command's name in the record of its progress.
+/// The command's name in the journal.
 pub(crate) const COMMAND: &str = "join --control-plane";
 
 /// Makes it.
@@ -51,7 +48,8 @@ pub(crate) async fn join_with(
         .context("cannot read the cluster's features")?;
     let mut fixed = options.fixed(COMMAND, host);
     fixed.push(("cluster ID", map.metadata.uid.clone().unwrap_or_default()));
-    let is_resumed = progress::is_resumed(host, &fixed)?;
+    let mut change = open(host, "join", clock, say)?;
+    let is_resumed = change.journal().resumes(&fixed)?;
     check_attempt(host, options, is_resumed, say)?;
     let network =
         fit_network(NetworkConfig::from_config_map(&map)?, &options.cluster, options.address, secondary_ip)?;
@@ -65,7 +63,7 @@ pub(crate) async fn join_with(
     if !is_resumed {
         check_members(host, options, stranger, key, say).await?;
     }
-    let progress = Progress::begin(host, &fixed)?;
+    change.begin_install(&fixed)?;
     say("[download-certs] Downloading the shared control plane certificates and keys");
     let encrypts = upload_certs::download(host, stranger, key).await?;
     let extra_names = [options.extra_names.clone(), cert_sans::read(&map)?].concat();
@@ -73,9 +71,9 @@ pub(crate) async fn join_with(
     // The shared file decides: a key generated here could not decrypt what the others wrote.
     installation.features.remove(&Feature::SecretsEncryption);
     installation.features.extend(encrypts.then_some(Feature::SecretsEncryption));
-    start_control_plane(&installation, say).await?;
-    start_node(&installation, &admin(host)?, options.taint, say).await?;
-    progress.finish()
+    change.install(&installation, async || Ok(())).await?;
+    mark_control_plane(&installation, &admin(host)?, options.taint, say).await?;
+    change.finish_install()
 }
 
 /// Takes the CA from a temporary directory, so that a refused host keeps no key.

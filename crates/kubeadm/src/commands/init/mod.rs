@@ -30,15 +30,17 @@ use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, NetworkConfig};
 use crate::cluster::{cert_sans, cluster_info};
+use crate::commands::change::{Change, Systemd};
 use crate::commands::token;
 use crate::host::installation::Installation;
+use crate::host::journal::COMMAND;
 use crate::host::preflight::{self, Role};
-use crate::host::progress::{self, Progress};
+use crate::host::server_list;
 use crate::host::{self, Host};
-use crate::host::{node, server_list, systemd};
 use crate::layout::STORE_BOOTSTRAP_FILE;
 use crate::os::files;
 
+pub use crate::host::node::admin;
 pub(crate) use credentials::bare;
 pub use credentials::make as make_credentials;
 pub(crate) use join_control_plane::{COMMAND as JOIN_CONTROL_PLANE, join_with as join_control_plane_with};
@@ -139,7 +141,7 @@ impl Options {
     /// The options that certificates and the store depend on, which a resumed command must repeat.
     fn fixed(&self, command: &str, host: &Host) -> Vec<(&'static str, String)> {
         vec![
-            ("command", command.to_owned()),
+            (COMMAND, command.to_owned()),
             ("node name", self.node_name.clone()),
             ("address", self.own_endpoint()),
             ("certificate directory", host.pki.display().to_string()),
@@ -202,7 +204,8 @@ pub async fn init_with(
         ("extra SANs", options.extra_names.join(",")),
         ("features", features::list(&setup.features)),
     ]);
-    let is_resumed = progress::is_resumed(host, &fixed)?;
+    let mut change = open(host, "init", clock, say)?;
+    let is_resumed = change.journal().resumes(&fixed)?;
     if is_resumed {
         say("[init] Resuming an unfinished kubeadm init");
     } else if let Some(server) = running_cluster(host).await {
@@ -215,20 +218,58 @@ pub async fn init_with(
     check_attempt(host, options, is_resumed, say)?;
     let installation = options.installation(host, setup);
     installation.check(&ExtraArgs::default().changed_by(&setup.extra_args)?)?;
-    let progress = Progress::begin(host, &fixed)?;
+    change.begin_install(&fixed)?;
     credentials::make(host, options, clock.now(), say)?;
-    found_store(&installation, say).await?;
     let client = admin(host)?;
+    // The API server may create a store this once.
+    let permit = Path::new(STORE_BOOTSTRAP_FILE);
+    files::write(permit, "", 0o600)?;
+    let seed = async || {
+        files::remove(permit)?;
+        seed(&client, host, options, setup, clock, say).await
+    };
+    change.install(&installation, seed).await.and(files::remove(permit))?;
+    mark_control_plane(&installation, &client, options.taint, say).await?;
+    create_token(&client, options, clock, say).await?;
+    upload_config(&client, options, setup, say).await?;
+    change.finish_install()?;
+    next_steps(host, options, &setup.network)
+}
+
+/// Begins a command that installs this host.
+pub(crate) fn open<'a>(
+    host: &Host,
+    phase: &'static str,
+    clock: &'a dyn Clock,
+    say: &'a dyn Fn(&str),
+) -> anyhow::Result<Change<Systemd<'a>>> {
+    anyhow::ensure!(
+        nix::unistd::Uid::effective().is_root(),
+        "[ERROR IsPrivilegedUser]: user is not running as root"
+    );
+    Change::open(host, Systemd { phase, clock, say })
+}
+
+/// Creates the objects of a new cluster.
+async fn seed(
+    client: &Client,
+    host: &Host,
+    options: &Options,
+    setup: &Setup,
+    clock: &dyn Clock,
+    say: &dyn Fn(&str),
+) -> anyhow::Result<()> {
+    say("[wait-control-plane] The control plane is ready");
     say("[bootstrap-token] Configuring RBAC for TLS bootstrapping");
-    roles::ensure(&client).await?;
+    roles::ensure(client).await?;
     say("[bootstrap-token] Creating the \"cluster-info\" ConfigMap in \"kube-public\"");
     let authority = std::fs::read_to_string(host.pki.join("ca.crt")).context("cannot read ca.crt")?;
-    cluster_info::publish(&client, &options.join_endpoint(), &authority).await?;
+    cluster_info::publish(client, &options.join_endpoint(), &authority).await?;
     if setup.network.has(Feature::Dns) {
         say("[addons] Creating the kube-dns Service");
         let servers = DnsServers::OnControlPlanes { first: options.address };
         addons::publish_dns_on_port(
-            &client,
+            client,
             options.cluster.dns_address(),
             servers,
             setup.network.dns_target_port(),
@@ -237,18 +278,13 @@ pub async fn init_with(
     }
     if setup.features.contains(&Feature::LocalStorage) {
         say(&format!("[addons] Creating the default StorageClass {:?}", addons::STORAGE_CLASS));
-        addons::install_default_storage_class(&client).await?;
+        addons::install_default_storage_class(client).await?;
     }
     say(&format!(
         "[backup] Scheduling two encrypted backups a day into {:?}",
         backup::directory(host).display()
     ));
-    backup::schedule_default(host, &client, clock.now()).await?;
-    start_node(&installation, &client, options.taint, say).await?;
-    create_token(&client, options, clock, say).await?;
-    upload_config(&client, options, setup, say).await?;
-    progress.finish()?;
-    next_steps(host, options, &setup.network)
+    backup::schedule_default(host, client, clock.now()).await
 }
 
 async fn create_token(
@@ -320,15 +356,6 @@ fn check_attempt(host: &Host, options: &Options, is_resumed: bool, say: &dyn Fn(
         .judge(&options.ignored, say)
 }
 
-/// A client that may do everything.
-///
-/// # Errors
-/// There is no kubeconfig of an administrator here.
-pub fn admin(host: &Host) -> anyhow::Result<Client> {
-    let session = Session::from_file(&host.kubeconfig("super-admin.conf"))?;
-    Ok(Client::new(&session, "kubeadm")?)
-}
-
 /// URL of this host's API server, if it is the control plane of a cluster already.
 async fn running_cluster(host: &Host) -> Option<String> {
     let session = Session::from_file(&host.kubeconfig("super-admin.conf")).ok()?;
@@ -338,39 +365,13 @@ async fn running_cluster(host: &Host) -> Option<String> {
     Cluster::from_config_map(&map).ok().map(|_| session.server)
 }
 
-/// Starts the control plane, and lets its API server create a store this once.
-async fn found_store(installation: &Installation, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-    let permit = Path::new(STORE_BOOTSTRAP_FILE);
-    files::write(permit, "", 0o600)?;
-    let started = start_control_plane(installation, say).await;
-    started.and(files::remove(permit))
-}
-
-pub(crate) async fn start_control_plane(
-    installation: &Installation,
-    say: &dyn Fn(&str),
-) -> anyhow::Result<()> {
-    say(&format!("[control-plane] Writing systemd units to {:?}", installation.host.units.display()));
-    installation.warn_about_root(say);
-    installation.stop_outdated()?;
-    node::forget_cluster(&installation.host)?;
-    installation.write_units()?;
-    for daemon in installation.control_plane.iter().flat_map(|plane| plane.daemons()) {
-        say(&format!("[control-plane] Starting {}", daemon.name));
-        systemd::start(&daemon.unit(), systemd::START_TIMEOUT).await?;
-    }
-    say("[wait-control-plane] The control plane is ready");
-    Ok(())
-}
-
-/// Starts cluster DNS and the node of a control plane host.
-pub(crate) async fn start_node(
+/// Ends the installation of a control plane whose Node is registered.
+pub(crate) async fn mark_control_plane(
     installation: &Installation,
     client: &Client,
     taint: bool,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
-    node::start_and_wait(installation, client, say).await?;
     // The operator may copy admin.conf before the monitor has added the list.
     server_list::update_admin_kubeconfig(&installation.host)?;
     let name = &installation.node.name;

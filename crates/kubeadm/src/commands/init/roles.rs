@@ -43,6 +43,7 @@ fn all() -> Vec<Value> {
     let dns = "kubeadm:kube-dns-config";
     let keys = "kubeadm:kubeadm-certs";
     let rotation = "kubeadm:nodes-rotation";
+    let lock = "kubeadm:nodes-lock";
     vec![
         bind("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", &[NODE_GROUP]),
         bind("kubeadm:node-autoapprove-bootstrap", &approved("nodeclient"), &[NODE_GROUP]),
@@ -81,6 +82,17 @@ fn all() -> Vec<Value> {
             "apiVersion": version, "kind": "RoleBinding", "metadata": {"name": rotation, "namespace": "kube-system"},
             "roleRef": {"apiGroup": GROUP, "kind": "Role", "name": rotation},
             "subjects": subjects(&[NODES]),
+        }),
+        json!({
+            "apiVersion": version, "kind": "Role", "metadata": {"name": lock, "namespace": "kube-system"},
+            "rules": [{
+                "verbs": ["get"], "apiGroups": ["coordination.k8s.io"], "resources": ["leases"],
+                "resourceNames": [crate::cluster::lock::NAME],
+            }],
+        }),
+        json!({
+            "apiVersion": version, "kind": "RoleBinding", "metadata": {"name": lock, "namespace": "kube-system"},
+            "roleRef": {"apiGroup": GROUP, "kind": "Role", "name": lock}, "subjects": subjects(&[NODES]),
         }),
         // What is in it is encrypted.
         json!({

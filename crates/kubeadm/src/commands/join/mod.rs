@@ -6,6 +6,7 @@
 
 mod options;
 
+pub use crate::host::node::own_client;
 pub use options::{Options, control_plane_options};
 
 use std::net::IpAddr;
@@ -22,10 +23,11 @@ use crate::cluster::discovery;
 use crate::cluster::extra_args::ExtraArgs;
 use crate::cluster::features::Features;
 use crate::cluster::network::NetworkConfig;
+use crate::commands::change::{Change, Systemd};
 use crate::commands::init;
 use crate::host::installation::Installation;
+use crate::host::journal::COMMAND;
 use crate::host::preflight::{self, Role};
-use crate::host::progress::{self, Progress};
 use crate::host::{self, Host};
 use crate::host::{node, proxy_identity, systemd};
 use crate::pki::certificate::Digest;
@@ -75,8 +77,9 @@ pub async fn join_with(
     say: &dyn Fn(&str),
 ) -> anyhow::Result<String> {
     let command = if options.control_plane.is_some() { init::JOIN_CONTROL_PLANE } else { "join" };
-    let mut fixed = vec![("command", command.to_owned()), ("node name", options.node_name.clone())];
-    let is_resumed = progress::is_resumed(host, &fixed)?;
+    let mut fixed = vec![(COMMAND, command.to_owned()), ("node name", options.node_name.clone())];
+    let mut change = init::open(host, "join", clock, say)?;
+    let is_resumed = change.journal().resumes(&fixed)?;
     if is_resumed {
         say("[join] Resuming an unfinished kubeadm join");
         start_own_member(host, say).await?;
@@ -84,6 +87,7 @@ pub async fn join_with(
         return Ok("[join] This host is a node of this cluster already; nothing was changed".to_owned());
     }
     if let Some(key) = &options.control_plane {
+        drop(change);
         let stranger = meet(options, is_resumed, say).await?;
         let cluster = stranger.cluster.clone();
         let own = control_plane_options(options, cluster, stranger.address, options.taint)?;
@@ -128,11 +132,14 @@ pub async fn join_with(
     };
     installation.check(&installation.extra_args)?;
     fixed.push(("cluster ID", map.metadata.uid.unwrap_or_default()));
-    install_worker(&installation, options, &joined, &fixed, say).await?;
+    change.journal().resumes(&fixed)?;
+    install_worker(&mut change, &installation, options, &joined, &fixed, say).await?;
+    change.finish_install()?;
     Ok(next_steps().to_owned())
 }
 
 async fn install_worker(
+    change: &mut Change<Systemd<'_>>,
     installation: &Installation,
     options: &Options,
     joined: &Joined,
@@ -147,20 +154,15 @@ async fn install_worker(
     let proxy = proxy.context(
         "cannot get kube-proxy's certificate (the control plane must not be older than this host)",
     )?;
-    let progress = Progress::begin(host, fixed)?;
+    change.begin_install(fixed)?;
     node::write_files(host, &joined.authority, &options.endpoint, &joined.credentials)?;
     proxy_identity::install(host, &proxy)?;
     kubeconfigs::share_server_list(host)?;
     proxy_identity::share_with_dns(host)?;
-    say(&format!("[kubelet-start] Writing systemd units to {:?}", host.units.display()));
-    installation.warn_about_root(say);
-    installation.stop_outdated()?;
-    node::forget_cluster(host)?;
-    installation.write_units()?;
-    node::start_and_wait(installation, &joined.client, say).await?;
+    change.install(installation, async || Ok(())).await?;
     init::mark_upgraded(&joined.client, &options.node_name).await?;
     warn_about_nat(host, say).await;
-    progress.finish()
+    Ok(())
 }
 
 async fn warn_about_nat(host: &Host, say: &dyn Fn(&str)) {
@@ -291,14 +293,4 @@ const fn next_steps() -> &'static str {
 pub fn endpoint(text: &str) -> Result<String, String> {
     let parts = text.rsplit_once(':').filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
     parts.map(|_| text.to_owned()).ok_or_else(|| format!("{text:?} is not HOST:PORT"))
-}
-
-/// A node's own session, for renewing its certificates.
-///
-/// # Errors
-/// The host is no node.
-pub fn own_client(host: &Host) -> anyhow::Result<Client> {
-    let session =
-        Session::from_file(&host.kubeconfig("kubelet.conf")).context("cannot use this node's credentials")?;
-    Ok(Client::new(&session, "kubeadm")?)
 }

@@ -11,7 +11,7 @@ use crate::cluster::features::{AUDIT_LOG_DIRECTORY, AUDIT_POLICY_FILE, ENCRYPTIO
 use crate::cluster::ingress::ADDONS_DIRECTORY;
 use crate::host::cleanup::unmount_below;
 use crate::host::entries::{is_of_kubelet, is_of_store};
-use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, static_pods};
+use crate::host::{CONTROL_PLANE_KUBECONFIGS, Host, NODE_KUBECONFIGS, installation, journal, static_pods};
 use crate::os::files::ARCHIVE_PREFIX;
 use crate::pki::STORE_CLIENT;
 
@@ -59,8 +59,8 @@ pub fn kept(host: &Host) -> Vec<(PathBuf, &'static str)> {
 /// Deletes the cluster's state and credentials, and reports each step.
 pub(super) fn clear(host: &Host, owns_encryption_keys: bool, step: &mut dyn FnMut(&str, anyhow::Result<()>)) {
     // First, so that no command resumes on what an interrupted reset has left.
-    let unfinished = crate::host::progress::file(host);
-    if unfinished.exists() {
+    let journal = journal::FILES.map(|name| host.configuration.join(name));
+    for unfinished in journal.into_iter().filter(|file| file.exists()) {
         step(&format!("Deleting {}", unfinished.display()), remove(&unfinished));
     }
     let proxy_state = host.kubelet_state.with_file_name("kube-proxy");
@@ -137,16 +137,8 @@ fn files(host: &Host) -> Vec<PathBuf> {
     let mut files: Vec<_> = pairs.into_iter().flat_map(pair).collect();
     files.extend(["sa.key", "sa.pub"].map(|name| host.pki.join(name)));
     files.extend(CONTROL_PLANE_KUBECONFIGS.iter().chain(&NODE_KUBECONFIGS).map(|name| host.kubeconfig(name)));
-    files.extend(
-        [
-            crate::layout::WORKER_DNS_KUBECONFIG,
-            crate::cluster::network::FILE,
-            crate::cluster::extra_args::FILE,
-        ]
-        .map(|name| host.configuration.join(name)),
-    );
-    files.push(host.configuration.join(crate::host::REBUILDING_FILE));
-    files.push(host.configuration.join(crate::host::RECONFIGURING_FILE));
+    files.extend(installation::FILES.map(|name| host.configuration.join(name)));
+    files.push(host.kubeconfig(crate::layout::WORKER_DNS_KUBECONFIG));
     files.push(host.configuration.join(backup::GENERATION_FILE));
     // The kubelet writes the first for graceful node shutdown; earlier releases wrote the second.
     files.extend(

@@ -2,10 +2,9 @@
 //!
 //! Programs of a package stay where the package manager put them; those of a tarball replace the installed
 //! ones. The units are rewritten and the daemons restarted, the API server first; pods keep running. If a
-//! daemon does not become ready, every replaced file is restored.
+//! daemon does not become ready, the previous programs and units are put back.
 
 mod quorum;
-mod transaction;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,25 +14,16 @@ use api::types::core::v1::Node;
 use client::{Client, Session};
 use daemon::Clock;
 
-use self::transaction::Transaction;
-use crate::commands::{backup, init, join};
+use crate::cluster::lock;
+use crate::commands::change::{Change, Systemd};
+use crate::commands::{backup, init};
 use crate::host::installation::{self, Installation};
+use crate::host::journal::Journal;
+pub use crate::host::programs::PROGRAMS;
 use crate::host::{self, Host, PACKAGE_DIRECTORY};
 use crate::host::{node, proxy_identity, systemd};
 use crate::pki::kubeconfigs;
 
-/// The programs of a release.
-pub const PROGRAMS: [&str; 9] = [
-    "kube-apiserver",
-    "kube-scheduler",
-    "kube-controller-manager",
-    "kube-dns",
-    "kubelet",
-    "kubelet-logger",
-    "kube-proxy",
-    "kubeadm",
-    "kubectl",
-];
 /// How long another control plane may take to answer.
 const ANSWER: Duration = Duration::from_secs(15);
 /// The version of this program, which is that of its release.
@@ -43,8 +33,6 @@ const OWN: &str = env!("CARGO_PKG_VERSION");
 pub struct Plan {
     /// The host after the upgrade.
     installation: Installation,
-    /// The directory of the programs that the units name now.
-    installed: PathBuf,
     /// The directory of the new release.
     release: PathBuf,
     client: Client,
@@ -57,25 +45,15 @@ pub struct Plan {
 pub async fn plan(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<Plan> {
     ensure!(nix::unistd::Uid::effective().is_root(), "kubeadm upgrade must run as root");
     let release = host.programs.clone();
-    let mut installation = Installation::require(host)?;
-    let installed = installation.host.programs.clone();
-    if release == Path::new(PACKAGE_DIRECTORY) {
-        installation.host.programs.clone_from(&release);
-    } else {
-        ensure!(
-            installed != Path::new(PACKAGE_DIRECTORY),
-            "this host runs Corten's package; install the new package, then run: /usr/bin/kubeadm upgrade apply"
-        );
-    }
     PROGRAMS.iter().try_for_each(|name| host.program(name).map(drop))?;
-    if installation.predates_monitor() {
-        // Release 0.1 pinned detected addresses too.
-        installation.detects_address = host::default_route_address() == Some(installation.node.address);
+    let journal = Journal::read(host)?;
+    let installed = Installation::require(host)?;
+    let installation = upgraded(installed, &release)?;
+    let plan = Plan { client: node::client(&installation)?, installation, release };
+    // After an interruption the API server may be down, and must not keep the host from a rollback.
+    if journal.interrupted().is_none() {
+        plan.check(say).await?;
     }
-    let client =
-        if installation.control_plane.is_some() { init::admin(host)? } else { join::own_client(host)? };
-    let plan = Plan { installation, installed, release, client };
-    plan.check(say).await?;
     for daemon in plan.installation.daemons() {
         say(&format!("[upgrade] {} gets the program and the unit of release {OWN}", daemon.name));
     }
@@ -83,6 +61,23 @@ pub async fn plan(host: &Host, say: &dyn Fn(&str)) -> anyhow::Result<Plan> {
     host::static_pods::warn_if_ignored(host, &plan.installation.daemons(), say);
     host::preflight::warn_about_selinux(say);
     Ok(plan)
+}
+
+/// The spec of a host with the programs in `release`.
+fn upgraded(mut installation: Installation, release: &Path) -> anyhow::Result<Installation> {
+    if release == Path::new(PACKAGE_DIRECTORY) {
+        release.clone_into(&mut installation.host.programs);
+    } else {
+        ensure!(
+            installation.host.programs != Path::new(PACKAGE_DIRECTORY),
+            "this host runs Corten's package; install the new package, then run: /usr/bin/kubeadm upgrade apply"
+        );
+    }
+    if installation.predates_monitor() {
+        // Release 0.1 pinned detected addresses too.
+        installation.detects_address = host::default_route_address() == Some(installation.node.address);
+    }
+    Ok(installation)
 }
 
 impl Plan {
@@ -123,36 +118,66 @@ impl Plan {
     /// # Errors
     /// What went wrong; the host has its old release again.
     pub async fn apply(&self, clock: &dyn Clock, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+        let change = Change::open(&self.installation.host, Systemd { phase: "upgrade", clock, say })?;
+        let own = format!("kubeadm upgrade apply on {}", self.installation.node.name);
+        let is_resumed = change.journal().interrupted().is_some();
+        let client = self.client.clone().with_timeout(ANSWER);
+        if is_resumed || std::env::var_os(lock::HOLDER_VARIABLE).is_some() {
+            let outcome = self.run(change, clock, say).await;
+            lock::release(&client, &own).await;
+            outcome
+        } else if self.installation.control_plane.is_some() {
+            lock::hold(&client, &own, say, self.run(change, clock, say)).await
+        } else {
+            // A worker may only read the lock, and may do so only since a control plane's upgrade.
+            match lock::wait_until_free(&client, &own, say).await {
+                Err(error) if is_forbidden(&error) => {
+                    Err(error.context("first run kubeadm upgrade apply on the control planes"))
+                }
+                Err(error) => Err(error),
+                Ok(_) => self.run(change, clock, say).await,
+            }
+        }
+    }
+
+    async fn run(
+        &self,
+        mut change: Change<Systemd<'_>>,
+        clock: &dyn Clock,
+        say: &dyn Fn(&str),
+    ) -> anyhow::Result<()> {
         let host = &self.installation.host;
         let _lock = installation::lock(host)?;
-        if let Some(plane) = &self.installation.control_plane {
-            backup::take_before_upgrade(host, clock.now(), say).await?;
-            // Earlier releases work with this too, so a rollback leaves it.
-            kubeconfigs::use_local_server(host, (plane.address, plane.port).into())?;
-        } else {
-            kubeconfigs::share_server_list(host)?;
-        }
-        let mut files = Transaction::default();
-        let outcome = match self.replace(&mut files, say) {
-            Ok(()) => self.restart(say).await,
-            Err(error) => Err(error),
+        let new = match change.journal().interrupted().and_then(|change| change.attempted.last()) {
+            Some(attempted) => attempted.installation(host),
+            // Another command may have changed the host since the plan was made.
+            None => {
+                self.prepare(clock, say).await?;
+                upgraded(change.base()?, &self.release)?
+            }
         };
-        if let Err(error) = outcome {
-            say(&format!("[upgrade] Rolling back: {error:#}"));
-            files.roll_back()?;
-            systemd::systemctl(&["daemon-reload"])?;
-            ensure!(
-                self.installed != self.release,
-                "the upgrade failed and the previous units are back; reinstall the previous programs or package, \
-                 then run: systemctl restart 'kube*'"
-            );
-            self.restart(say).await.context("cannot start the old release again")?;
-            return Err(error.context("this host was rolled back to its previous release"));
-        }
-        files.commit()?;
+        change.upgrade(&new, &self.release).await?;
         installation::start_maintenance()?;
         let narrowed = self.update_rbac(clock, say).await;
-        narrowed.context("the new release runs, but its RBAC update failed; run kubeadm upgrade apply again")
+        narrowed
+            .context("the new release runs, but its RBAC update failed; run kubeadm upgrade apply again")?;
+        change.finish()?;
+        let name = &new.node.name;
+        let node = self.client.get::<Node>("", name).await.context("cannot read the node")?;
+        if node.spec.and_then(|spec| spec.unschedulable).unwrap_or_default() {
+            say(&format!("[upgrade] The node is cordoned; to schedule pods on it: kubectl uncordon {name}"));
+        }
+        Ok(())
+    }
+
+    /// Earlier releases work with these changes too, so a rollback leaves them.
+    async fn prepare(&self, clock: &dyn Clock, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+        let host = &self.installation.host;
+        let Some(plane) = &self.installation.control_plane else {
+            return kubeconfigs::share_server_list(host);
+        };
+        backup::take_before_upgrade(host, clock.now(), say).await?;
+        kubeconfigs::use_local_server(host, (plane.address, plane.port).into())
     }
 
     /// Comes after the last point of rollback: the previous release would lack permissions.
@@ -174,38 +199,8 @@ impl Plan {
         }
         Ok(())
     }
+}
 
-    fn replace(&self, files: &mut Transaction, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-        let host = &self.installation.host;
-        if self.installed != self.release {
-            say(&format!("[upgrade] Replacing the programs in {}", self.installed.display()));
-            // After a move to the package, links keep old programs from shadowing it in PATH.
-            let replace = if host.programs == self.release { Transaction::link } else { Transaction::copy };
-            for name in PROGRAMS {
-                replace(files, &self.release.join(name), &self.installed.join(name))?;
-            }
-        }
-        for unit in self.installation.units() {
-            files.write(&unit.text, &host.units.join(&unit.name))?;
-        }
-        systemd::systemctl(&["daemon-reload"]).map(drop)
-    }
-
-    async fn restart(&self, say: &dyn Fn(&str)) -> anyhow::Result<()> {
-        // A worker's kube-dns needs kube-proxy's certificate, which comes with the RBAC update.
-        let is_worker = self.installation.control_plane.is_none();
-        for daemon in
-            self.installation.daemons().iter().filter(|daemon| !is_worker || daemon.name != "kube-dns")
-        {
-            say(&format!("[upgrade] Restarting {}", daemon.name));
-            systemd::restart(&daemon.unit(), systemd::START_TIMEOUT).await?;
-        }
-        let name = &self.installation.node.name;
-        node::wait_until_ready(&self.client, name, say).await?;
-        let node = self.client.get::<Node>("", name).await.context("cannot read the node")?;
-        if node.spec.and_then(|spec| spec.unschedulable).unwrap_or_default() {
-            say(&format!("[upgrade] The node is cordoned; to schedule pods on it: kubectl uncordon {name}"));
-        }
-        Ok(())
-    }
+fn is_forbidden(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<api::Status>().is_some_and(|status| status.reason == api::Reason::Forbidden)
 }

@@ -1,29 +1,32 @@
 //! The daemons installed on a host, with the options given to `kubeadm init` or `join`.
 //!
-//! The systemd units, `network.json` and `extra-args.json` record those options. Every later command reads them back from
-//! there, so none needs `--cert-dir` or `--cri-socket` again, nor a running API server.
+//! `host.json` records those options, so no later command needs `--cert-dir` or `--cri-socket` again, nor a
+//! running API server. The units, `network.json` and `extra-args.json` are output; release 0.2 reads them.
 
-mod read;
+mod released_units;
+mod spec;
 #[cfg(test)]
 mod tests;
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
 use crate::cluster::daemons::{ControlPlane, Daemon, Node};
 use crate::cluster::extra_args::{self, ExtraArgs};
-use crate::cluster::features::Features;
+use crate::cluster::features::{Feature, Features};
 use crate::cluster::network::{self, NetworkConfig};
 use crate::host::units::{self, Unit};
 use crate::host::{CNI_PLUGINS, Host, static_pods, systemd};
 use crate::layout::{SHARED_CACHE, STORE_BOOTSTRAP_FILE, WORKER_DNS_KUBECONFIG};
 use crate::os::files;
 
-pub use read::installed_host;
-pub(crate) use read::manages_encryption;
+pub(crate) use spec::{FILE as SPEC_FILE, HostSpec};
+
+/// The settings of a host, in `/etc/kubernetes`.
+pub(crate) const FILES: [&str; 3] = [network::FILE, extra_args::FILE, SPEC_FILE];
 
 /// The daemons of a host and their options.
 #[derive(Clone, Debug)]
@@ -45,6 +48,31 @@ pub struct Installation {
 }
 
 impl Installation {
+    /// The installation on a host; `None` if it belongs to no cluster.
+    ///
+    /// # Errors
+    /// Its spec cannot be read, nor the units of an earlier release.
+    pub fn read(host: &Host) -> anyhow::Result<Option<Self>> {
+        match read_spec(host)? {
+            Some(spec) => Ok(Some(spec.installation(host))),
+            None => released_units::installation(host),
+        }
+    }
+
+    /// Like [`Self::read`], for commands that need a cluster.
+    ///
+    /// # Errors
+    /// Also if the host belongs to none.
+    pub fn require(host: &Host) -> anyhow::Result<Self> {
+        Self::read(host)?.context("this host belongs to no cluster: there is no kubelet.service")
+    }
+
+    /// Whether the units are those of release 0.1.
+    #[must_use]
+    pub fn predates_monitor(&self) -> bool {
+        !self.host.units.join(units::MONITOR).exists()
+    }
+
     /// The daemons, in the order in which they start.
     #[must_use]
     pub fn daemons(&self) -> Vec<Daemon> {
@@ -97,8 +125,7 @@ impl Installation {
             .try_for_each(|daemon| flags.check(daemon, &self.host.programs.join(daemon.name)))
     }
 
-    /// All units. The API server's is the last: it records the address, so an interrupted change of
-    /// address is repeated.
+    /// All units, the API server's last.
     #[must_use]
     pub fn units(&self) -> Vec<Unit> {
         let kubeadm = self.host.programs.join("kubeadm");
@@ -112,12 +139,27 @@ impl Installation {
         all
     }
 
-    /// Writes the features' configuration files and the units, and reloads systemd.
+    /// Writes the features' configuration files, the units and the spec, and reloads systemd.
     ///
     /// # Errors
     /// A file cannot be written.
     pub fn write_units(&self) -> anyhow::Result<()> {
-        self.features.iter().try_for_each(|feature| feature.ensure_file(&self.host))?;
+        self.write_files()?;
+        systemd::systemctl(&["daemon-reload"]).map(drop)
+    }
+
+    /// The spec is the last: it records the address, so an interrupted change of address is repeated.
+    pub(crate) fn write_files(&self) -> anyhow::Result<()> {
+        // A new key could not decrypt what a lost one has encrypted.
+        let has_key = manages_encryption(&self.host);
+        for feature in
+            self.features.iter().filter(|feature| !has_key || **feature != Feature::SecretsEncryption)
+        {
+            feature.ensure_file(&self.host)?;
+        }
+        if read_spec(&self.host)?.is_none() {
+            files::remove(&self.host.configuration.join(SPEC_FILE))?;
+        }
         self.write_json(network::FILE, &self.network)?;
         self.write_json(extra_args::FILE, &self.extra_args)?;
         if self.daemons().iter().any(|daemon| static_pods::is_read_by(&self.host, daemon)) {
@@ -125,7 +167,16 @@ impl Installation {
             fs::create_dir_all(&directory)
                 .with_context(|| format!("cannot create {}", directory.display()))?;
         }
-        systemd::write(&self.host.units, &self.units())
+        for unit in self.units() {
+            files::write(&self.host.units.join(&unit.name), &unit.text, 0o644)?;
+        }
+        self.write_json(SPEC_FILE, &HostSpec::of(self))
+    }
+
+    /// The units and settings that [`Self::write_files`] replaces.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        let units = self.units().into_iter().map(|unit| self.host.units.join(unit.name));
+        units.chain(FILES.map(|name| self.host.configuration.join(name))).collect()
     }
 
     /// Stops the services whose units [`Self::write_units`] would change, so that starting them applies it.
@@ -170,6 +221,34 @@ impl Installation {
             [Path::new("/etc/default").join(daemon.name), self.host.units.join(daemon.unit() + ".d")];
         let found = overrides.into_iter().find(|path| path.exists())?;
         Some(format!("{} may name files that only root can read", found.display()))
+    }
+}
+
+/// The spec, unless the units are of a release without one: after a downgrade, that has changed only them.
+pub(super) fn read_spec(host: &Host) -> anyhow::Result<Option<HostSpec>> {
+    let unit = files::read(&host.units.join("kubelet.service"))?;
+    if unit.is_some_and(|text| text.contains(units::HEAD)) {
+        files::read_versioned(&host.configuration.join(SPEC_FILE), spec::VERSION)
+    } else {
+        Ok(None)
+    }
+}
+
+/// Whether the API server has kubeadm's EncryptionConfiguration. Otherwise a file of that name is the
+/// operator's own, or a leftover.
+pub(crate) fn manages_encryption(host: &Host) -> bool {
+    let features =
+        read_spec(host).ok().flatten().map_or_else(|| released_units::features(host), |spec| spec.features);
+    features.contains(&Feature::SecretsEncryption)
+}
+
+/// `host` with the PKI directory and the containerd socket of its installation, as far as they can be read.
+#[must_use]
+pub fn installed_host(host: Host) -> Host {
+    match read_spec(&host) {
+        Ok(Some(HostSpec { pki, containerd, .. })) => Host { pki, containerd, ..host },
+        // `kubeadm reset` must work with a damaged spec too.
+        _ => released_units::paths(host),
     }
 }
 

@@ -9,7 +9,7 @@ fn install(host: &Host, units: &[Unit]) {
 }
 
 #[test]
-fn every_option_is_recovered_from_the_units() {
+fn every_option_is_recovered_from_the_units_and_from_the_spec() {
     for (is_worker, detects_address, has_features) in
         [(false, true, true), (false, false, false), (true, false, false)]
     {
@@ -31,7 +31,37 @@ fn every_option_is_recovered_from_the_units() {
         let read = Installation::require(&defaults).unwrap();
         assert_eq!((&read.host.pki, &read.host.containerd), (&given.pki, &given.containerd));
         assert_eq!(read.units(), installed.units());
+
+        read.write_files().unwrap();
+        let edited = format!("{}\nExecStart=/bin/false\n", units::HEAD);
+        fs::write(given.units.join("kubelet.service"), edited).unwrap();
+        assert_eq!(Installation::require(&defaults).unwrap().units(), installed.units());
+        assert_eq!(installed_host(defaults).pki, given.pki);
     }
+}
+
+#[test]
+fn units_that_an_earlier_release_wrote_after_a_downgrade_override_the_spec() {
+    let root = tempfile::tempdir().unwrap();
+    let host = fixtures::host(root.path());
+    let mut installed = fixtures::installation(&host);
+    installed.write_files().unwrap();
+    installed.features.remove(&Feature::AuditLog);
+    let mut units = installed.units();
+    units.iter_mut().for_each(|unit| unit.text = unit.text.replace(units::HEAD, "# Written by kubeadm"));
+    install(&host, &units);
+    assert!(!Installation::require(&host).unwrap().features.contains(&Feature::AuditLog));
+}
+
+#[test]
+fn a_lost_encryption_key_is_not_replaced_by_a_new_one() {
+    let root = tempfile::tempdir().unwrap();
+    let installed = fixtures::installation(&fixtures::host(root.path()));
+    installed.write_files().unwrap();
+    let key = installed.host.pki.join(crate::cluster::features::ENCRYPTION_FILE);
+    fs::remove_file(&key).unwrap();
+    installed.write_files().unwrap();
+    assert!(!key.exists());
 }
 
 #[test]

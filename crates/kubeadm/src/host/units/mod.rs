@@ -25,7 +25,9 @@ pub struct Unit {
     pub text: String,
 }
 
-const HEAD: &str = "# Written by kubeadm, which may write it again. For changes of your own: systemctl edit";
+/// Releases before `host.json` wrote another first line.
+pub(crate) const HEAD: &str =
+    "# Written by kubeadm from /etc/kubernetes/host.json. For changes of your own: systemctl edit";
 const DYNAMIC_USER: &str = "DynamicUser=yes";
 /// Flags that name root-only files. A daemon with a user of its own gets them as systemd credentials.
 const CREDENTIAL_FLAGS: [&str; 4] =

@@ -2,8 +2,6 @@
 //! alternative names, or the cluster's features. Pods keep running. A change with which a daemon does not come
 //! up is rolled back.
 
-mod rollback;
-
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -11,7 +9,6 @@ use anyhow::{Context as _, ensure};
 use api::types::core::v1::ConfigMap;
 use client::{Client, Patch, Session, cluster_id};
 use daemon::Clock;
-use rollback::Previous;
 use serde_json::json;
 
 use crate::cluster::configuration::CONFIG_MAP;
@@ -20,11 +17,11 @@ use crate::cluster::extra_args::{self, ExtraArgs};
 use crate::cluster::features::{self, Feature, Features};
 use crate::cluster::network::{self, Backend, NetworkConfig};
 use crate::cluster::{addons, cert_sans};
+use crate::commands::change::{Change, Systemd};
 use crate::commands::{address, init};
 use crate::host::installation::{self, Installation};
 use crate::host::{self, Host, NODE_KUBECONFIGS};
-use crate::host::{preflight, proxy_identity, systemd};
-use crate::os::program;
+use crate::host::{preflight, proxy_identity};
 use crate::pki::{bundle, kubeconfigs};
 
 /// The address of a host.
@@ -135,26 +132,16 @@ pub async fn reconfigure(
 ) -> anyhow::Result<()> {
     ensure!(nix::unistd::Uid::effective().is_root(), "kubeadm reconfigure must run as root");
     changes.check(&Installation::require(host)?)?;
+    let mut change = Change::open(host, Systemd { phase: "reconfigure", clock, say })?;
     let _lock = installation::lock(host)?;
-    let mut installation = Installation::require(host)?;
-    let mut before = installation.daemons();
-    let interrupted = Previous::read(host)?;
-    let restarts_all = interrupted.is_some() || changes.address.is_some() || changes.api_server.is_some();
-    if let Some(previous) = &interrupted {
-        say("[reconfigure] Starting from the settings before an interrupted change");
-        previous.restore_settings(&mut installation);
-        before.extend(installation.daemons());
-    }
-    let previous = interrupted.unwrap_or_else(|| {
-        let unready = before.iter().filter(|daemon| !systemd::is_active(&daemon.unit()));
-        Previous::of(&installation, unready.map(|daemon| daemon.name.to_owned()).collect())
-    });
+    let mut installation = change.base()?;
+    let before = installation.daemons();
     changes.apply_to_network(&mut installation.network)?;
     installation.extra_args = installation.extra_args.changed_by(&changes.extra_args)?;
     installation.check(&changes.extra_args)?;
     check_token_keys(host, &before, &installation.daemons())?;
     if let Some(wanted) = changes.address {
-        use_address(&mut installation, wanted, clock, say).await?;
+        use_address(&mut installation, wanted, say)?;
     }
     if let Some(endpoint) = &changes.api_server {
         say(&format!("[reconfigure] Using the API server at {endpoint}"));
@@ -164,24 +151,8 @@ pub async fn reconfigure(
     if installation.control_plane.is_none() {
         proxy_identity::share_with_dns(host)?;
     }
-    previous.save(host)?;
-    if let Err(error) = switch(&installation, &before, restarts_all, say).await {
-        let mut changed = installation.daemons();
-        changed.retain(|daemon| !before.contains(daemon));
-        if !changed.is_empty()
-            && changed.iter().all(|daemon| previous.unready.iter().any(|name| name == daemon.name))
-        {
-            Previous::discard(host)?;
-            return Err(
-                error.context("the change is kept, because the daemon was not ready before it either")
-            );
-        }
-        say(&format!("[reconfigure] Rolling back: {error:#}"));
-        let rolled_back = roll_back(installation, &previous, restarts_all, clock, say).await;
-        rolled_back.context("the change failed, and so did its rollback; run kubeadm reconfigure again")?;
-        return Err(error.context(changes.rolled_back()));
-    }
-    Previous::discard(host)?;
+    let restarts_all = changes.address.is_some() || changes.api_server.is_some();
+    change.reconfigure(&installation, restarts_all, changes.rolled_back()).await?;
     if !changes.extra_names.is_empty() {
         say(&format!(
             "[reconfigure] Adding {} to the API server's certificate",
@@ -190,7 +161,8 @@ pub async fn reconfigure(
         address::change_server_names(host, &[], &changes.extra_names, clock.now()).await?;
     }
     address::certify_kubelet(&installation, clock.now()).await?;
-    publish(&installation, changes, say).await
+    publish(&installation, changes, say).await?;
+    change.finish()
 }
 
 /// Refuses a change after which the API server would reject the ServiceAccount tokens that it signs. No
@@ -214,44 +186,6 @@ fn check_token_keys(host: &Host, before: &[Daemon], after: &[Daemon]) -> anyhow:
         host.pki.join("sa.pub").display()
     );
     Ok(())
-}
-
-/// Writes the units, and removes or restarts the daemons that differ from `before`.
-async fn switch(
-    installation: &Installation,
-    before: &[Daemon],
-    restarts_all: bool,
-    say: &dyn Fn(&str),
-) -> anyhow::Result<()> {
-    installation.write_units()?;
-    for daemon in before.iter().filter(|daemon| !installation.network.runs(daemon.name)) {
-        say(&format!("[reconfigure] Removing {}", daemon.name));
-        systemd::remove(&installation.host.units, &[daemon.unit()])?;
-        if daemon.name == "kube-proxy" {
-            program::run(&installation.host.program(daemon.name)?.to_string_lossy(), &["--cleanup"])?;
-        }
-    }
-    for daemon in installation.daemons().iter().filter(|daemon| restarts_all || !before.contains(daemon)) {
-        say(&format!("[reconfigure] Restarting {}", daemon.name));
-        systemd::restart(&daemon.unit(), systemd::START_TIMEOUT).await?;
-    }
-    Ok(())
-}
-
-async fn roll_back(
-    mut installation: Installation,
-    previous: &Previous,
-    restarts_all: bool,
-    clock: &dyn Clock,
-    say: &dyn Fn(&str),
-) -> anyhow::Result<()> {
-    let attempted = installation.daemons();
-    previous.restore_settings(&mut installation);
-    if restarts_all {
-        previous.restore_address(&mut installation, clock.now()).await?;
-    }
-    switch(&installation, &attempted, restarts_all, say).await?;
-    Previous::discard(&installation.host)
 }
 
 /// Records the changes that concern the whole cluster.
@@ -294,10 +228,9 @@ async fn publish(installation: &Installation, changes: &Changes, say: &dyn Fn(&s
     Ok(())
 }
 
-async fn use_address(
+fn use_address(
     installation: &mut Installation,
     wanted: NodeAddress,
-    clock: &dyn Clock,
     say: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
     let address = match wanted {
@@ -311,7 +244,7 @@ async fn use_address(
         "{address} is not an external address of this host"
     );
     say(&format!("[reconfigure] Using the address {address}"));
-    address::move_control_plane(installation, address, clock.now()).await?;
+    address::set_control_plane_address(installation, address)?;
     installation.node.address = address;
     installation.detects_address = matches!(wanted, NodeAddress::Detected);
     Ok(())
