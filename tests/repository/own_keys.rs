@@ -9,7 +9,7 @@ const DOMAIN: &str = "corten.dev/";
 /// These crates label containerd's objects, or belong to the tests.
 const OTHER_CRATES: [&str; 2] = ["crates/container-runtime/", "crates/invariants/"];
 /// Names that are no key of an API object.
-const OTHER_NAMES: [&str; 8] = [
+const OTHER_NAMES: [&str; 9] = [
     "corten.dev/api-servers",
     "corten.dev/bridge-port",
     "corten.dev/imported-uid",
@@ -18,6 +18,7 @@ const OTHER_NAMES: [&str; 8] = [
     "corten.dev/previousAddresses",
     "invariants.corten.dev/only-garbage-collected",
     "invariants.corten.dev/skip",
+    "kubeadm.corten.dev/v1",
 ];
 
 fn keys(text: &str) -> impl Iterator<Item = &str> {

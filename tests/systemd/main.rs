@@ -6,6 +6,7 @@
 //! The hosts are those of [`testkit::systemd`], with the real package installed. Needs root.
 
 mod accidents;
+mod apply;
 mod backups;
 mod credentials;
 mod hosts;

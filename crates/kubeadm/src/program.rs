@@ -18,6 +18,10 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Install, change or upgrade all hosts of a cluster over SSH, from one file.
+    Apply(cli::apply::Flags),
+    /// Print the cluster file of an existing cluster.
+    Export(cli::apply::ExportFlags),
     /// Create a cluster with this host as its first control plane and node.
     Init(Box<cli::init::Flags>),
     /// Join this host to a cluster, as a worker or a control plane.
@@ -72,6 +76,8 @@ fn run() -> anyhow::Result<ExitCode> {
     let cli = Cli::from_arg_matches(&cli::config::document(command).get_matches_from(arguments))?;
     daemon::tls::install_crypto();
     let outcome = match cli.command {
+        Command::Apply(flags) => return cli::apply::run(&flags),
+        Command::Export(flags) => cli::apply::export(flags),
         Command::Init(flags) => cli::init::run(*flags),
         Command::Join(flags) => cli::join::run(flags),
         Command::Reset(flags) => cli::reset::run(flags),

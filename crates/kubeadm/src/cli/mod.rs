@@ -3,6 +3,7 @@
 
 #![expect(clippy::print_stdout, reason = "its output is what people run it for")]
 
+pub(crate) mod apply;
 pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod config;

@@ -11,9 +11,10 @@ use crate::programs::{run, run_tool_script};
 
 const FOLDER: &str = "/var/cache/corten";
 /// Part of the name: other packages are another base.
-const REVISION: u32 = 3;
+const REVISION: u32 = 4;
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,containerd,runc,containernetworking-plugins,nftables,conntrack,\
-                        iproute2,iptables,util-linux,procps,kmod,busybox-static,openssl,ca-certificates";
+                        iproute2,iptables,util-linux,procps,kmod,busybox-static,openssl,ca-certificates,\
+                        openssh-server,sudo";
 
 /// The base's folder.
 pub(super) fn ensure() -> anyhow::Result<PathBuf> {
