@@ -49,6 +49,8 @@ pub fn reset(host: &Host, say: &dyn Fn(&str)) -> ResetErrors {
     }
     remove_cgroups("/kubepods");
     remove_cgroups("/kubepods.slice");
+    // systemd leaves it if a child of the kubelet ends after the unit.
+    remove_cgroups("/system.slice/kubelet.service");
     disk::clear(host, owns_encryption_keys, &mut step);
     step("Forgetting the cluster's ID", node::forget_cluster(host));
     // Each of these may be absent, and a directory that is not empty is meant to stay.
