@@ -320,6 +320,14 @@ impl Cgroups {
         Ok(())
     }
 
+    /// Kills the processes that are left in the cgroup of a terminated Pod, as upstream's kubelet does. containerd
+    /// knows nothing of the `runc init` of a container that it was creating when it died.
+    pub fn kill_pod_processes(&self, uid: &str) {
+        for qos in [QosClass::Guaranteed, QosClass::Burstable, QosClass::BestEffort] {
+            self.directories(&self.of_pod(uid, qos)).iter().for_each(|directory| kill_tree(directory));
+        }
+    }
+
     /// Removes a pod's group, wherever it is, with everything below it.
     ///
     /// # Errors
@@ -403,6 +411,19 @@ fn delegate(directory: &Path) -> io::Result<()> {
 }
 
 /// Removes groups bottom up; their files go with them.
+/// A process that survives makes the removal of its cgroup fail, which reports it.
+fn kill_tree(directory: &Path) {
+    let processes = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
+    // A process of another PID namespace is listed as 0, which would mean the kubelet's own process group.
+    for pid in processes.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 1) {
+        let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL);
+    }
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+        .for_each(|entry| kill_tree(&entry.path()));
+}
+
 fn remove_tree(directory: &Path) -> io::Result<()> {
     let Ok(entries) = std::fs::read_dir(directory) else { return Ok(()) };
     for entry in entries.flatten() {

@@ -236,3 +236,21 @@ fn node_memory_on_cgroup_v2_comes_from_memory_stat() {
     let usage = Cgroups::detect(dir.path(), "").root_usage();
     assert_eq!((usage.memory, usage.working_set), (5_000_000, 3_500_000));
 }
+
+#[test]
+fn only_the_processes_of_the_terminated_pod_are_killed() {
+    use std::os::unix::process::ExitStatusExt as _;
+
+    let dir = tempfile::tempdir().expect("temp dir");
+    let [mut stray, mut other] = ["u-1", "u-2"].map(|uid| {
+        let child = std::process::Command::new("sleep").arg("100").spawn().expect("starts");
+        let group = dir.path().join(format!("memory/kubepods/burstable/pod{uid}/container"));
+        std::fs::create_dir_all(&group).expect("mkdir");
+        std::fs::write(group.join("cgroup.procs"), format!("0\n{}\n", child.id())).expect("write");
+        child
+    });
+    Cgroups::detect(dir.path(), "").kill_pod_processes("u-1");
+    assert_eq!(stray.wait().expect("ends").signal(), Some(9));
+    assert!(other.try_wait().expect("a status").is_none());
+    other.kill().and_then(|()| other.wait()).expect("ends");
+}

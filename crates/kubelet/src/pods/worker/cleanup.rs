@@ -21,6 +21,7 @@ impl PodContext {
         for sandbox in &observed.sandboxes {
             runtime.release_sandbox(&self.id, &sandbox.id).await?;
         }
+        runtime.cgroups().kill_pod_processes(uid);
         let removed = self.tools.volumes.remove(uid).await;
         removed.inspect_err(|error| self.warning("FailedUnmount", error.teardown_message(), None))?;
         if pod::may_mount_images(pod) {
