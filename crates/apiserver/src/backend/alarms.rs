@@ -33,7 +33,7 @@ struct Seen {
     is_over_quota: bool,
     /// The others, by name, and whether they answer; none where another member leads.
     others: BTreeMap<MemberId, (String, bool)>,
-    /// Those of the others that were stopped as diverged, and have not come back.
+    /// Other members that were stopped as diverged, and have not come back.
     diverged: Vec<MemberId>,
 }
 

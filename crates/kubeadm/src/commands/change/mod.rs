@@ -60,7 +60,7 @@ impl<S: System> Change<S> {
         new: &Installation,
         seed: impl AsyncFn() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        // Those are of a cluster that was reset.
+        // Previous programs on a new host are left from a cluster that was reset.
         programs::discard_previous(&new.host.programs)?;
         for step in plan::install(new) {
             self.system.perform(&step, new, &self.journal).await?;
@@ -79,8 +79,7 @@ impl<S: System> Change<S> {
 
     /// Ends a change, after the command has told the cluster of it.
     pub(crate) fn finish(mut self) -> anyhow::Result<()> {
-        self.journal.change = None;
-        self.journal.write(&self.host)
+        self.clear_change()
     }
 
     /// The settings that a change starts from: the last with which the daemons ran.
@@ -119,7 +118,7 @@ impl<S: System> Change<S> {
         if !changed.is_empty()
             && changed.iter().all(|daemon| change.unready.iter().any(|name| name == daemon.name))
         {
-            self.abandon()?;
+            self.clear_change()?;
             return Err(
                 error.context("the change is kept, because the daemon was not ready before it either")
             );
@@ -128,7 +127,7 @@ impl<S: System> Change<S> {
         let previous = usable(&change.previous, new);
         let outcome = self.run(&plan::reconfigure(&old, &previous, restarts_all), &previous).await;
         outcome.context("the change failed, and so did its rollback; run kubeadm reconfigure again")?;
-        self.abandon()?;
+        self.clear_change()?;
         Err(error.context(rolled_back))
     }
 
@@ -182,7 +181,7 @@ impl<S: System> Change<S> {
                 }
             }
             programs::discard_previous(directory)?;
-            self.abandon().map(|()| (rollback, unready))
+            self.clear_change().map(|()| (rollback, unready))
         };
         match rolling_back.await {
             Ok((Rollback { reason, .. }, Some(unready))) => unready
@@ -228,7 +227,7 @@ impl<S: System> Change<S> {
         self.journal.write(&self.host)
     }
 
-    fn abandon(&mut self) -> anyhow::Result<()> {
+    fn clear_change(&mut self) -> anyhow::Result<()> {
         self.journal.change = None;
         self.journal.write(&self.host)
     }
